@@ -91,10 +91,10 @@ impl ByteSums {
         let sum = |uses: &[ByteUse]| uses.iter().map(|it| self.of(*it).bytes).sum::<u64>();
         let obsolete = sum(&[ByteUse::Shadowed, ByteUse::Tombstones]);
         let entries = (obsolete + self.of(ByteUse::Live).bytes).max(1);
-        let around = sum(&[ByteUse::Index, ByteUse::Filter, ByteUse::Trailers]);
+        let metadata = sum(&[ByteUse::Index, ByteUse::Filter, ByteUse::Trailers]);
         self.of(ByteUse::OldLogs).bytes
             + obsolete
-            + (around as f64 * obsolete as f64 / entries as f64) as u64
+            + (metadata as f64 * obsolete as f64 / entries as f64) as u64
     }
 
     pub(super) fn add(&mut self, what: ByteUse, bytes: u64, count: u64) {

@@ -23,11 +23,11 @@ use serde::Serialize;
 
 use super::directory;
 use super::finding::{Code, Finding, Severity};
-use super::frames::Expect;
-use super::manifest::summed_up;
+use super::frames::FileExpectation;
+use super::manifest::read_totals;
 use super::past;
 use super::store::{self, manifest_numbers};
-use super::view::View;
+use super::view::StoreView;
 use super::wal::read_log;
 use crate::error::{Corruption, Error, Result};
 use crate::format::names;
@@ -72,7 +72,7 @@ impl CheckReport {
         self.damaged == 0 && self.failed.is_empty()
     }
 
-    fn file(&mut self, bytes: u64) {
+    fn count_file(&mut self, bytes: u64) {
         self.files += 1;
         self.bytes += bytes;
     }
@@ -105,7 +105,7 @@ pub fn check<E: From<Error>>(
 /// opening. Does not read any SSTable.
 #[must_use]
 pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
-    let (view, logs) = logs::confirmed(vfs, damage.path.parent()?).ok()?;
+    let (view, logs) = logs::read_until_stable(vfs, damage.path.parent()?).ok()?;
     let found = view.findings.iter().chain(&logs.findings);
     let found = found.filter(|it| it.severity() == Severity::Damage);
     // If two files are inconsistent with each other, the finding may name either file.
@@ -121,20 +121,20 @@ fn check_one<E: From<Error>>(
     visit: &mut dyn FnMut(Finding) -> Result<(), E>,
     report: &mut CheckReport,
 ) -> Result<(), E> {
-    let (view, logs) = logs::confirmed(vfs, dir)?;
+    let (view, logs) = logs::read_until_stable(vfs, dir)?;
     let mut check = Check { report, visit, reported: BTreeSet::new() };
-    check.all(view.findings.clone())?;
-    check.top(vfs, &view)?;
+    check.report_all(view.findings.clone())?;
+    check.count_metadata_and_logs(vfs, &view)?;
     check.report.entries += logs.ops;
     check.report.failed.extend(logs.failed);
-    check.all(logs.findings)?;
+    check.report_all(logs.findings)?;
     let facts = tables::read(&view, options, &mut check)?;
-    check.all(order::problems(&view, &facts))?;
+    check.report_all(order::problems(&view, &facts))?;
     let inversions = order::inversions(&view, &facts);
-    check.readable(inversions)?;
+    check.report_result(inversions)?;
     check.history(vfs, &view)?;
     let old_logs = check.old_logs(vfs, &view);
-    check.readable(old_logs)?;
+    check.report_result(old_logs)?;
     check.directory(vfs, &view)
 }
 
@@ -146,21 +146,21 @@ struct Check<'c, E> {
 }
 
 impl<E: From<Error>> Check<'_, E> {
-    fn found(&mut self, finding: Finding) -> Result<(), E> {
+    fn report_finding(&mut self, finding: Finding) -> Result<(), E> {
         self.report.damaged += u64::from(finding.is_damage());
         self.report.notices += u64::from(!finding.is_damage());
         self.reported.insert((finding.code, finding.path.clone()));
         (self.visit)(finding)
     }
 
-    fn all(&mut self, findings: Vec<Finding>) -> Result<(), E> {
-        findings.into_iter().try_for_each(|finding| self.found(finding))
+    fn report_all(&mut self, findings: Vec<Finding>) -> Result<(), E> {
+        findings.into_iter().try_for_each(|finding| self.report_finding(finding))
     }
 
     /// Reports the findings of a step, or records the step's error if it failed.
-    fn readable(&mut self, found: Result<Vec<Finding>>) -> Result<(), E> {
+    fn report_result(&mut self, found: Result<Vec<Finding>>) -> Result<(), E> {
         match found {
-            Ok(findings) => self.all(findings),
+            Ok(findings) => self.report_all(findings),
             Err(error) => {
                 self.report.failed.push(error);
                 Ok(())
@@ -170,18 +170,18 @@ impl<E: From<Error>> Check<'_, E> {
 
     /// Adds CURRENT, the manifest and the WALs to the totals. They were read when the view was
     /// taken.
-    fn top(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
+    fn count_metadata_and_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
         if let Ok(Some(file)) = open_if_there(vfs, &view.dir.join(names::CURRENT)) {
-            self.report.file(file.size()?);
+            self.report.count_file(file.size()?);
         }
         for file in view.manifest.iter().chain(view.logs.iter().map(|log| &log.file)) {
-            self.report.file(file.size()?);
+            self.report.count_file(file.size()?);
         }
         Ok(())
     }
 
     /// Checks the older manifests. The store opens without them, but they hold its history.
-    fn history(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
+    fn history(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
         let Some(current) = view.manifest_number() else { return Ok(()) };
         // A manifest newer than the current one is still being written, or was never finished.
         let mut older = manifest_numbers(&view.names);
@@ -195,20 +195,20 @@ impl<E: From<Error>> Check<'_, E> {
             }
             let path = view.dir.join(names::manifest(number));
             let Some(file) = open_if_there(vfs, &path)? else { continue };
-            self.report.file(file.size()?);
-            let read = summed_up(&*file, &Expect::default());
+            self.report.count_file(file.size()?);
+            let read = read_totals(&*file, &FileExpectation::default());
             expected = read.as_ref().ok().and_then(|(read, _)| previous(&read.state));
-            self.readable(read.map(|(_, findings)| findings))?;
+            self.report_result(read.map(|(_, findings)| findings))?;
         }
         Ok(())
     }
 
     /// Reads the retained WALs and returns a notice for each corrupt one. The store does not need
     /// these files.
-    fn old_logs(&mut self, vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
+    fn old_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
         for log in past::old_logs(vfs, view)? {
-            self.report.file(log.file.size()?);
+            self.report.count_file(log.file.size()?);
             let read = record::readable(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
             if read.is_none_or(|totals| totals.damaged > 0) {
                 let what = "an old log is damaged; the store does not need it";
@@ -220,12 +220,12 @@ impl<E: From<Error>> Check<'_, E> {
 
     /// Checks the manifest against the directory, skipping problems with live files that were
     /// already reported.
-    fn directory(&mut self, vfs: &dyn Vfs, view: &View) -> Result<(), E> {
+    fn directory(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
         let named = directory::check_named(view).map(|mut found| {
             found.retain(|it| !self.reported.contains(&(it.code, it.path.clone())));
             found
         });
-        self.readable(named)?;
-        self.all(directory::check_unnamed(vfs, view)?)
+        self.report_result(named)?;
+        self.report_all(directory::check_unnamed(vfs, view)?)
     }
 }

@@ -13,11 +13,11 @@ use strum::VariantArray;
 
 use super::FileType;
 use super::finding::{Code, Finding};
-use super::frames::{self, Expect};
+use super::frames::{self, FileExpectation};
 use super::region::{Purpose, Region};
 use super::store;
 use super::table;
-use super::view::View;
+use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
@@ -73,7 +73,7 @@ pub fn coverage<E: From<Error>>(
     dir: &Path,
     visit: &mut dyn FnMut(FileCoverage, Vec<Finding>) -> Result<(), E>,
 ) -> Result<Bytes, E> {
-    let view = View::take(vfs, dir)?;
+    let view = StoreView::take(vfs, dir)?;
     let (files, current) = (view.files(), view.manifest_number());
     let mut sum = Bytes::default();
     for name in &view.names {
@@ -88,10 +88,10 @@ pub fn coverage<E: From<Error>>(
                     FileName::Current | FileName::Lock => true,
                     _ => view.state.is_none(),
                 };
-                (file, Expect::default(), is_named)
+                (file, FileExpectation::default(), is_named)
             }
         };
-        let mut account = Account::begin(&*file, is_named)?;
+        let mut account = FileAccounting::begin(&*file, is_named)?;
         let kind = account.file(&*file, name, &expect)?;
         let (mut bytes, findings) = account.end();
         Purpose::VARIANTS.iter().for_each(|it| *sum.of(*it) += *bytes.of(*it));
@@ -100,7 +100,7 @@ pub fn coverage<E: From<Error>>(
     Ok(sum)
 }
 
-struct Account {
+struct FileAccounting {
     path: PathBuf,
     size: u64,
     /// Whether the store references the file. If not, unexplained bytes are counted as torn by a
@@ -114,16 +114,21 @@ struct Account {
     findings: Vec<Finding>,
 }
 
-impl Account {
-    fn begin(file: &dyn File, is_named: bool) -> Result<Account> {
+impl FileAccounting {
+    fn begin(file: &dyn File, is_named: bool) -> Result<FileAccounting> {
         let (path, size, bytes) = (file.path().to_owned(), file.size()?, Bytes::default());
-        Ok(Account { path, size, is_named, at: 0, bytes, run: None, findings: Vec::new() })
+        Ok(FileAccounting { path, size, is_named, at: 0, bytes, run: None, findings: Vec::new() })
     }
 
     /// Accounts for the bytes of a file with this name, and returns its type.
-    fn file(&mut self, file: &dyn File, name: FileName, expect: &Expect) -> Result<FileType> {
+    fn file(
+        &mut self,
+        file: &dyn File,
+        name: FileName,
+        expect: &FileExpectation,
+    ) -> Result<FileType> {
         let mut take = |region: Region| {
-            self.take(&region);
+            self.add_region(&region);
             Ok::<(), Error>(())
         };
         let (kind, laid_out) = match name {
@@ -151,7 +156,7 @@ impl Account {
         }
     }
 
-    fn take(&mut self, region: &Region) {
+    fn add_region(&mut self, region: &Region) {
         if region.offset > self.at {
             self.unexplained(region.offset, "no part of the file claims it");
         }
@@ -167,7 +172,7 @@ impl Account {
         match region.purpose {
             Purpose::Unexplained => self.unexplained(end, &region.value),
             purpose => {
-                self.settle();
+                self.end_unexplained_run();
                 self.put(end, purpose);
             }
         }
@@ -186,7 +191,7 @@ impl Account {
         self.put(end, if self.is_named { Purpose::Unexplained } else { Purpose::Torn });
     }
 
-    fn settle(&mut self) {
+    fn end_unexplained_run(&mut self) {
         if let Some((start, why)) = self.run.take() {
             let count = self.at - start;
             let what = format!("{count} bytes are unexplained");
@@ -199,7 +204,7 @@ impl Account {
         if self.at < self.size {
             self.unexplained(self.size, "no part of the file claims it");
         }
-        self.settle();
+        self.end_unexplained_run();
         (self.bytes, self.findings)
     }
 }

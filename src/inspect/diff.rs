@@ -12,8 +12,8 @@ use serde::Serialize;
 use super::finding::Finding;
 #[cfg(feature = "cli")]
 use super::foreign::{ForeignStore, dialect_of};
-use super::versions::{Dead, KeyRange, Progress, VersionQuery, Versions};
-use super::view::View;
+use super::versions::{DeadReason, KeyRange, Progress, VersionQuery, Versions};
+use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::Keyspace;
@@ -92,12 +92,12 @@ pub type DiffVisitor<'v, E> = dyn FnMut(DiffItem<'_>) -> Result<(), E> + 'v;
 pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result<Versions> {
     let range = range.clone();
     if super::store::is_dir(vfs, path) {
-        let wanted = VersionQuery { range, values: true, dead_files: false, now_ms };
+        let query = VersionQuery { range, values: true, dead_files: false, now_ms };
         #[cfg(feature = "cli")]
         if dialect_of(vfs, path).is_some() {
-            return Versions::of_foreign(&ForeignStore::open(vfs, path)?, wanted);
+            return Versions::of_foreign(&ForeignStore::open(vfs, path)?, query);
         }
-        return Versions::of_store(vfs, &View::take(vfs, path)?, wanted);
+        return Versions::of_store(vfs, &StoreView::take(vfs, path)?, query);
     }
     Versions::of_table(vfs.open(path, Access::Read)?, range)
 }
@@ -112,11 +112,11 @@ pub fn diff<E: From<Error>>(
     totals: &mut DiffTotals,
     visit: &mut DiffVisitor<'_, E>,
 ) -> Result<(), E> {
-    let (mut a, mut b) = (Latest::new(a), Latest::new(b));
+    let (mut a, mut b) = (VisiblePairs::new(a), VisiblePairs::new(b));
     a.advance(totals, visit)?;
     b.advance(totals, visit)?;
     loop {
-        let order = match (a.is_there, b.is_there) {
+        let order = match (a.is_valid, b.is_valid) {
             (false, false) => return Ok(()),
             (true, false) => Ordering::Less,
             (false, true) => Ordering::Greater,
@@ -129,7 +129,7 @@ pub fn diff<E: From<Error>>(
         let old = order.is_le().then_some((&*a.value, a.attributes));
         let new = order.is_ge().then_some((&*b.value, b.attributes));
         let either =
-            |has: fn(&Latest) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
+            |has: fn(&VisiblePairs) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
         let is_unmerged = either(|it| it.is_unmerged);
         totals.left_out.wide += u64::from(either(|it| it.is_wide));
         let count = match (old, new) {
@@ -153,26 +153,36 @@ pub fn diff<E: From<Error>>(
 }
 
 /// An iterator over the visible key-value pairs of one side.
-pub(crate) struct Latest {
+pub(crate) struct VisiblePairs {
     pub(crate) versions: Versions,
     /// The key of the current pair or, if there is no current pair, the last key seen.
     pub(crate) key: Vec<u8>,
-    has_met: bool,
+    has_seen_key: bool,
     pub(crate) value: Vec<u8>,
     /// Whether `value` is only the newest merge operand.
     pub(crate) is_unmerged: bool,
     /// Whether the key has wide columns besides its value.
     pub(crate) is_wide: bool,
     attributes: Attributes,
-    is_there: bool,
+    is_valid: bool,
     read: Progress,
 }
 
-impl Latest {
-    pub(crate) fn new(versions: Versions) -> Latest {
+impl VisiblePairs {
+    pub(crate) fn new(versions: Versions) -> VisiblePairs {
         let (key, value, read) = (Vec::new(), Vec::new(), Progress::default());
-        let (attributes, [has_met, is_unmerged, is_wide, is_there]) = Default::default();
-        Latest { versions, key, has_met, value, is_unmerged, is_wide, attributes, is_there, read }
+        let (attributes, [has_seen_key, is_unmerged, is_wide, is_valid]) = Default::default();
+        VisiblePairs {
+            versions,
+            key,
+            has_seen_key,
+            value,
+            is_unmerged,
+            is_wide,
+            attributes,
+            is_valid,
+            read,
+        }
     }
 
     /// Moves to the next pair, and reports problems found on the way.
@@ -181,7 +191,7 @@ impl Latest {
         totals: &mut DiffTotals,
         visit: &mut DiffVisitor<'_, E>,
     ) -> Result<(), E> {
-        self.is_there = self.seek()?;
+        self.is_valid = self.seek()?;
         for finding in self.versions.take_findings() {
             totals.damaged += u64::from(finding.is_damage());
             visit(DiffItem::Finding(&finding))?;
@@ -198,12 +208,13 @@ impl Latest {
     /// Moves to the next pair, and returns whether there is one.
     pub(crate) fn seek(&mut self) -> Result<bool> {
         let is_foreign = self.versions.is_foreign();
-        let counts = |dead: Dead| is_foreign && dead.counts_if_foreign();
+        let is_readable = |dead: DeadReason| is_foreign && dead.is_read_if_foreign();
         while let Some(version) = self.versions.next()? {
-            if !version.dead.is_none_or(counts) || self.has_met && self.key == version.key {
+            if !version.dead.is_none_or(is_readable) || self.has_seen_key && self.key == version.key
+            {
                 continue;
             }
-            self.has_met = true;
+            self.has_seen_key = true;
             self.key.clear();
             self.key.extend_from_slice(version.key);
             if version.is_value() && Keyspace::split(version.key).0 != Keyspace::SYSTEM {

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use super::finding::{Code, Finding};
 use super::frames::of_kind;
 use super::store::{self, number_of};
-use super::view::View;
+use super::view::StoreView;
 use crate::error::Result;
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::named;
@@ -31,7 +31,7 @@ use crate::vfs::{File, Vfs, open_if_there};
 ///
 /// # Errors
 /// [`crate::Error::Io`]. Corruption is returned as a finding.
-pub fn check_directory(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
+pub fn check_directory(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
     let mut findings = check_named(view)?;
     findings.extend(check_unnamed(vfs, view)?);
     Ok(findings)
@@ -39,7 +39,7 @@ pub fn check_directory(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
 
 /// Checks the size, identity and number of each live file. Missing files are in
 /// [`StoreView::findings`].
-pub(super) fn check_named(view: &View) -> Result<Vec<Finding>> {
+pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let Some(state) = &view.state else { return Ok(findings) };
     let store = state.store.as_ref().map(|store| store.id);
@@ -48,23 +48,23 @@ pub(super) fn check_named(view: &View) -> Result<Vec<Finding>> {
     }
     for log in &view.logs {
         findings.extend(check_header(&*log.file, FileKind::Wal, log.expect.id, store)?);
-        findings.extend(given_out(state, &*log.file));
+        findings.extend(check_number_allocated(state, &*log.file));
         let size = log.file.size()?;
         if let Some(what) = named::too_short(size, log.expect.size) {
             findings.push(Finding::new(Code::LogCut, log.file.path(), what).at(size, 0));
         }
     }
     for table in &view.tables {
-        findings.extend(given_out(state, &*table.file));
-        let wrong_size = table.wrong_size()?;
+        findings.extend(check_number_allocated(state, &*table.file));
+        let wrong_size = table.check_size()?;
         let footer = readable(table::read_footer(&*table.file))?;
-        findings.extend(wrong_size.or_else(|| table.wrong_id(&footer?.0)));
+        findings.extend(wrong_size.or_else(|| table.check_id(&footer?.0)));
     }
     Ok(findings)
 }
 
 /// Checks that a live file's number is below the manifest's next file number.
-fn given_out(state: &State, file: &dyn File) -> Option<Finding> {
+fn check_number_allocated(state: &State, file: &dyn File) -> Option<Finding> {
     let what = format!("the manifest names it, and says that {} is next", state.next_file);
     let is_unused = number_of(file.path()) >= state.next_file;
     is_unused.then(|| Finding::new(Code::FileNumberReused, file.path(), what))
@@ -79,16 +79,16 @@ fn check_header(
     store: Option<StoreId>,
 ) -> Result<Option<Finding>> {
     let Some(header) = readable(record::read_header(file, kind))? else { return Ok(None) };
-    let stranger = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
+    let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
     let what = named::header_mismatch(&header, store, id, Some(number_of(file.path())));
-    Ok(what.map(|what| Finding::new(stranger, file.path(), what).at(0, HEADER_SIZE as u64)))
+    Ok(what.map(|what| Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
 
 /// Checks the files that the manifest does not reference: leftovers of interrupted jobs, older
 /// manifests, and non-BeachDB files.
 ///
 /// Without a reliable manifest, only non-BeachDB files and temporary files are reported.
-pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> {
+pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
     let removed = "a crash leaves this; the next writer that opens the store removes it";
     let mut findings: Vec<Finding> = Vec::new();
     for (name, path) in view.others() {
@@ -96,7 +96,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> 
             FileName::Current | FileName::Lock | FileName::OldLog(_) => continue,
             FileName::TableAside(_) if is_table_kept(&path) => continue,
             FileName::Table(_) | FileName::Log(_) | FileName::Manifest(_) => {
-                findings.extend(check_ours(vfs, view, name, path)?);
+                findings.extend(check_unreferenced_file(vfs, view, name, path)?);
                 continue;
             }
             // The Raft log of a server in a cluster.
@@ -116,13 +116,13 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &View) -> Result<Vec<Finding>> 
         };
         findings.push(Finding::new(Code::Leftover, path, leftover).because(removed));
     }
-    if findings.is_empty() { Ok(findings) } else { still_there(vfs, view, findings) }
+    if findings.is_empty() { Ok(findings) } else { recheck(vfs, view, findings) }
 }
 
 /// Checks an SSTable, WAL or manifest that the current manifest does not reference.
-fn check_ours(
+fn check_unreferenced_file(
     vfs: &dyn Vfs,
-    view: &View,
+    view: &StoreView,
     name: FileName,
     path: PathBuf,
 ) -> Result<Option<Finding>> {
@@ -137,7 +137,7 @@ fn check_ours(
     };
     let Some(file) = open_if_there(vfs, &path)? else { return Ok(None) };
     let own = state.store.as_ref().map(|store| store.id);
-    if let Some(owner) = kind.map_or(Ok(None), |kind| stranger(&*file, kind, own))? {
+    if let Some(owner) = kind.map_or(Ok(None), |kind| other_owner(&*file, kind, own))? {
         let what = format!("it is of store {owner}, and the manifest does not name it");
         let why = "somebody put it here: no crash leaves this";
         return Ok(Some(Finding::new(Code::FileOfAnotherStore, path, what).because(why)));
@@ -173,7 +173,7 @@ fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumb
 ///
 /// This check does not apply to SSTables: an SSTable hard-linked by a checkpoint keeps the id of
 /// its original store.
-fn stranger(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Option<StoreId>> {
+fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Option<StoreId>> {
     let header = readable(record::read_header(file, kind))?;
     let Some(header) = header.filter(|header| own.is_some_and(|own| own != header.store)) else {
         return Ok(None);
@@ -184,13 +184,13 @@ fn stranger(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Opt
 }
 
 /// Keeps the findings whose files still exist and are still unreferenced.
-fn still_there(vfs: &dyn Vfs, view: &View, findings: Vec<Finding>) -> Result<Vec<Finding>> {
+fn recheck(vfs: &dyn Vfs, view: &StoreView, findings: Vec<Finding>) -> Result<Vec<Finding>> {
     let Some(again) = readable(store::live(vfs, &view.dir))? else { return Ok(findings) };
     let names: BTreeSet<String> = vfs.list(&view.dir)?.into_iter().collect();
     let stays = |finding: &Finding| {
         let name = finding.path.file_name().and_then(|name| name.to_str());
-        let is_there = name.is_none_or(|name| names.contains(name));
-        is_there && !(again.state.is_some() && again.names(&finding.path))
+        let exists = name.is_none_or(|name| names.contains(name));
+        exists && !(again.state.is_some() && again.contains(&finding.path))
     };
     Ok(findings.into_iter().filter(stays).collect())
 }

@@ -8,8 +8,8 @@
 use super::bytes::{ByteSums, ByteUse, Sum};
 use super::finding::Finding;
 use super::store;
-use super::versions::{Dead, KeyVersion, LastKey, Progress, VersionQuery, Versions};
-use super::view::View;
+use super::versions::{DeadReason, KeyVersion, LastKey, Progress, VersionQuery, Versions};
+use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
 use crate::format::names::{FileName, is_table_kept};
@@ -136,12 +136,12 @@ pub struct Du {
 /// up keys by their keyspace and prefix.
 pub fn du<E: From<Error>>(
     vfs: &dyn Vfs,
-    view: &View,
+    view: &StoreView,
     by_prefix: Option<PrefixCut>,
-    wanted: VersionQuery,
+    query: VersionQuery,
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
-    let (versions, mut files) = (Versions::of_store(vfs, view, wanted)?, Du::default());
+    let (versions, mut files) = (Versions::of_store(vfs, view, query)?, Du::default());
     files.add_files(vfs, view)?;
     with_versions(files, versions, by_prefix, visit)
 }
@@ -171,7 +171,7 @@ fn with_versions<E: From<Error>>(
         let version = versions.next()?;
         more = version.is_some();
         if let Some(version) = version {
-            while let Some(done) = count.turn_to(version.key) {
+            while let Some(done) = count.advance_to(version.key) {
                 visit(DuItem::Prefix(&done))?;
             }
             count.version(&version);
@@ -209,15 +209,15 @@ impl DuCounter {
         let in_log = version.place.table.is_none();
         if version.dead.is_some() {
             // Bytes past the recovered end of a WAL are already counted in the WAL's overhead.
-            let reason = if in_log { ByteUse::LogDead } else { ByteUse::Orphans };
-            if version.dead != Some(Dead::BehindEnd) {
-                self.du.sums.add(reason, version.bytes, 1);
+            let category = if in_log { ByteUse::LogDead } else { ByteUse::Orphans };
+            if version.dead != Some(DeadReason::BehindEnd) {
+                self.du.sums.add(category, version.bytes, 1);
             }
             return;
         }
         let is_first = !self.decided;
         self.decided |= !version.detail.is_operand;
-        let (reason, in_prefix) = match (version.kind, is_first) {
+        let (category, in_prefix) = match (version.kind, is_first) {
             (ValueKind::Delete | ValueKind::DeleteRange, _) => {
                 ([ByteUse::Tombstones, ByteUse::LogTombstones], 2)
             }
@@ -226,7 +226,7 @@ impl DuCounter {
                 ([ByteUse::Shadowed, ByteUse::LogShadowed], 1)
             }
         };
-        self.du.sums.add(reason[usize::from(in_log)], version.bytes, 1);
+        self.du.sums.add(category[usize::from(in_log)], version.bytes, 1);
         if let Some(prefix) = self.prefixes.last_mut() {
             let sums = [&mut prefix.live, &mut prefix.shadowed, &mut prefix.tombstones];
             sums[in_prefix].add(version.bytes, 1);
@@ -235,7 +235,7 @@ impl DuCounter {
 
     /// Returns one prefix per call that is complete before `key`. When none is left, starts the
     /// prefix of `key` if it is new, and returns `None`.
-    fn turn_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
+    fn advance_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
         let cut = self.by_prefix.as_ref()?;
         let prefix = cut.of(key);
         match self.prefixes.last() {
@@ -254,7 +254,7 @@ impl DuCounter {
 
 impl Du {
     /// Counts files that are not broken down further.
-    fn add_files(&mut self, vfs: &dyn Vfs, view: &View) -> Result<()> {
+    fn add_files(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<()> {
         self.files = (view.tables.len() + view.logs.len()) as u64;
         if let Some(manifest) = &view.manifest {
             self.sums.add(ByteUse::Manifest, manifest.size()?, 1);

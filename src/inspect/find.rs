@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
-use super::past::Past;
+use super::past::LogHistory;
 use super::versions::{
-    Dead, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
+    DeadReason, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
 };
-use super::view::{StoreTable, View};
+use super::view::{StoreTable, StoreView};
 use crate::error::{Error, Result};
 use crate::format::filter;
 use crate::format::keyspace::Keyspace;
@@ -25,20 +25,20 @@ use crate::vfs::Vfs;
 
 /// The keys to look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sought<'a> {
+pub enum KeyQuery<'a> {
     /// One key.
     Key(&'a [u8]),
     /// Every key with this prefix.
     Prefix(&'a [u8]),
 }
 
-impl Sought<'_> {
+impl KeyQuery<'_> {
     /// Returns a query for all versions of these keys, in both live and obsolete files.
     #[must_use]
     pub fn query(self, now_ms: u64, values: bool) -> VersionQuery {
         let range = match self {
-            Sought::Key(key) => KeyRange::key(key),
-            Sought::Prefix(prefix) => {
+            KeyQuery::Key(key) => KeyRange::key(key),
+            KeyQuery::Prefix(prefix) => {
                 let (end, range) = (Keyspace::split(prefix).0.end(), KeyRange::prefix(prefix));
                 KeyRange { to: range.to.filter(|to| *to < end).or(Some(end)), ..range }
             }
@@ -51,7 +51,7 @@ impl Sought<'_> {
 #[derive(Debug)]
 pub enum FindItem<'a> {
     /// A version, its effect on a read, and the job that wrote its SSTable.
-    Version(&'a KeyVersion<'a>, VersionFate, Option<&'a Maker>),
+    Version(&'a KeyVersion<'a>, VersionFate, Option<&'a TableProducer>),
     /// A corrupt region that may hold more versions, or another problem.
     Finding(&'a Finding),
     /// Progress in reading the SSTables.
@@ -79,12 +79,12 @@ pub enum VersionFate {
     Hidden,
     /// The version is in a location that reads do not search.
     #[strum(to_string = "dead: {0}")]
-    Dead(Dead),
+    Dead(DeadReason),
 }
 
 /// The job that wrote an SSTable, as recorded in the SSTable's properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Maker {
+pub struct TableProducer {
     /// Why the SSTable was written.
     pub origin: Origin,
     /// The job's number; 0 means none.
@@ -94,10 +94,10 @@ pub struct Maker {
     pub created_ms: u64,
 }
 
-impl Maker {
-    fn of(properties: &Properties) -> Maker {
+impl TableProducer {
+    fn of(properties: &Properties) -> TableProducer {
         let Properties { origin, job, created_ms, .. } = *properties;
-        Maker { origin, job, created_ms }
+        TableProducer { origin, job, created_ms }
     }
 }
 
@@ -122,44 +122,45 @@ pub struct FindTotals {
 /// since reads rely on it.
 pub fn find<E: From<Error>>(
     vfs: &dyn Vfs,
-    view: &View,
-    sought: Sought<'_>,
+    view: &StoreView,
+    keys: KeyQuery<'_>,
     now_ms: u64,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
-    let versions = past_versions(vfs, (view, &Past::of(vfs, view)?), sought.query(now_ms, false))?;
-    find_among(versions, sought, |_| true, visit)
+    let versions =
+        past_versions(vfs, (view, &LogHistory::of(vfs, view)?), keys.query(now_ms, false))?;
+    find_among(versions, keys, |_| true, visit)
 }
 
 /// Returns the versions in a store and in its retained WALs.
 pub fn past_versions(
     vfs: &dyn Vfs,
-    (view, past): (&View, &Past),
-    wanted: VersionQuery,
+    (view, log_history): (&StoreView, &LogHistory),
+    query: VersionQuery,
 ) -> Result<Versions> {
-    let logs = past.logs.iter().map(|it| it.log.clone()).collect();
-    Ok(Versions::of_store(vfs, view, wanted)?.with_old_logs(logs))
+    let logs = log_history.logs.iter().map(|it| it.log.clone()).collect();
+    Ok(Versions::of_store(vfs, view, query)?.with_old_logs(logs))
 }
 
 /// Like [`find`], but searches `versions`, which must come from [`KeyQuery::query`], and skips the
 /// stored keys that `fits` rejects.
 pub fn find_among<E: From<Error>>(
     mut versions: Versions,
-    sought: Sought<'_>,
+    keys: KeyQuery<'_>,
     fits: impl Fn(&[u8]) -> bool,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
     let mut search = Search::default();
     for table in versions.tables() {
-        search.meet(table, sought)?;
+        search.add_table(table, keys)?;
     }
     loop {
         let mut found = std::mem::take(&mut search.early);
         let more = match versions.next()? {
             Some(version) if !fits(version.key) || search.is_repeated(&version) => true,
             Some(version) => {
-                let (fate, maker) = search.judge(&version, &mut found);
-                visit(FindItem::Version(&version, fate, maker.as_ref()))?;
+                let (visibility, producer) = search.classify(&version, &mut found);
+                visit(FindItem::Version(&version, visibility, producer.as_ref()))?;
                 true
             }
             None => false,
@@ -184,9 +185,9 @@ pub fn find_among<E: From<Error>>(
 struct TableNotes {
     /// Whether the Bloom filter wrongly excludes the key. `is_reported` is set once that was
     /// reported.
-    hides: bool,
-    is_told: bool,
-    maker: Option<Maker>,
+    filter_hides_key: bool,
+    is_reported: bool,
+    producer: Option<TableProducer>,
     /// Problems in the SSTable's properties. They are reported only if the SSTable holds a version.
     findings: Vec<Finding>,
 }
@@ -199,7 +200,7 @@ struct Search {
     /// The sequence number and kind of the previous version.
     last: Option<(SeqNo, ValueKind)>,
     /// The read rank of the version that a read returns.
-    decider: Option<(u8, usize)>,
+    visible_rank: Option<(u8, usize)>,
     /// Whether a read of the current key has encountered a merge operand.
     is_merging: bool,
     /// Findings collected before the first version was read.
@@ -209,14 +210,15 @@ struct Search {
 impl Search {
     /// Reads an SSTable's properties. If a read would consult the Bloom filter, also checks the
     /// filter for the key.
-    fn meet(&mut self, table: &StoreTable, sought: Sought<'_>) -> Result<()> {
+    fn add_table(&mut self, table: &StoreTable, keys: KeyQuery<'_>) -> Result<()> {
         let mut notes = TableNotes::default();
-        notes.maker = table.properties(&mut notes.findings)?.map(|it| Maker::of(&it));
+        notes.producer = table.properties(&mut notes.findings)?.map(|it| TableProducer::of(&it));
         if !table.is_live {
             notes.findings.clear();
-        } else if let Sought::Key(key) = sought {
+        } else if let KeyQuery::Key(key) = keys {
             let filter = table.filter(&mut self.early)?;
-            notes.hides = filter.is_some_and(|filter| !filter.may_contain(filter::hash(key)));
+            notes.filter_hides_key =
+                filter.is_some_and(|filter| !filter.may_contain(filter::hash(key)));
         }
         self.tables.insert(table.path().to_owned(), notes);
         Ok(())
@@ -224,53 +226,54 @@ impl Search {
 
     /// Whether `version` is in a retained WAL and duplicates the previous version.
     fn is_repeated(&self, version: &KeyVersion<'_>) -> bool {
-        version.dead == Some(Dead::OldLog)
+        version.dead == Some(DeadReason::OldLog)
             && self.last == Some((version.seqno, version.kind))
             && self.key.is(version.key)
     }
 
-    fn judge(
+    fn classify(
         &mut self,
         version: &KeyVersion<'_>,
         found: &mut Vec<Finding>,
-    ) -> (VersionFate, Option<Maker>) {
+    ) -> (VersionFate, Option<TableProducer>) {
         self.totals.versions += 1;
         self.last = Some((version.seqno, version.kind));
         if self.key.move_to(version.key) {
             self.totals.keys += 1;
-            (self.decider, self.is_merging) = (None, false);
+            (self.visible_rank, self.is_merging) = (None, false);
         }
         let path = version.place.path;
         let mut of_log = TableNotes::default();
         let notes = self.tables.get_mut(path).unwrap_or(&mut of_log);
-        let maker = notes.maker;
+        let producer = notes.producer;
         found.append(&mut notes.findings);
-        let fate = match version.dead {
+        let visibility = match version.dead {
             Some(dead) => {
-                self.decider = self.decider.or((dead == Dead::ValueLost).then_some((0, 0)));
+                self.visible_rank =
+                    self.visible_rank.or((dead == DeadReason::ValueLost).then_some((0, 0)));
                 VersionFate::Dead(dead)
             }
-            None if notes.hides => {
-                if !std::mem::replace(&mut notes.is_told, true) {
+            None if notes.filter_hides_key => {
+                if !std::mem::replace(&mut notes.is_reported, true) {
                     found.push(hidden(path, version));
                 }
                 VersionFate::Hidden
             }
-            None => self.among_live(version, found),
+            None => self.classify_live(version, found),
         };
-        self.totals.returned += u64::from(fate == VersionFate::Returned);
-        (fate, maker)
+        self.totals.returned += u64::from(visibility == VersionFate::Returned);
+        (visibility, producer)
     }
 
-    fn among_live(&mut self, version: &KeyVersion<'_>, found: &mut Vec<Finding>) -> VersionFate {
+    fn classify_live(&mut self, version: &KeyVersion<'_>, found: &mut Vec<Finding>) -> VersionFate {
         let rank = version.place.table.map_or((0, 0), |(table, _)| table.rank());
-        match self.decider {
+        match self.visible_rank {
             None if version.detail.is_operand && version.is_value() => {
                 self.is_merging = true;
                 VersionFate::Merged
             }
             None => {
-                self.decider = Some(rank);
+                self.visible_rank = Some(rank);
                 match version.kind {
                     ValueKind::Delete | ValueKind::DeleteRange => VersionFate::Deletes,
                     ValueKind::Put | ValueKind::PutWith => match version.deleted_by {
@@ -281,8 +284,8 @@ impl Search {
                     },
                 }
             }
-            Some(decider) => {
-                if rank < decider {
+            Some(visible_rank) => {
+                if rank < visible_rank {
                     found.push(inverted(version));
                 }
                 VersionFate::Shadowed
@@ -297,16 +300,20 @@ fn inverted(version: &KeyVersion<'_>) -> Finding {
         version.seqno,
         Keyspace::split(version.key).1.escape_ascii()
     );
-    place_of(Finding::new(Code::LevelsInverted, version.place.path, what), version)
+    with_location(Finding::new(Code::LevelsInverted, version.place.path, what), version)
 }
 
 fn hidden(path: &Path, version: &KeyVersion<'_>) -> Finding {
     let what = format!("the filter hides \"{}\"", Keyspace::split(version.key).1.escape_ascii());
-    place_of(Finding::new(Code::FilterHides, path, what), version)
+    with_location(Finding::new(Code::FilterHides, path, what), version)
 }
 
-fn place_of(finding: Finding, version: &KeyVersion<'_>) -> Finding {
+fn with_location(finding: Finding, version: &KeyVersion<'_>) -> Finding {
     let VersionPlace { offset, size, .. } = version.place;
     let finding = finding.at(offset, size).in_level(version.place.level());
     finding.of_keys(version.key, version.key)
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{KeyQuery as Sought, TableProducer as Maker};

@@ -105,7 +105,7 @@ impl Finding {
 
     /// Whether the finding is about another engine's block or record that was read after correcting
     /// a flipped bit. No other foreign finding has a reason.
-    pub(crate) fn is_mended(&self) -> bool {
+    pub(crate) fn is_bit_corrected(&self) -> bool {
         self.is_foreign && !self.why.is_empty()
     }
 
@@ -114,13 +114,15 @@ impl Finding {
     pub fn next_step(&self) -> Option<String> {
         let path = self.path.display();
         Some(match self.code.next() {
-            Next::Nothing => return None,
-            next if self.is_foreign && !(self.is_mended() && next == Next::Doctor) => return None,
+            NextStep::Nothing => return None,
+            next if self.is_foreign && !(self.is_bit_corrected() && next == NextStep::Doctor) => {
+                return None;
+            }
             _ if self.is_in_cluster_log() => "beach cluster remove --help".to_owned(),
-            Next::Salvage => format!("beach-walDump salvage {path} -o {path}.salvaged"),
-            Next::Doctor => format!("beach-sstDump doctor {path}"),
-            Next::Repair => format!("beach --db {} repair", self.store_dir().display()),
-            Next::Check => format!("beach --db {} check", self.store_dir().display()),
+            NextStep::Salvage => format!("beach-walDump salvage {path} -o {path}.salvaged"),
+            NextStep::Doctor => format!("beach-sstDump doctor {path}"),
+            NextStep::Repair => format!("beach --db {} repair", self.store_dir().display()),
+            NextStep::Check => format!("beach --db {} check", self.store_dir().display()),
         })
     }
 
@@ -182,7 +184,7 @@ pub enum Severity {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum NextStep {
     Nothing,
     Salvage,
     Doctor,
@@ -222,8 +224,8 @@ macro_rules! codes {
                 match self { $(Code::$name => $title),* }
             }
 
-            fn next(self) -> Next {
-                match self { $(Code::$name => Next::$next),* }
+            fn next(self) -> NextStep {
+                match self { $(Code::$name => NextStep::$next),* }
             }
         }
     };

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::frames::{self, Expect, Piece};
+use super::frames::{self, FileExpectation, RawPart};
 use super::store;
 use super::wal::{LogItem, LogReader, LogTotals};
 use crate::error::{Error, Result};
@@ -23,11 +23,11 @@ use crate::vfs::{Access, File, Vfs};
 #[derive(Debug)]
 pub struct Follower<'f> {
     file: &'f dyn File,
-    reading: LogReader<'f>,
+    reader: LogReader<'f>,
     id: Option<FileId>,
     at: u64,
     /// The offset of an unreadable region that an earlier poll already found.
-    doubt: Option<u64>,
+    suspected_hole: Option<u64>,
     is_ended: bool,
 }
 
@@ -36,9 +36,9 @@ type LogVisitor<'v, E> = dyn FnMut(LogItem<'_>) -> Result<(), E> + 'v;
 impl<'f> Follower<'f> {
     /// Starts before the file's header.
     #[must_use]
-    pub fn begin(file: &'f dyn File, expect: &Expect) -> Follower<'f> {
-        let reading = LogReader::begin(file, expect);
-        Follower { file, reading, id: None, at: 0, doubt: None, is_ended: false }
+    pub fn begin(file: &'f dyn File, expect: &FileExpectation) -> Follower<'f> {
+        let reader = LogReader::begin(file, expect);
+        Follower { file, reader, id: None, at: 0, suspected_hole: None, is_ended: false }
     }
 
     /// Whether the last frame was an end frame, which means that another WAL follows.
@@ -59,35 +59,37 @@ impl<'f> Follower<'f> {
     /// The totals so far.
     #[must_use]
     pub fn totals(&self) -> LogTotals {
-        self.reading.totals
+        self.reader.totals
     }
 
     /// Visits the frames completed since the last poll, and returns whether there were any.
     ///
     /// # Errors
     /// As [`super::wal::read_log`], and [`Error::Moved`] when the file was truncated.
-    pub fn look<E: From<Error>>(&mut self, visit: &mut LogVisitor<'_, E>) -> Result<bool, E> {
+    pub fn poll<E: From<Error>>(&mut self, visit: &mut LogVisitor<'_, E>) -> Result<bool, E> {
         let Some(id) = self.header(visit)? else { return Ok(false) };
         let begin = self.at;
         if self.file.size()? < begin {
             return Err(Error::Moved { path: self.file.path().to_owned() }.into());
         }
-        self.reading.look_again();
+        self.reader.reset_lookahead();
         let (mut hole, mut is_over) = (None, false);
-        frames::walk_from(self.file, FileKind::Wal, id, begin, &mut |piece| {
-            match piece {
+        frames::walk_from(self.file, FileKind::Wal, id, begin, &mut |part| {
+            match part {
                 _ if is_over => {}
-                Piece::Hole(found) if self.doubt == Some(found.offset) => hole = Some(found),
-                Piece::Hole(found) => (self.doubt, is_over) = (Some(found.offset), true),
-                Piece::Frame(frame) => {
+                RawPart::Hole(found) if self.suspected_hole == Some(found.offset) => {
+                    hole = Some(found)
+                }
+                RawPart::Hole(found) => (self.suspected_hole, is_over) = (Some(found.offset), true),
+                RawPart::Frame(frame) => {
                     if let Some(hole) = hole.take() {
-                        visit(self.reading.take(Piece::Hole(hole))?)?;
+                        visit(self.reader.decode(RawPart::Hole(hole))?)?;
                     }
                     self.is_ended = frame.kind == FrameKind::End;
                     self.at = frame.offset + frame.size;
-                    visit(self.reading.take(Piece::Frame(frame))?)?;
+                    visit(self.reader.decode(RawPart::Frame(frame))?)?;
                 }
-                Piece::Header(_) | Piece::Unused { .. } => {}
+                RawPart::Header(_) | RawPart::Unused { .. } => {}
             }
             Ok::<(), E>(())
         })?;
@@ -98,10 +100,10 @@ impl<'f> Follower<'f> {
     /// is no longer being written.
     pub fn finish<E: From<Error>>(&mut self, visit: &mut LogVisitor<'_, E>) -> Result<(), E> {
         let Some(id) = self.header(visit)? else { return Ok(()) };
-        self.reading.look_again();
-        let reading = &mut self.reading;
-        frames::walk_from(self.file, FileKind::Wal, id, self.at, &mut |piece| {
-            let item = reading.take(piece)?;
+        self.reader.reset_lookahead();
+        let reader = &mut self.reader;
+        frames::walk_from(self.file, FileKind::Wal, id, self.at, &mut |part| {
+            let item = reader.decode(part)?;
             visit(item)
         })
     }
@@ -119,8 +121,8 @@ impl<'f> Follower<'f> {
         if read < HEADER_SIZE || bytes == [0; HEADER_SIZE] {
             return Ok(None);
         }
-        let header = frames::read_header(self.file, FileKind::Wal, &Expect::default())?;
-        visit(self.reading.take(Piece::Header(&header))?)?;
+        let header = frames::read_header(self.file, FileKind::Wal, &FileExpectation::default())?;
+        visit(self.reader.decode(RawPart::Header(&header))?)?;
         (self.id, self.at) = (header.id, HEADER_SIZE as u64);
         Ok(self.id)
     }
@@ -128,7 +130,7 @@ impl<'f> Follower<'f> {
 
 /// Whether a WAL has a frame, which means that the previous WAL is no longer being written.
 pub fn has_frame(file: &dyn File) -> Result<bool> {
-    let header = frames::read_header(file, FileKind::Wal, &Expect::default());
+    let header = frames::read_header(file, FileKind::Wal, &FileExpectation::default());
     let Some(id) = header.ok().and_then(|header| header.id) else { return Ok(false) };
     record::has_frame(file, id)
 }
@@ -159,4 +161,13 @@ pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>
     let logs =
         vfs.list(dir)?.into_iter().filter_map(|name| Some((number(names::parse(&name))?, name)));
     Ok(logs.filter(|(other, _)| *other > this).min().map(|(_, name)| dir.join(name)))
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl<'f> Follower<'f> {
+    #[deprecated(note = "renamed to `poll`")]
+    pub fn look<E: From<Error>>(&mut self, visit: &mut LogVisitor<'_, E>) -> Result<bool, E> {
+        self.poll(visit)
+    }
 }

@@ -42,7 +42,7 @@ use crate::vfs::{File, Vfs};
 
 pub use check::ForeignSurvey;
 pub use doctor::{doctor, write_fixed};
-use family::{ColumnFamily, KeyOrder, KeyShape};
+use family::{ColumnFamily, KeyFormat, KeyOrder};
 pub use files::dialect_of;
 use table::ForeignTable;
 
@@ -62,7 +62,7 @@ pub struct ForeignStore {
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
     /// The lines of the store's OPTIONS file that name other directories.
-    elsewhere: Vec<String>,
+    dir_options: Vec<String>,
     findings: Vec<Finding>,
 }
 
@@ -73,7 +73,7 @@ type BlobFiles = BTreeMap<u64, (Arc<dyn File>, bool)>;
 #[derive(Clone, Debug)]
 struct PlacedTable {
     table: ForeignTable,
-    shape: KeyShape,
+    shape: KeyFormat,
     /// A range that contains the SSTable's keys, and to which its range deletions are clipped.
     /// Unbounded while its column family is unknown.
     span: KeyRange,
@@ -96,7 +96,7 @@ impl ForeignStore {
     /// [`Error::Moved`] when a running process kept changing the files; [`Error::Unsupported`];
     /// [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
-        let mut store = ForeignStore::glance(vfs, dir)?;
+        let mut store = ForeignStore::open_without_scan(vfs, dir)?;
         for it in Arc::make_mut(&mut store.tables) {
             if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
                 store.findings.extend(it.table.find_order()?);
@@ -111,15 +111,15 @@ impl ForeignStore {
 
     /// Like `open`, but without scanning SSTables. This is enough to list the keyspaces, but makes
     /// other reads slow.
-    pub(crate) fn glance(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
+    pub(crate) fn open_without_scan(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let dialect = dialect_of(vfs, dir).unwrap_or(Dialect::LevelDb);
         let look = || {
-            let store = look::look(vfs, dir, dialect)?;
-            let doubts: Vec<_> =
+            let store = look::discover(vfs, dir, dialect)?;
+            let corruptions: Vec<_> =
                 store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
-            Ok((store, doubts))
+            Ok((store, corruptions))
         };
-        let (mut store, _) = store::confirmed(dir, look, |(_, doubts)| doubts)?;
+        let (mut store, _) = store::retry_until_stable(dir, look, |(_, corruptions)| corruptions)?;
         if dialect == Dialect::LevelDb {
             return Ok(store);
         }
@@ -128,7 +128,7 @@ impl ForeignStore {
         let is_unplaced =
             |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
         for it in tables.iter_mut().filter(is_unplaced) {
-            if let Some((number, family)) = store.ask(it)? {
+            if let Some((number, family)) = store.place_by_properties(it)? {
                 store.families.entry(number).or_insert(family);
             }
         }
@@ -145,7 +145,7 @@ impl ForeignStore {
 
     /// Sets an SSTable's keyspace and key order from its own properties, and returns the column
     /// family that they name.
-    fn ask(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
+    fn place_by_properties(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
         let properties = placed.table.head(&mut ForeignNotes::default())?.properties;
         let family = ColumnFamily {
             name: properties.family_name(),
@@ -153,19 +153,19 @@ impl ForeignStore {
             log: 0,
         };
         if family.comparator.is_some() {
-            placed.shape =
-                family.shape(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+            placed.shape = family
+                .key_format(properties.family().map_or(placed.shape.keyspace, family::keyspace));
         }
         (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
         Ok(properties.family().zip(Some(family)))
     }
 
     /// Returns the format of a column family's keys in the WALs.
-    fn shape(&self, number: u32) -> KeyShape {
+    fn key_format(&self, number: u32) -> KeyFormat {
         self.families
             .get(&number)
             .unwrap_or(&ColumnFamily::default())
-            .shape(family::keyspace(number))
+            .key_format(family::keyspace(number))
     }
 
     /// Returns the column families in the order of their numbers. A family gets a name like `#2` if
@@ -188,7 +188,10 @@ impl ForeignStore {
     #[must_use]
     pub fn other_order(&self, keyspace: Keyspace) -> Option<&str> {
         let family = self.families.get(&keyspace.0.saturating_sub(1))?;
-        family.comparator.as_deref().filter(|_| family.shape(keyspace).order != KeyOrder::Bytes)
+        family
+            .comparator
+            .as_deref()
+            .filter(|_| family.key_format(keyspace).order != KeyOrder::Bytes)
     }
 
     /// Whether a reliable manifest lists the live files.
@@ -226,7 +229,7 @@ impl ForeignStore {
     /// `option`.
     fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
         let mut what = "it is missing, but the store needs it".to_owned();
-        for line in self.elsewhere.iter().filter(|line| line.contains(option)) {
+        for line in self.dir_options.iter().filter(|line| line.contains(option)) {
             what += &format!("; the options say {line}");
         }
         finding(code, &self.dir.join(name), what)
@@ -256,7 +259,10 @@ fn finding(code: Code, path: &Path, what: impl Into<String>) -> Finding {
 
 /// Converts a decoding result: malformed bytes become `None`, and an unknown feature becomes
 /// [`Error::Unsupported`].
-fn known<T>(file: &dyn File, decoded: Result<T, ForeignDecodeError>) -> Result<Option<T>> {
+fn none_if_malformed<T>(
+    file: &dyn File,
+    decoded: Result<T, ForeignDecodeError>,
+) -> Result<Option<T>> {
     match decoded {
         Err(ForeignDecodeError::Unknown(what)) => {
             Err(Error::Unsupported { path: file.path().into(), what })

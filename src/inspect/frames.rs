@@ -29,12 +29,12 @@ pub use layout::{layout, region_at, regions_at};
 
 /// The maximum number of unreadable regions per file that are read again, in case a writer was
 /// active there.
-const DOUBTS_MAX: u32 = 8;
+const REREADS_MAX: u32 = 8;
 
 /// Facts about a file that are recorded in other files, such as the manifest. The default expects
 /// nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Expect {
+pub struct FileExpectation {
     /// The expected file id.
     pub id: Option<FileId>,
     /// The minimum file size in bytes.
@@ -200,17 +200,17 @@ impl FrameReport for RawFrame<'_> {
 }
 
 /// A part of a file as [`walk`] yields it, with frames not yet decoded.
-pub(super) type Piece<'a> = FilePart<'a, RawFrame<'a>>;
+pub(super) type RawPart<'a> = FilePart<'a, RawFrame<'a>>;
 
 /// Reads a whole file, part by part.
 pub(super) fn walk<E: From<Error>>(
     file: &dyn File,
     kind: FileKind,
-    expect: &Expect,
-    visit: &mut dyn FnMut(Piece<'_>) -> Result<(), E>,
+    expect: &FileExpectation,
+    visit: &mut dyn FnMut(RawPart<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let header = read_header(file, kind, expect)?;
-    visit(Piece::Header(&header))?;
+    visit(RawPart::Header(&header))?;
     let start = HEADER_SIZE as u64;
     let end = header.size.min(expect.end.unwrap_or(u64::MAX).max(start));
     match header.id {
@@ -218,12 +218,12 @@ pub(super) fn walk<E: From<Error>>(
         None if end > start => {
             let what = "no frame can be verified without the file's id";
             let hole = hole(file, kind, HoleClass::Hole, (start, end - start), what);
-            visit(Piece::Hole(Box::new(hole)))?;
+            visit(RawPart::Hole(Box::new(hole)))?;
         }
         None => {}
     }
     if header.size > end {
-        visit(Piece::Unused { offset: end, size: header.size - end })?;
+        visit(RawPart::Unused { offset: end, size: header.size - end })?;
     }
     Ok(())
 }
@@ -234,11 +234,11 @@ pub(super) fn walk_from<E: From<Error>>(
     kind: FileKind,
     id: FileId,
     offset: u64,
-    visit: &mut dyn FnMut(Piece<'_>) -> Result<(), E>,
+    visit: &mut dyn FnMut(RawPart<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     // A frame's promise never extends past its own start, so earlier frames are irrelevant.
     let extent = (offset, file.size()?);
-    FrameWalk::begin(file, kind, id, extent, &Expect::default())?.run(offset, visit)
+    FrameWalk::begin(file, kind, id, extent, &FileExpectation::default())?.run(offset, visit)
 }
 
 /// Creates a hole whose finding is corruption.
@@ -279,7 +279,7 @@ struct FrameWalk<'f> {
     id: FileId,
     /// The offset that is treated as the end of the file.
     end: u64,
-    settled: bool,
+    has_recovered_end: bool,
     /// Everything before this offset was synced.
     promised: u64,
     /// Whether the last frame was the end frame of a WAL.
@@ -292,7 +292,7 @@ impl<'f> FrameWalk<'f> {
         kind: FileKind,
         id: FileId,
         (start, end): (u64, u64),
-        expect: &Expect,
+        expect: &FileExpectation,
     ) -> Result<FrameWalk<'f>> {
         let mut promised = expect.promised.min(end);
         let mut scanner = Scanner::new(file, id, start, Some(end))?;
@@ -301,24 +301,24 @@ impl<'f> FrameWalk<'f> {
                 promised = promised.max(synced_upto);
             }
         }
-        let settled = expect.end.is_some();
-        Ok(FrameWalk { file, kind, id, end, settled, promised, finished: false })
+        let has_recovered_end = expect.end.is_some();
+        Ok(FrameWalk { file, kind, id, end, has_recovered_end, promised, finished: false })
     }
 
     fn run<E: From<Error>>(
         mut self,
         start: u64,
-        visit: &mut dyn FnMut(Piece<'_>) -> Result<(), E>,
+        visit: &mut dyn FnMut(RawPart<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut scanner = self.scanner(start)?;
-        let mut doubts = DOUBTS_MAX;
+        let mut rereads = REREADS_MAX;
         loop {
             let at = scanner.offset();
             let bad = match scanner.next()? {
                 None => return Ok(()),
                 Some(Item::Frame { offset, kind, synced_upto, payload, size }) => {
                     self.finished = kind == FrameKind::End;
-                    visit(Piece::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
+                    visit(RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
                     continue;
                 }
                 Some(Item::Zeros { offset, end }) => {
@@ -327,10 +327,10 @@ impl<'f> FrameWalk<'f> {
                 }
                 Some(bad @ Item::Bad { .. }) => bad,
             };
-            if doubts > 0 {
+            if rereads > 0 {
                 // A writer may have been writing this frame. Real corruption persists on a second
                 // read.
-                doubts -= 1;
+                rereads -= 1;
                 if !matches!(self.scanner(at)?.next()?, Some(Item::Bad { .. })) {
                     scanner = self.scanner(at)?;
                     continue;
@@ -338,9 +338,9 @@ impl<'f> FrameWalk<'f> {
             }
             let Some(hole) = self.hole(bad)? else { continue };
             let offset = hole.offset + hole.size;
-            visit(Piece::Hole(Box::new(hole)))?;
+            visit(RawPart::Hole(Box::new(hole)))?;
             if scanner.offset() > offset {
-                visit(Piece::Unused { offset, size: scanner.offset() - offset })?;
+                visit(RawPart::Unused { offset, size: scanner.offset() - offset })?;
             }
         }
     }
@@ -351,16 +351,17 @@ impl<'f> FrameWalk<'f> {
 
     /// Classifies trailing zeros: they are unused space, unless a promise or the recovered end
     /// covers them.
-    fn zeros(&self, offset: u64, end: u64) -> Piece<'static> {
-        if self.promised <= offset && !self.settled {
-            return Piece::Unused { offset, size: end - offset };
+    fn zeros(&self, offset: u64, end: u64) -> RawPart<'static> {
+        if self.promised <= offset && !self.has_recovered_end {
+            return RawPart::Unused { offset, size: end - offset };
         }
-        let end_of = if self.settled { "its recovered end" } else { "the end of what was synced" };
+        let end_of =
+            if self.has_recovered_end { "its recovered end" } else { "the end of what was synced" };
         let mut hole =
             hole(self.file, self.kind, HoleClass::ZeroFilled, (offset, end - offset), "zeros");
-        let upto = if self.settled { self.end } else { self.promised };
+        let upto = if self.has_recovered_end { self.end } else { self.promised };
         hole.finding.why = format!("{end_of} is {upto:#x}");
-        Piece::Hole(Box::new(hole))
+        RawPart::Hole(Box::new(hole))
     }
 
     /// Classifies an unreadable region. If no frame follows, the region ends at its last non-zero
@@ -393,7 +394,7 @@ impl<'f> FrameWalk<'f> {
         if self.finished {
             why.push("it lies after the end of a finished log".to_owned());
         }
-        if self.settled {
+        if self.has_recovered_end {
             why.push(format!("recovery found the log whole up to {:#x}", self.end));
         }
         let end = if is_last { data_end.max(offset) } else { end };
@@ -463,3 +464,7 @@ fn crc_of(file: &dyn File, mut from: u64, to: u64) -> Result<Option<u32>> {
     }
     Ok(Some(hasher.finalize()))
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::FileExpectation as Expect;

@@ -8,7 +8,9 @@ pub mod story;
 pub mod summary;
 
 use super::finding::{Code, Finding};
-use super::frames::{self, Expect, FilePart, FrameReport, Hole, HoleClass, Piece, RawFrame};
+use super::frames::{
+    self, FileExpectation, FilePart, FrameReport, Hole, HoleClass, RawFrame, RawPart,
+};
 use crate::error::{Error, Result};
 use crate::format::edit::Edit;
 use crate::format::frame::FrameKind;
@@ -69,17 +71,17 @@ pub struct ManifestTotals {
 /// Reads a manifest, calling `visit` with each part of it.
 pub fn read_manifest<E: From<Error>>(
     file: &dyn File,
-    expect: &Expect,
+    expect: &FileExpectation,
     visit: &mut dyn FnMut(ManifestItem<'_>) -> Result<(), E>,
 ) -> Result<ManifestTotals, E> {
     let mut totals = ManifestTotals::default();
-    frames::walk(file, FileKind::Manifest, expect, &mut |piece| {
-        let item = match piece {
-            Piece::Header(header) => {
+    frames::walk(file, FileKind::Manifest, expect, &mut |part| {
+        let item = match part {
+            RawPart::Header(header) => {
                 totals.header = header.header;
                 ManifestItem::Header(header)
             }
-            Piece::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
+            RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
                 let (edit, damage) = match decode(kind, payload) {
                     Ok(edit) => (Some(edit), None),
                     Err(reason) => (None, Some((Code::EditUnreadable, reason))),
@@ -98,12 +100,12 @@ pub fn read_manifest<E: From<Error>>(
                 let edit = ManifestEdit { offset, size, synced_upto, edit, number, damage };
                 ManifestItem::Frame(Box::new(edit))
             }
-            Piece::Hole(hole) => {
+            RawPart::Hole(hole) => {
                 totals.is_partial = true;
                 totals.torn += u64::from(!hole.is_damage());
                 ManifestItem::Hole(hole)
             }
-            Piece::Unused { offset, size } => ManifestItem::Unused { offset, size },
+            RawPart::Unused { offset, size } => ManifestItem::Unused { offset, size },
         };
         totals.damaged += u64::from(item.finding().is_some_and(Finding::is_damage));
         visit(item)
@@ -117,9 +119,9 @@ pub fn read_manifest<E: From<Error>>(
 
 /// Reads a store's manifest and returns its totals and findings. A file that is not a manifest
 /// yields a finding instead of an error.
-pub(super) fn summed_up(
+pub(super) fn read_totals(
     file: &dyn File,
-    expect: &Expect,
+    expect: &FileExpectation,
 ) -> Result<(ManifestTotals, Vec<Finding>)> {
     let mut findings = Vec::new();
     let read = read_manifest(file, expect, &mut |item| {

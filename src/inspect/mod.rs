@@ -90,7 +90,7 @@ fn with_a_bit_flipped<T>(
 }
 
 /// Reads the byte that contains a flipped bit, and returns it with that bit corrected.
-fn flipped_back(file: &dyn File, (offset, bit): (u64, u8)) -> Result<Vec<u8>> {
+fn corrected_byte(file: &dyn File, (offset, bit): (u64, u8)) -> Result<Vec<u8>> {
     let mut byte = [0];
     file.read_at(&mut byte, offset)?;
     Ok(vec![byte[0] ^ 1 << bit])

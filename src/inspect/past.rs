@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::follow::open_log;
-use super::frames::Expect;
-use super::manifest::history::{ManifestHistory, Moment};
-use super::view::{StoreLog, View};
+use super::frames::FileExpectation;
+use super::manifest::history::{HistoryEvent, ManifestHistory};
+use super::view::{StoreLog, StoreView};
 use super::wal::{LogItem, LogRecord, read_log};
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
@@ -19,7 +19,7 @@ use crate::vfs::Vfs;
 
 /// The WALs of a store, and the write times of its operations.
 #[derive(Debug)]
-pub struct Past {
+pub struct LogHistory {
     /// The write times: accurate to the second for operations in WALs, coarser for older
     /// operations.
     pub timeline: Timeline,
@@ -41,34 +41,34 @@ pub struct PastLog {
     pub is_whole: bool,
 }
 
-impl Past {
+impl LogHistory {
     /// Reads all WALs once. Problems in them are not reported here.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn of(vfs: &dyn Vfs, view: &View) -> Result<Past> {
+    pub fn of(vfs: &dyn Vfs, view: &StoreView) -> Result<LogHistory> {
         let timeline = view.state.as_ref().map(|state| state.timeline.clone()).unwrap_or_default();
-        let mut past = Past { timeline, logs: Vec::new() };
+        let mut history = LogHistory { timeline, logs: Vec::new() };
         for log in old_logs(vfs, view)?.into_iter().chain(view.logs.iter().cloned()) {
-            let (seqnos, is_whole) = past.read(&log)?.unwrap_or_default();
-            past.logs.push(PastLog { log, seqnos, is_whole });
+            let (seqnos, is_whole) = history.read(&log)?.unwrap_or_default();
+            history.logs.push(PastLog { log, seqnos, is_whole });
         }
-        Ok(past)
+        Ok(history)
     }
 
     fn read(&mut self, log: &StoreLog) -> Result<Option<(Option<RangeInclusive<SeqNo>>, bool)>> {
-        let mut stretches: Vec<TimedRun> = Vec::new();
+        let mut runs: Vec<TimedRun> = Vec::new();
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
             if let LogItem::Frame(frame) = item
                 && let (LogRecord::Batch(batch, count @ 1..), Some(period)) =
                     (frame.content, frame.written)
             {
                 let (first, last) = (batch.first, batch.first.plus(count - 1));
-                match stretches.last_mut() {
+                match runs.last_mut() {
                     // An out-of-order batch is corruption, so ignore it.
                     Some(before) if first <= before.last => {}
                     Some(before) if before.period == period => before.last = last,
-                    _ => stretches.push(TimedRun { first, last, period }),
+                    _ => runs.push(TimedRun { first, last, period }),
                 }
             }
             Ok(())
@@ -77,7 +77,7 @@ impl Past {
         if !(log.is_live || log.expect.end.is_some() || totals.is_ended) {
             return Ok(None);
         }
-        stretches.into_iter().for_each(|it| self.timeline.set(it));
+        runs.into_iter().for_each(|it| self.timeline.set(it));
         let seqnos = totals.prefix.seqnos.map(|(first, last, _)| first..=last);
         Ok(Some((seqnos, totals.damaged == 0 && totals.ending(&log.expect).is_whole())))
     }
@@ -87,7 +87,7 @@ impl Past {
 ///
 /// # Errors
 /// [`Error::Io`].
-pub fn old_logs(vfs: &dyn Vfs, view: &View) -> Result<Vec<StoreLog>> {
+pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     let store = view.state.as_ref().and_then(|state| Some(state.store.as_ref()?.id));
     let (mut logs, mut others) = (Vec::new(), view.others());
     others.sort();
@@ -104,15 +104,20 @@ pub fn old_logs(vfs: &dyn Vfs, view: &View) -> Result<Vec<StoreLog>> {
         };
         let header = record::readable(record::read_header(&*file, FileKind::Wal))?;
         if header.zip(store).is_none_or(|(header, store)| header.store == store) {
-            logs.push(StoreLog { number, file, expect: Expect::default(), is_live: false });
+            logs.push(StoreLog {
+                number,
+                file,
+                expect: FileExpectation::default(),
+                is_live: false,
+            });
         }
     }
     if logs.is_empty() {
         return Ok(logs);
     }
     let mut ends = BTreeMap::new();
-    ManifestHistory::of_store(vfs, &view.dir)?.read::<Error>(&mut |moment| {
-        if let Moment::Edit(applied) = moment {
+    ManifestHistory::of_store(vfs, &view.dir)?.read::<Error>(&mut |event| {
+        if let HistoryEvent::Edit(applied) = event {
             ends.extend(applied.edit.logs_ended.iter().copied());
         }
         Ok(())
@@ -120,3 +125,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &View) -> Result<Vec<StoreLog>> {
     logs.iter_mut().for_each(|log| log.expect.end = ends.get(&log.number).copied());
     Ok(logs)
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::LogHistory as Past;

@@ -106,7 +106,7 @@ impl<'v, E> RegionWriter<'v, E> {
     pub(super) fn tagged(
         &mut self,
         bytes: &[u8],
-        tell: impl Fn(u8, &[u8]) -> (String, String),
+        describe: impl Fn(u8, &[u8]) -> (String, String),
     ) -> Result<(), E> {
         let mut cursor = ByteReader::new(bytes);
         while !cursor.is_empty() {
@@ -114,7 +114,7 @@ impl<'v, E> RegionWriter<'v, E> {
             let Some((tag, content)) = cursor.field() else {
                 return self.damaged((bytes.len() - start) as u64, "not a field");
             };
-            let (name, value) = tell(tag, content);
+            let (name, value) = describe(tag, content);
             let head = cursor.position() - start - content.len();
             self.field(1, format!("tag of {name}"), tag)?;
             self.field(head - 1, format!("length of {name}"), content.len())?;
@@ -124,7 +124,7 @@ impl<'v, E> RegionWriter<'v, E> {
     }
 }
 
-pub(super) fn shown(bytes: &[u8]) -> String {
+pub(super) fn preview(bytes: &[u8]) -> String {
     match bytes.split_at_checked(SHOWN_MAX) {
         Some((start, rest)) if !rest.is_empty() => {
             format!("\"{}\" and {} bytes more", start.escape_ascii(), rest.len())

@@ -21,7 +21,7 @@ impl ReopenedFile {
         Ok(ReopenedFile { vfs: Arc::clone(vfs), path: file.path().to_owned(), size: file.size()? })
     }
 
-    fn refuse(&self) -> Result<()> {
+    fn reject_write(&self) -> Result<()> {
         Err(Error::io("write", &self.path, io::ErrorKind::PermissionDenied.into()))
     }
 }
@@ -39,15 +39,15 @@ impl File for ReopenedFile {
     }
 
     fn write_at(&self, _: &[u8], _: u64) -> Result<()> {
-        self.refuse()
+        self.reject_write()
     }
 
     fn allocate(&self, _: u64, _: Fill) -> Result<()> {
-        self.refuse()
+        self.reject_write()
     }
 
     fn sync(&self) -> Result<()> {
-        self.refuse()
+        self.reject_write()
     }
 
     fn size(&self) -> Result<u64> {

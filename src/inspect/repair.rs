@@ -53,7 +53,7 @@ use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
 pub use older::LostKey;
-use survey::Surveyed;
+use survey::SurveyedTable;
 
 /// The actions that a repair would take, and the data that it would lose.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ pub struct RepairPlan {
     pub steps: Vec<RepairStep>,
     /// The data that cannot be saved.
     pub losses: Vec<Loss>,
-    recipe: Recipe,
+    build_plan: BuildPlan,
 }
 
 /// The repair action for one file.
@@ -160,11 +160,11 @@ pub struct Repaired {
 }
 
 #[derive(Debug, Default)]
-struct Recipe {
+struct BuildPlan {
     units: Vec<MergeUnit>,
-    lost: Vec<older::LostKeys>,
+    lost: Vec<older::LostRange>,
     /// The view in which to search for the lost keys.
-    view: Option<super::view::View>,
+    view: Option<super::view::StoreView>,
     logs: Vec<logs::LogPart>,
     /// All operations up to this sequence number are in SSTables.
     in_tables: SeqNo,
@@ -172,14 +172,14 @@ struct Recipe {
     next_file: FileNumber,
     counters: super::Counters,
     /// Whether the store was created before keyspaces existed.
-    is_older: bool,
+    predates_keyspaces: bool,
 }
 
 /// A group of SSTables that becomes one sorted run in a level.
 #[derive(Debug)]
 struct MergeUnit {
     level: Level,
-    tables: Vec<Surveyed>,
+    tables: Vec<SurveyedTable>,
     /// The range tombstones that the manifest records for a lost SSTable.
     ranges: Arc<[RangeTombstone]>,
 }
@@ -187,7 +187,7 @@ struct MergeUnit {
 impl MergeUnit {
     /// Whether the unit is a single intact SSTable, which is copied unchanged.
     fn is_copy(&self) -> bool {
-        matches!(self.tables.as_slice(), [table] if table.is_sound)
+        matches!(self.tables.as_slice(), [table] if table.is_intact)
     }
 }
 
@@ -223,7 +223,7 @@ impl RepairPlan {
         leaves_out: bool,
         visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
     ) -> Result<Repaired, E> {
-        build::build(&self.recipe, vfs, out, runtime, leaves_out, visit)
+        build::build(&self.build_plan, vfs, out, runtime, leaves_out, visit)
     }
 }
 
@@ -234,36 +234,40 @@ impl RepairPlan {
 /// later format version; [`crate::Error::Io`] when the directory cannot be read. An unreadable part
 /// of a file is treated as corruption.
 pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Result<RepairPlan> {
-    let mut stock = stock::take(&lenient::Lenient { vfs, mends: false }, dir)?;
+    let mut inventory = stock::take(&lenient::LenientVfs { vfs, corrects_flips: false }, dir)?;
     let mut plan = RepairPlan {
         dir: dir.to_owned(),
-        store: stock.store,
-        findings: stock.view.findings.clone(),
+        store: inventory.store,
+        findings: inventory.view.findings.clone(),
         steps: Vec::new(),
-        losses: stock.losses(),
-        recipe: std::mem::take(&mut stock.recipe),
+        losses: inventory.losses(),
+        build_plan: std::mem::take(&mut inventory.build_plan),
     };
     // Only CURRENT and manifests have no extension.
-    let damaged = stock.view.findings.iter().filter(|found| found.is_damage());
+    let damaged = inventory.view.findings.iter().filter(|found| found.is_damage());
     let paths = damaged.map(|found| &found.path).filter(|path| *path != dir);
     for path in paths.filter(|path| path.extension().is_none()).collect::<BTreeSet<_>>() {
         let why = "from the tables and what edits can be read";
         plan.step(RepairAction::Rebuild, path, None, why);
     }
-    plan.tables(&stock, progress)?;
-    let has_state = stock.has_state();
-    plan.logs(stock.logs, has_state, progress)?;
-    for path in stock.strays {
+    plan.tables(&inventory, progress)?;
+    let has_state = inventory.has_state();
+    plan.logs(inventory.logs, has_state, progress)?;
+    for path in inventory.strays {
         plan.step(RepairAction::LeaveOut, &path, None, "it does not count");
     }
-    plan.recipe.view = Some(plan.as_repaired(stock.view));
+    plan.build_plan.view = Some(plan.as_repaired(inventory.view));
     Ok(plan)
 }
 
 impl RepairPlan {
-    fn tables(&mut self, stock: &stock::Stock, progress: &mut dyn FnMut(&Path)) -> Result<()> {
+    fn tables(
+        &mut self,
+        inventory: &stock::RepairInventory,
+        progress: &mut dyn FnMut(&Path),
+    ) -> Result<()> {
         let mut surveyed = Vec::new();
-        for table in &stock.view.tables {
+        for table in &inventory.view.tables {
             progress(table.path());
             let survey = survey::survey(table)?;
             self.findings.extend(survey.findings);
@@ -275,7 +279,7 @@ impl RepairPlan {
             self.losses.extend(survey.losses);
             surveyed.extend(survey.found);
         }
-        let state = stock.view.state.as_ref();
+        let state = inventory.view.state.as_ref();
         if let Some(state) = state {
             let left: BTreeSet<_> = surveyed.iter().map(|table| table.meta.number).collect();
             let units = surveyed.into_iter().map(|table| {
@@ -286,20 +290,20 @@ impl RepairPlan {
             let gone = gone.map(|(level, meta)| (level, Arc::clone(&meta.ranges.tombstones)));
             let gone = gone.filter(|(_, ranges)| !ranges.is_empty());
             let gone = gone.map(|(level, ranges)| MergeUnit { level, tables: Vec::new(), ranges });
-            self.recipe.units = units.chain(gone).collect();
+            self.build_plan.units = units.chain(gone).collect();
         } else {
-            self.arrange(surveyed, stock);
+            self.arrange(surveyed, inventory);
         }
-        self.recipe.lost = self.lost_keys(state, &stock.view.tables);
-        for unit in &self.recipe.units {
-            for Surveyed { table, meta, is_sound, is_mended, .. } in &unit.tables {
-                self.recipe.in_tables = self.recipe.in_tables.max(meta.max_seqno);
+        self.build_plan.lost = self.lost_ranges(state, &inventory.view.tables);
+        for unit in &self.build_plan.units {
+            for SurveyedTable { table, meta, is_intact, is_patched, .. } in &unit.tables {
+                self.build_plan.in_tables = self.build_plan.in_tables.max(meta.max_seqno);
                 let (action, why) = match unit.tables.len() {
-                    1 if *is_sound && *is_mended => (
+                    1 if *is_intact && *is_patched => (
                         RepairAction::Copy,
                         "mended: its checksums prove what was there".to_owned(),
                     ),
-                    1 if *is_sound => (RepairAction::Copy, String::new()),
+                    1 if *is_intact => (RepairAction::Copy, String::new()),
                     1 => (RepairAction::Rewrite, "from what can be read of it".to_owned()),
                     count => (RepairAction::Merge, format!("{count} tables share keys and times")),
                 };
@@ -311,13 +315,13 @@ impl RepairPlan {
     }
 
     /// Assigns the SSTables to levels when there is no trusted manifest.
-    fn arrange(&mut self, surveyed: Vec<Surveyed>, stock: &stock::Stock) {
+    fn arrange(&mut self, surveyed: Vec<SurveyedTable>, inventory: &stock::RepairInventory) {
         let mut tables = Vec::new();
         for table in surveyed {
-            let why = if stock.history.removed.contains(&table.meta.number) {
-                self.recipe.in_tables = self.recipe.in_tables.max(table.meta.max_seqno);
+            let why = if inventory.history.removed.contains(&table.meta.number) {
+                self.build_plan.in_tables = self.build_plan.in_tables.max(table.meta.max_seqno);
                 "an edit removed it"
-            } else if table.ingest.is_some_and(|ingest| stock.unfinished.contains(&ingest)) {
+            } else if table.ingest.is_some_and(|ingest| inventory.unfinished.contains(&ingest)) {
                 "it was not committed"
             } else {
                 tables.push(Some(table));
@@ -330,7 +334,7 @@ impl RepairPlan {
         let metas: Vec<_> = tables.iter().flatten().map(|table| &table.meta).collect();
         for (level, merged) in arrange::arrange(&metas) {
             let tables = merged.iter().filter_map(|index| tables[*index].take()).collect();
-            self.recipe.units.push(MergeUnit { level, tables, ranges: Arc::default() });
+            self.build_plan.units.push(MergeUnit { level, tables, ranges: Arc::default() });
         }
     }
 
@@ -351,21 +355,21 @@ impl RepairPlan {
         progress: &mut dyn FnMut(&Path),
     ) -> Result<()> {
         for part in &mut parts {
-            self.findings.extend(logs::mend(&mut part.log)?);
+            self.findings.extend(logs::correct_flips(&mut part.log)?);
         }
-        logs::share_out(&mut parts)?;
+        logs::resolve_overlaps(&mut parts)?;
         // Without a manifest, the last flushed sequence number is unknown: a compaction may have
         // dropped that operation.
-        let mut expected = has_state.then(|| self.recipe.in_tables.plus(1));
-        let mut broken_off = None;
+        let mut expected = has_state.then(|| self.build_plan.in_tables.plus(1));
+        let mut truncation = None;
         for part in parts {
             progress(part.log.file.path());
-            let survey = logs::survey(&part, self.recipe.in_tables, expected)?;
+            let survey = logs::survey(&part, self.build_plan.in_tables, expected)?;
             if survey.first.is_some() {
                 // Operations missing before this WAL are reported as a separate loss.
-                broken_off = None;
+                truncation = None;
             }
-            broken_off = survey.broken_off.or(broken_off);
+            truncation = survey.truncation.or(truncation);
             expected = survey.next.max(expected);
             self.findings.extend(survey.findings);
             self.losses.extend(survey.losses);
@@ -378,9 +382,9 @@ impl RepairPlan {
                 ),
             };
             self.step(action, part.log.file.path(), level, why);
-            self.recipe.logs.push(part);
+            self.build_plan.logs.push(part);
         }
-        self.losses.extend(broken_off);
+        self.losses.extend(truncation);
         Ok(())
     }
 }

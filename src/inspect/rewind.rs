@@ -26,20 +26,20 @@ use serde::Serialize;
 
 use super::finding::Finding;
 use super::manifest::history::ManifestHistory;
-use super::past::Past;
+use super::past::LogHistory;
 use super::versions::{KeyRange, Progress, Versions};
-use super::view::View;
+use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
-use gaps::Outline;
+use gaps::TreeHistory;
 use logs::TrustedLogs;
 use marks::KeyMarks;
-use proof::{Held, Hindsight, TableSet};
+use proof::{PastValue, RewindContext, TableSet};
 use reader::{KeyReader, SeenVersion};
 
-pub use copies::Kinship;
+pub use copies::CopyRelation;
 
 /// The keys and the target time of a rewind.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub struct RewindQuery {
 #[derive(Debug)]
 pub enum RewindItem<'a> {
     /// A checkpoint or backup that is not known to share the store's history.
-    Copy(&'a Path, Kinship),
+    Copy(&'a Path, CopyRelation),
     /// A key whose state has changed since the target time, with its proven value from then; `None`
     /// if it was absent.
     Change(&'a [u8], Option<(&'a [u8], Attributes)>),
@@ -126,32 +126,36 @@ pub type RewindVisitor<'v, E> = dyn FnMut(RewindItem<'_>) -> Result<(), E> + 'v;
 /// manifest is unreliable; [`Error::Moved`] if a WAL changed while it was read.
 pub fn rewind<E: From<Error>>(
     vfs: &dyn Vfs,
-    (view, past): (&View, &Past),
-    copies: &[View],
-    wanted: &RewindQuery,
+    (view, log_history): (&StoreView, &LogHistory),
+    copies: &[StoreView],
+    query: &RewindQuery,
     visit: &mut RewindVisitor<'_, E>,
 ) -> Result<RewindTotals, E> {
     let mut store = TableSet::of(view)?;
     let history = ManifestHistory::of_store(vfs, &view.dir)?;
-    let outline = Outline::read(&history, store.edits)?;
-    let logs = TrustedLogs::read(view, past, &outline, &wanted.range)?;
-    let (early, late) = (wanted.upto.0, wanted.upto.1.min(logs.last).max(wanted.upto.0));
+    let tree_history = TreeHistory::read(&history, store.edits)?;
+    let logs = TrustedLogs::read(view, log_history, &tree_history, &query.range)?;
+    let (early, late) = (query.upto.0, query.upto.1.min(logs.last).max(query.upto.0));
     if early > logs.last {
         let what = format!("there is no seqno {early} yet; the last is {}", logs.last);
         return Err(Error::InvalidArgument(what).into());
     }
-    let mut sets =
-        copies::nearest(copies, (&store, &outline, &logs, &past.timeline), early, visit)?;
-    store.is_kin = true;
+    let mut sets = copies::nearest(
+        copies,
+        (&store, &tree_history, &logs, &log_history.timeline),
+        early,
+        visit,
+    )?;
+    store.shares_history = true;
     sets.insert(0, store);
 
-    let moments = BTreeSet::from([early, late]).into_iter();
-    let hindsights = moments.map(|at| Hindsight::of(at, &history, &sets, &logs, &wanted.range));
-    let hindsights = hindsights.collect::<Result<_>>()?;
-    let tables = sets.iter().map(|it| Versions::of_tables(it.tables.clone(), wanted.range.clone()));
+    let targets = BTreeSet::from([early, late]).into_iter();
+    let contexts = targets.map(|at| RewindContext::of(at, &history, &sets, &logs, &query.range));
+    let contexts = contexts.collect::<Result<_>>()?;
+    let tables = sets.iter().map(|it| Versions::of_tables(it.tables.clone(), query.range.clone()));
     let tables = tables.collect::<Result<_>>()?;
-    let mut reader = KeyReader::new(tables, logs.runs.iter(), wanted.range.clone(), (early, late))?;
-    let mut rewinder = Rewinder::new(sets, hindsights, &logs, wanted);
+    let mut reader = KeyReader::new(tables, logs.runs.iter(), query.range.clone(), (early, late))?;
+    let mut rewinder = Rewinder::new(sets, contexts, &logs, query);
     loop {
         let more = reader.next()?;
         rewinder.take_findings(&mut reader, visit)?;
@@ -168,11 +172,11 @@ pub fn rewind<E: From<Error>>(
 }
 
 struct Rewinder<'a> {
-    wanted: &'a RewindQuery,
+    query: &'a RewindQuery,
     /// The store's SSTables, followed by the SSTables of each copy.
     sets: Vec<TableSet>,
     /// One context for each bound of the target time, or a single context if the bounds are equal.
-    hindsights: Vec<Hindsight>,
+    contexts: Vec<RewindContext>,
     /// The range tombstones that are in effect now.
     deleted_now: KeyMarks,
     /// The unreported corruption in live WALs, and whether there was any. If there was, the current
@@ -184,15 +188,15 @@ struct Rewinder<'a> {
 impl<'a> Rewinder<'a> {
     fn new(
         sets: Vec<TableSet>,
-        hindsights: Vec<Hindsight>,
+        contexts: Vec<RewindContext>,
         logs: &TrustedLogs,
-        wanted: &'a RewindQuery,
+        query: &'a RewindQuery,
     ) -> Rewinder<'a> {
         let unflushed = logs.tombstones.iter().filter(|it| it.seqno > sets[0].upto);
         let deleted_now = KeyMarks::of(sets[0].tombstones().chain(unflushed), SeqNo::MAX);
         let log_damage = (logs.damage.clone(), !logs.damage.is_empty());
         let totals = RewindTotals::default();
-        Rewinder { wanted, sets, hindsights, deleted_now, log_damage, totals }
+        Rewinder { query, sets, contexts, deleted_now, log_damage, totals }
     }
 
     fn take_findings<E>(
@@ -214,14 +218,15 @@ impl<'a> Rewinder<'a> {
         versions: &[SeenVersion],
         visit: &mut RewindVisitor<'_, E>,
     ) -> Result<(), E> {
-        let now_ms = self.wanted.now_ms;
+        let now_ms = self.query.now_ms;
         let unexpired = |value: &(&[u8], Attributes)| !value.1.is_expired(now_ms);
         let in_tables = self.sets[0].upto;
         let is_read = |it: &&SeenVersion| it.set.map_or(it.seqno > in_tables, |set| set == 0);
-        let now = Held::newest(versions.iter().filter(is_read), self.deleted_now.at(key));
+        let now = PastValue::newest(versions.iter().filter(is_read), self.deleted_now.at(key));
         let now = now.value.filter(unexpired);
-        let is_same = |then: Option<_>| then.filter(unexpired) == now && !self.is_now_lost(key);
-        match self.then(key, versions) {
+        let is_same =
+            |then: Option<_>| then.filter(unexpired) == now && !self.is_current_value_unknown(key);
+        match self.value_at_target(key, versions) {
             Ok(then) if is_same(then.value) => {
                 self.totals.unchanged += u64::from(now.is_some());
                 self.totals.expired += u64::from(now.is_none() && then.value.is_some());
@@ -233,7 +238,7 @@ impl<'a> Rewinder<'a> {
                 visit(RewindItem::Change(key, then.value))
             }
             Err(why) => {
-                let guess = self.hindsights[0].guess(key, versions);
+                let guess = self.contexts[0].guess(key, versions);
                 let guess = guess.filter(|it| unexpired(it) && !is_same(Some(*it)));
                 self.totals.unknown += 1;
                 self.totals.guesses += u64::from(guess.is_some());
@@ -243,17 +248,21 @@ impl<'a> Rewinder<'a> {
     }
 
     /// Whether corruption makes the key's current value unknown.
-    fn is_now_lost(&self, key: &[u8]) -> bool {
+    fn is_current_value_unknown(&self, key: &[u8]) -> bool {
         self.log_damage.1 || self.sets[0].is_damaged(key)
     }
 
     /// Returns the key's state at the target time, if it is proven to be the same between both
     /// bounds of that time.
-    fn then<'v>(&self, key: &[u8], versions: &'v [SeenVersion]) -> Result<Held<'v>, Uncertainty> {
-        let is_damaged = || self.sets.iter().any(|set| set.is_kin && set.is_damaged(key));
+    fn value_at_target<'v>(
+        &self,
+        key: &[u8],
+        versions: &'v [SeenVersion],
+    ) -> Result<PastValue<'v>, Uncertainty> {
+        let is_damaged = || self.sets.iter().any(|set| set.shares_history && set.is_damaged(key));
         let why = || if is_damaged() { Uncertainty::Damaged } else { Uncertainty::Dropped };
-        let proven = |at: &Hindsight| at.proven(key, versions, &self.sets).ok_or_else(why);
-        let [early, late] = &self.hindsights[..] else { return proven(&self.hindsights[0]) };
+        let proven = |at: &RewindContext| at.proven(key, versions, &self.sets).ok_or_else(why);
+        let [early, late] = &self.contexts[..] else { return proven(&self.contexts[0]) };
         let last = proven(late)?;
         if last.value.is_some() {
             return if last.seqno <= early.at { Ok(last) } else { Err(Uncertainty::Timing) };
@@ -265,17 +274,17 @@ impl<'a> Rewinder<'a> {
     /// Reports the ranges in which a key without any version cannot be proven absent. The result
     /// can change only where one of the `KeyMarks` changes.
     fn ranges<E>(&mut self, visit: &mut RewindVisitor<'_, E>) -> Result<(), E> {
-        let range = &self.wanted.range;
-        let marks = self.hindsights.iter().flat_map(Hindsight::marks);
+        let range = &self.query.range;
+        let marks = self.contexts.iter().flat_map(RewindContext::marks);
         let marks = marks.chain(self.sets.iter().map(|set| &set.damaged));
         let mut starts: BTreeSet<&[u8]> = marks.flat_map(KeyMarks::starts).collect();
         starts.insert(range.from.as_deref().unwrap_or_default());
-        let doubt = |key: &[u8]| match self.is_now_lost(key) {
+        let uncertainty = |key: &[u8]| match self.is_current_value_unknown(key) {
             true => Some(Uncertainty::Damaged),
-            false => self.then(key, &[]).err(),
+            false => self.value_at_target(key, &[]).err(),
         };
         let inside = starts.into_iter().filter(|key| range.contains(key));
-        let mut steps: Vec<_> = inside.map(|key| (key, doubt(key))).collect();
+        let mut steps: Vec<_> = inside.map(|key| (key, uncertainty(key))).collect();
         steps.dedup_by_key(|(_, why)| *why);
         let mut count = 0;
         for (index, (from, why)) in steps.iter().enumerate() {
@@ -288,3 +297,7 @@ impl<'a> Rewinder<'a> {
         Ok(())
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::CopyRelation as Kinship;

@@ -12,7 +12,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::frames::{Expect, FileHeader};
+use super::frames::{FileExpectation, FileHeader};
 use super::store::number_of;
 use super::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
 use crate::error::{Error, Result};
@@ -64,7 +64,7 @@ impl Salvaged {
 /// As [`read_log`]; errors of the new file; [`Error::InvalidArgument`] when `good` exists.
 pub fn salvage<E: From<Error>>(
     bad: &dyn File,
-    expect: &Expect,
+    expect: &FileExpectation,
     good: Option<(&dyn Vfs, &Path)>,
     visit: &mut dyn FnMut(&LogItem<'_>) -> Result<(), E>,
 ) -> Result<Salvaged, E> {
@@ -77,7 +77,7 @@ pub fn salvage<E: From<Error>>(
             salvaged: Salvaged::default(),
         };
         let found = read_log(bad, expect, &mut |item| {
-            salvage.take(&item)?;
+            salvage.add_item(&item)?;
             visit(&item)
         })?;
         salvage.end(found).map_err(E::from)
@@ -150,7 +150,7 @@ struct Salvage<'f> {
 }
 
 impl Salvage<'_> {
-    fn take(&mut self, item: &LogItem<'_>) -> Result<()> {
+    fn add_item(&mut self, item: &LogItem<'_>) -> Result<()> {
         match item {
             LogItem::Header(header) => self.header(header),
             LogItem::Hole(hole) => self.leave_out(hole.offset, hole.size, hole.is_damage()),

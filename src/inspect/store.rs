@@ -7,8 +7,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::finding::{Code, Finding};
-use super::frames::Expect;
-use super::manifest::{ManifestTotals, summed_up};
+use super::frames::FileExpectation;
+use super::manifest::{ManifestTotals, read_totals};
 use crate::error::{Error, Result};
 use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::names::{self, FileName};
@@ -22,7 +22,7 @@ use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::{Access, Vfs, open_if_there};
 
 /// The maximum number of attempts to get two consecutive results that agree.
-const LOOKS_MAX: u32 = 100;
+const ATTEMPTS_MAX: u32 = 100;
 
 /// How long to wait for a writer before the third and each later attempt.
 const PAUSE_US: u64 = 500;
@@ -31,13 +31,13 @@ const HEADER_BYTES: u64 = HEADER_SIZE as u64;
 
 /// The live files of a store.
 #[derive(Debug, Default)]
-pub struct Live {
+pub struct LiveFiles {
     /// The current manifest; the newest one if CURRENT is unreadable.
     pub manifest: Option<PathBuf>,
     /// The WALs' sync promises about the manifest.
-    pub manifest_expect: Expect,
+    pub manifest_expect: FileExpectation,
     /// The WALs, oldest first, each with the manifest's record of it.
-    pub logs: Vec<(PathBuf, Expect)>,
+    pub logs: Vec<(PathBuf, FileExpectation)>,
     /// The SSTables in tree order, with their levels if the manifest was read.
     pub tables: Vec<(PathBuf, Option<Level>)>,
     /// The manifest's state; none if the manifest is unreliable.
@@ -123,37 +123,37 @@ pub(super) fn manifest_numbers(names: &[String]) -> Vec<FileNumber> {
 /// [`Error::NoStore`] when the directory has no store files, or holds another program's database;
 /// [`Error::Moved`] when no two consecutive reads agreed; [`Error::Unsupported`] for a later format
 /// version; [`Error::Io`].
-pub fn live(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
-    confirmed(dir, || look(vfs, dir), |live| &live.findings)
+pub fn live(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
+    retry_until_stable(dir, || read_live_files(vfs, dir), |live| &live.findings)
 }
 
 /// Repeats `attempt` until it has no findings or two consecutive attempts agree, since a writer may
 /// be active.
-pub(super) fn confirmed<T>(
+pub(super) fn retry_until_stable<T>(
     dir: &Path,
-    mut look: impl FnMut() -> Result<T>,
-    wrong: impl Fn(&T) -> &[Finding],
+    mut attempt: impl FnMut() -> Result<T>,
+    findings_of: impl Fn(&T) -> &[Finding],
 ) -> Result<T> {
     let mut before = None;
-    for _ in 0..LOOKS_MAX {
-        let found = look()?;
-        let doubts = wrong(&found);
-        if doubts.is_empty() || before.as_deref() == Some(doubts) {
+    for _ in 0..ATTEMPTS_MAX {
+        let found = attempt()?;
+        let findings = findings_of(&found);
+        if findings.is_empty() || before.as_deref() == Some(findings) {
             return Ok(found);
         }
         if before.is_some() {
             // The writer may be waiting for this CPU.
             ThreadRuntime::default().sleep_us(PAUSE_US);
         }
-        before = Some(doubts.to_vec());
+        before = Some(findings.to_vec());
     }
     Err(Error::Moved { path: dir.to_owned() })
 }
 
-fn look(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
+fn read_live_files(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
     let found = by_name(vfs, dir)?;
     match record::read_current(vfs, dir) {
-        Ok(Some(number)) => named(vfs, dir, number, found),
+        Ok(Some(number)) => from_manifest(vfs, dir, number, found),
         Ok(None)
             if found.manifest.is_none() && found.logs.is_empty() && found.tables.is_empty() =>
         {
@@ -162,11 +162,15 @@ fn look(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
         }
         Ok(None) => {
             let what = "it is missing, but there are files of a store";
-            Ok(found.but(Finding::new(Code::CurrentMissing, dir.join(names::CURRENT), what)))
+            Ok(found.with_finding(Finding::new(
+                Code::CurrentMissing,
+                dir.join(names::CURRENT),
+                what,
+            )))
         }
         Err(Error::Corruption(damage)) => {
             let finding = Finding::new(Code::CurrentDamaged, damage.path, damage.detail);
-            Ok(found.but(finding.at(0, names::CURRENT_SIZE)))
+            Ok(found.with_finding(finding.at(0, names::CURRENT_SIZE)))
         }
         Err(error) => Err(error),
     }
@@ -178,15 +182,15 @@ pub(super) fn list(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Selects all WALs and SSTables and the newest manifest, using only their file names.
-pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
-    let mut live = Live::default();
+pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
+    let mut live = LiveFiles::default();
     let mut numbered: Vec<(FileName, String)> =
         list(vfs, dir)?.into_iter().map(|name| (names::parse(&name), name)).collect();
     numbered.sort();
     for (parsed, name) in numbered {
         let path = dir.join(name);
         match parsed {
-            FileName::Log(_) => live.logs.push((path, Expect::default())),
+            FileName::Log(_) => live.logs.push((path, FileExpectation::default())),
             FileName::Table(_) => live.tables.push((path, None)),
             FileName::Manifest(_) => live.manifest = Some(path),
             _ => {}
@@ -195,16 +199,16 @@ pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<Live> {
     Ok(live)
 }
 
-impl Live {
+impl LiveFiles {
     /// Whether this WAL, SSTable or manifest is one of the live files.
-    pub(crate) fn names(&self, path: &Path) -> bool {
+    pub(crate) fn contains(&self, path: &Path) -> bool {
         self.logs.iter().any(|(log, _)| log == path)
             || self.tables.iter().any(|(table, _)| table == path)
             || self.manifest.as_deref() == Some(path)
     }
 
     /// Adds a finding that explains why the files were selected by name.
-    fn but(mut self, finding: Finding) -> Live {
+    fn with_finding(mut self, finding: Finding) -> LiveFiles {
         self.findings.push(finding);
         self
     }
@@ -212,22 +216,29 @@ impl Live {
 
 /// Returns the files that manifest `number` references. If that manifest is unreliable, returns the
 /// files in `found`, which were selected by name.
-pub(super) fn named(vfs: &dyn Vfs, dir: &Path, number: FileNumber, found: Live) -> Result<Live> {
+pub(super) fn from_manifest(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    number: FileNumber,
+    found: LiveFiles,
+) -> Result<LiveFiles> {
     let path = dir.join(names::manifest(number));
-    let logs = Witness::all(vfs, &found.logs);
+    let logs = WalEvidence::all(vfs, &found.logs);
     let Some(file) = open_if_there(vfs, &path)? else {
-        let finding = missing(vfs, dir, path, &logs)?;
-        return Ok(found.but(finding));
+        let finding = missing_manifest_finding(vfs, dir, path, &logs)?;
+        return Ok(found.with_finding(finding));
     };
-    let (mut read, mut findings) = summed_up(&*file, &Expect::default())?;
+    let (mut read, mut findings) = read_totals(&*file, &FileExpectation::default())?;
     if let Some(header) = read.header.filter(|header| header.number != number) {
         let what = format!("its header says that it is manifest {}", header.number);
-        return Ok(found.but(Finding::new(Code::ManifestOlder, path, what).at(0, HEADER_BYTES)));
+        return Ok(
+            found.with_finding(Finding::new(Code::ManifestOlder, path, what).at(0, HEADER_BYTES))
+        );
     }
-    if let Some(finding) = stranger(vfs, dir, &path, &read, &logs) {
-        return Ok(found.but(finding));
+    if let Some(finding) = check_manifest_owner(vfs, dir, &path, &read, &logs) {
+        return Ok(found.with_finding(finding));
     }
-    let promise = read.header.and_then(|header| Witness::promise(&logs, header.store));
+    let promise = read.header.and_then(|header| WalEvidence::promise(&logs, header.store));
     if let Some((newer, _)) = promise.filter(|(newer, _)| *newer > number) {
         let (path, what) = if vfs.exists(&dir.join(names::manifest(newer)))? {
             let what = format!("it names manifest {number}, but a log knows of the newer {newer}");
@@ -235,24 +246,29 @@ pub(super) fn named(vfs: &dyn Vfs, dir: &Path, number: FileNumber, found: Live) 
         } else {
             (path, format!("a log knows of the newer manifest {newer}"))
         };
-        return Ok(found.but(Finding::new(Code::ManifestOlder, path, what)));
+        return Ok(found.with_finding(Finding::new(Code::ManifestOlder, path, what)));
     }
     let promised = promise.filter(|(manifest, _)| *manifest == number).map_or(0, |(_, upto)| upto);
-    let expect = Expect { promised, size: promised, ..Expect::default() };
+    let expect = FileExpectation { promised, size: promised, ..FileExpectation::default() };
     if promised > read.state_end {
         // The promised edits were either written after the first read or lost, so read again.
-        (read, findings) = summed_up(&*file, &expect)?;
+        (read, findings) = read_totals(&*file, &expect)?;
     }
     let live = match read.damaged {
         0 => of_state(dir, path, read.state),
-        _ => Live { manifest: Some(path), ..found },
+        _ => LiveFiles { manifest: Some(path), ..found },
     };
-    Ok(Live { manifest_expect: expect, findings, ..live })
+    Ok(LiveFiles { manifest_expect: expect, findings, ..live })
 }
 
 /// Returns the finding for a CURRENT that points to a missing manifest. If the WALs reference a
 /// manifest that exists, the finding blames CURRENT instead of the manifest.
-fn missing(vfs: &dyn Vfs, dir: &Path, path: PathBuf, logs: &[Witness]) -> Result<Finding> {
+fn missing_manifest_finding(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    path: PathBuf,
+    logs: &[WalEvidence],
+) -> Result<Finding> {
     let known = logs.iter().filter_map(|log| log.promise).map(|(number, _)| number).max();
     if let Some(known) = known
         && vfs.exists(&dir.join(names::manifest(known)))?
@@ -267,19 +283,19 @@ fn missing(vfs: &dyn Vfs, dir: &Path, path: PathBuf, logs: &[Witness]) -> Result
 
 /// Returns a finding if the manifest belongs to another store: no WAL has its store id, and none of
 /// the SSTables that it references is present.
-fn stranger(
+fn check_manifest_owner(
     vfs: &dyn Vfs,
     dir: &Path,
     path: &Path,
     read: &ManifestTotals,
-    logs: &[Witness],
+    logs: &[WalEvidence],
 ) -> Option<Finding> {
     let header = read.header.filter(|_| read.damaged == 0)?;
     let other = logs.first()?.store;
     if logs.iter().any(|log| log.store == header.store) {
         return None;
     }
-    let is_there = |table: &TableMeta| {
+    let is_present = |table: &TableMeta| {
         let file = vfs.open(&dir.join(names::table(table.number)), Access::Read).ok()?;
         let (footer, _) = table::read_footer(&*file).ok()?;
         (footer.id == table.id).then_some(())
@@ -287,20 +303,20 @@ fn stranger(
     // Without an SSTable to compare with, the WAL could equally be the file from another store.
     let mut tables = read.state.tables().peekable();
     tables.peek()?;
-    if tables.any(|(_, table)| is_there(table).is_some()) {
+    if tables.any(|(_, table)| is_present(table).is_some()) {
         return None;
     }
     let what = format!("it is of store {}, the logs of {other}", header.store);
     Some(Finding::new(Code::ManifestStranger, path, what).at(0, HEADER_BYTES))
 }
 
-fn of_state(dir: &Path, path: PathBuf, state: State) -> Live {
+fn of_state(dir: &Path, path: PathBuf, state: State) -> LiveFiles {
     // The oldest WAL continues after the flushed operations. Newer WALs record their own start.
     let oldest = state.logs.keys().next();
     let first = SeqNo(state.last_seqno.0.saturating_add(1));
     let log = |(number, log): (&FileNumber, &LogState)| {
         let promise = state.log_synced.filter(|(log, _)| log == number);
-        let expect = Expect {
+        let expect = FileExpectation {
             id: Some(log.meta.id),
             size: log.meta.size,
             promised: promise.map_or(0, |(_, upto)| upto),
@@ -311,18 +327,18 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> Live {
     };
     let table =
         |(level, table): (Level, &TableMeta)| (dir.join(names::table(table.number)), Some(level));
-    Live {
+    LiveFiles {
         manifest: Some(path),
         logs: state.logs.iter().map(log).collect(),
         tables: state.tables().map(table).collect(),
         state: Some(state),
-        ..Live::default()
+        ..LiveFiles::default()
     }
 }
 
 /// The facts that a WAL records about its store. Unreferenced WALs are used too, since the manifest
 /// may be an outdated copy. An unreadable WAL is skipped, and its problems are reported elsewhere.
-pub(super) struct Witness {
+pub(super) struct WalEvidence {
     pub(super) store: StoreId,
     /// The newest manifest that the WAL's sync marks mention, and its largest promised offset.
     promise: Option<(FileNumber, u64)>,
@@ -330,22 +346,26 @@ pub(super) struct Witness {
     pub(super) closed: Option<(FileNumber, u64)>,
 }
 
-impl Witness {
-    pub(super) fn all(vfs: &dyn Vfs, logs: &[(PathBuf, Expect)]) -> Vec<Witness> {
-        let witness = |(path, _): &(PathBuf, Expect)| {
+impl WalEvidence {
+    pub(super) fn all(vfs: &dyn Vfs, logs: &[(PathBuf, FileExpectation)]) -> Vec<WalEvidence> {
+        let evidence = |(path, _): &(PathBuf, FileExpectation)| {
             let file = vfs.open(path, Access::Read).ok()?;
             let header = record::read_header(&*file, FileKind::Wal).ok()?;
             let scan = record::scan_log(&*file, &header, None, &mut |_, _, _| Ok(())).ok();
             let closed = scan.as_ref().and_then(|scan| scan.closed.as_ref());
             let closed = closed.map(|close| (close.manifest, close.manifest_synced));
             let promise = scan.and_then(|scan| scan.manifest_promise);
-            Some(Witness { store: header.store, promise, closed })
+            Some(WalEvidence { store: header.store, promise, closed })
         };
-        logs.iter().filter_map(witness).collect()
+        logs.iter().filter_map(evidence).collect()
     }
 
     /// Returns the largest manifest promise in the WALs of `store`.
-    pub(super) fn promise(logs: &[Witness], store: StoreId) -> Option<(FileNumber, u64)> {
+    pub(super) fn promise(logs: &[WalEvidence], store: StoreId) -> Option<(FileNumber, u64)> {
         logs.iter().filter(|log| log.store == store).filter_map(|log| log.promise).max()
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::LiveFiles as Live;

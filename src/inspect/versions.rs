@@ -25,9 +25,9 @@ use super::bytes::ByteSums;
 use super::finding::Finding;
 #[cfg(feature = "cli")]
 use super::foreign::{ForeignStore, versions::ForeignVersions};
-use super::frames::Expect;
+use super::frames::FileExpectation;
 use super::table::TableWalk;
-use super::view::{StoreLog, StoreTable, View};
+use super::view::{StoreLog, StoreTable, StoreView};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::key;
@@ -36,7 +36,7 @@ use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
 use crate::vfs::{File, Vfs, open_if_there};
 
-pub use kinds::{Dead, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
+pub use kinds::{DeadReason, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
 
 /// Selects the versions to iterate over.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +63,7 @@ pub struct Versions {
     source: Option<usize>,
     has_begun: bool,
     /// Whether a reliable manifest determines the live files.
-    is_ruled: bool,
+    has_manifest: bool,
     now_ms: u64,
     /// The progress last reported, with the total size of all tables.
     progress: Progress,
@@ -77,9 +77,9 @@ impl Versions {
     ///
     /// # Errors
     /// [`crate::Error::Io`], and [`crate::Error::Unsupported`] for a later format version.
-    pub fn of_store(vfs: &dyn Vfs, view: &View, wanted: VersionQuery) -> Result<Versions> {
+    pub fn of_store(vfs: &dyn Vfs, view: &StoreView, query: VersionQuery) -> Result<Versions> {
         let (mut tables, mut logs) = (view.tables.clone(), view.logs.clone());
-        if wanted.dead_files && view.state.is_some() {
+        if query.dead_files && view.state.is_some() {
             let is_live = false;
             for (name, path) in view.others() {
                 let (FileName::Table(number) | FileName::Log(number)) = name else { continue };
@@ -87,15 +87,20 @@ impl Versions {
                 if name == FileName::Table(number) {
                     tables.push(StoreTable { is_live, ..StoreTable::new(number, file) });
                 } else {
-                    logs.push(StoreLog { number, file, expect: Expect::default(), is_live });
+                    logs.push(StoreLog {
+                        number,
+                        file,
+                        expect: FileExpectation::default(),
+                        is_live,
+                    });
                 }
             }
         }
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let logs = Logs::new(logs, wanted.range.clone(), wanted.values, in_tables, log::BUDGET);
-        let mut versions = Versions::new(tables, logs, wanted.range)?;
-        versions.now_ms = wanted.now_ms;
-        versions.is_ruled = view.state.is_some();
+        let logs = Logs::new(logs, query.range.clone(), query.values, in_tables, log::BUDGET);
+        let mut versions = Versions::new(tables, logs, query.range)?;
+        versions.now_ms = query.now_ms;
+        versions.has_manifest = view.state.is_some();
         versions.search.findings.clone_from(&view.findings);
         Ok(versions)
     }
@@ -105,9 +110,9 @@ impl Versions {
     /// # Errors
     /// [`crate::Error::Io`].
     #[cfg(feature = "cli")]
-    pub fn of_foreign(store: &ForeignStore, wanted: VersionQuery) -> Result<Versions> {
+    pub fn of_foreign(store: &ForeignStore, query: VersionQuery) -> Result<Versions> {
         let none = Versions::of_tables(Vec::new(), KeyRange::default())?;
-        let foreign = ForeignVersions::new(store, wanted)?;
+        let foreign = ForeignVersions::new(store, query)?;
         Ok(Versions { progress: foreign.progress(), foreign: Some(foreign), ..none })
     }
 
@@ -154,7 +159,7 @@ impl Versions {
             runs,
             source: None,
             has_begun: false,
-            is_ruled: true,
+            has_manifest: true,
             now_ms: 0,
             progress: Progress { done: 0, total },
             #[cfg(feature = "cli")]
@@ -226,13 +231,13 @@ impl Versions {
         self.source = heads.min_by(|a, b| key::compare(a.1, b.1)).map(|(source, _)| source);
         let Some(source) = self.source else { return Ok(None) };
         let version = match self.runs.get(source) {
-            Some(run) => run.walk.as_ref().map(|walk| table_version(walk, self.is_ruled)),
-            None => log_version(&self.logs, self.is_ruled),
+            Some(run) => run.walk.as_ref().map(|walk| table_version(walk, self.has_manifest)),
+            None => log_version(&self.logs, self.has_manifest),
         };
         let (search, now_ms) = (&self.search, self.now_ms);
         Ok(version.map(|version| {
             let over = |ranges: &RangeTombstones| Some(ranges.over(version.key, SeqNo::MAX)?.seqno);
-            let old = (version.dead == Some(Dead::OldLog)).then(|| over(&search.old_ranges));
+            let old = (version.dead == Some(DeadReason::OldLog)).then(|| over(&search.old_ranges));
             let newest = over(&search.ranges).max(old.flatten());
             KeyVersion {
                 deleted_by: newest.filter(|newest| *newest > version.seqno),
@@ -286,12 +291,12 @@ fn delete_range(ranges: &mut RangeTombstones, tombstone: &RangeTombstone) {
     ranges.wrote(&tombstone.from);
 }
 
-fn table_version(walk: &TableWalk, is_ruled: bool) -> KeyVersion<'_> {
+fn table_version(walk: &TableWalk, has_manifest: bool) -> KeyVersion<'_> {
     let (block, handle, entry) = walk.place();
     let trailer = walk.trailer();
-    let dead = match (is_ruled, walk.table.is_live) {
-        (false, _) => Some(Dead::NoManifest),
-        (true, false) => Some(Dead::Orphan),
+    let dead = match (has_manifest, walk.table.is_live) {
+        (false, _) => Some(DeadReason::NoManifest),
+        (true, false) => Some(DeadReason::Orphan),
         (true, true) => None,
     };
     let kind = trailer.kind().unwrap_or(ValueKind::Put);
@@ -318,7 +323,7 @@ fn table_version(walk: &TableWalk, is_ruled: bool) -> KeyVersion<'_> {
     }
 }
 
-fn log_version(logs: &Logs, is_ruled: bool) -> Option<KeyVersion<'_>> {
+fn log_version(logs: &Logs, has_manifest: bool) -> Option<KeyVersion<'_>> {
     let (key, op) = logs.current()?;
     let log = logs.log(key.log)?;
     let trailer = key.trailer();
@@ -334,7 +339,7 @@ fn log_version(logs: &Logs, is_ruled: bool) -> Option<KeyVersion<'_>> {
         attributes,
         is_expired: false,
         bytes: key.user.len() as u64 + op.value_size,
-        dead: if is_ruled { op.dead } else { Some(Dead::NoManifest) },
+        dead: if has_manifest { op.dead } else { Some(DeadReason::NoManifest) },
         deleted_by: None,
         detail: VersionDetail::default(),
         place: VersionPlace {
@@ -346,3 +351,7 @@ fn log_version(logs: &Logs, is_ruled: bool) -> Option<KeyVersion<'_>> {
         },
     })
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::DeadReason as Dead;

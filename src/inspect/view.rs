@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use super::finding::{Code, Finding};
 use super::follow::has_frame;
-use super::frames::{self, Expect};
+use super::frames::{self, FileExpectation};
 use super::reopened::ReopenedFile;
-use super::store::{self, Live, number_of};
+use super::store::{self, LiveFiles, number_of};
 use crate::error::Result;
 use crate::format::header::FileKind;
 use crate::format::named;
@@ -28,7 +28,7 @@ use crate::vfs::{File, Vfs, open_if_there};
 
 /// The open live files of a store, and the manifest's state.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct StoreView {
     /// The store's directory.
     pub dir: PathBuf,
     /// All names in the directory, sorted, listed before any file was opened.
@@ -39,7 +39,7 @@ pub struct View {
     /// The current manifest, if there is one.
     pub manifest: Option<Arc<dyn File>>,
     /// The WALs' sync promises about the manifest.
-    pub manifest_expect: Expect,
+    pub manifest_expect: FileExpectation,
     /// The WALs, oldest first.
     pub logs: Vec<StoreLog>,
     /// The SSTables in tree order, which is the order in which a read searches them.
@@ -56,7 +56,7 @@ pub struct StoreLog {
     /// The file.
     pub file: Arc<dyn File>,
     /// The manifest's record of the WAL.
-    pub expect: Expect,
+    pub expect: FileExpectation,
     /// Whether recovery reads the WAL.
     pub is_live: bool,
 }
@@ -105,10 +105,10 @@ impl StoreTable {
 
     /// A finding about this table, with its level and keys from the manifest.
     pub(super) fn finding(&self, code: Code, what: impl Into<String>) -> Finding {
-        self.described(Finding::new(code, self.path(), what))
+        self.with_level_and_keys(Finding::new(code, self.path(), what))
     }
 
-    pub(super) fn described(&self, found: Finding) -> Finding {
+    pub(super) fn with_level_and_keys(&self, found: Finding) -> Finding {
         let found = found.in_level(self.level);
         match &self.meta {
             Some(meta) => found.of_keys(&meta.smallest.user, &meta.largest.user),
@@ -117,14 +117,14 @@ impl StoreTable {
     }
 
     /// Checks the file size against the manifest.
-    pub(super) fn wrong_size(&self) -> Result<Option<Finding>> {
+    pub(super) fn check_size(&self) -> Result<Option<Finding>> {
         let size = self.file.size()?;
         let what = self.meta.as_ref().and_then(|meta| named::size_mismatch(size, meta));
         Ok(what.map(|what| self.finding(Code::TableCut, what)))
     }
 
     /// Checks the footer's file id against the manifest.
-    pub(super) fn wrong_id(&self, footer: &Footer) -> Option<Finding> {
+    pub(super) fn check_id(&self, footer: &Footer) -> Option<Finding> {
         Some(
             self.finding(
                 Code::TableForeign,
@@ -134,23 +134,23 @@ impl StoreTable {
     }
 }
 
-impl View {
+impl StoreView {
     /// Takes a view of the store in `dir`.
     ///
     /// # Errors
     /// [`crate::Error::NoStore`] when the directory has no store files, or the store's creation was
     /// interrupted; [`crate::Error::Moved`] when a writer kept changing files during many attempts;
     /// [`crate::Error::Unsupported`] for a later format version; [`crate::Error::Io`].
-    pub fn take(vfs: &dyn Vfs, dir: &Path) -> Result<View> {
-        let look = || {
+    pub fn take(vfs: &dyn Vfs, dir: &Path) -> Result<StoreView> {
+        let attempt = || {
             let names = store::list(vfs, dir)?;
             let live = store::live(vfs, dir)?;
             if live.state.is_none() {
                 store::expect_created(vfs, dir)?;
             }
-            View::open(vfs, dir, names, live)
+            StoreView::open(vfs, dir, names, live)
         };
-        let (mut view, missing) = store::confirmed(dir, look, |(_, missing)| missing)?;
+        let (mut view, missing) = store::retry_until_stable(dir, attempt, |(_, missing)| missing)?;
         view.findings.extend(missing);
         Ok(view)
     }
@@ -160,10 +160,10 @@ impl View {
         vfs: &dyn Vfs,
         dir: &Path,
         names: Vec<String>,
-        live: Live,
-    ) -> Result<(View, Vec<Finding>)> {
-        let Live { manifest, manifest_expect, logs, tables, state, findings } = live;
-        let mut view = View {
+        live: LiveFiles,
+    ) -> Result<(StoreView, Vec<Finding>)> {
+        let LiveFiles { manifest, manifest_expect, logs, tables, state, findings } = live;
+        let mut view = StoreView {
             dir: dir.to_owned(),
             names,
             state: None,
@@ -227,8 +227,8 @@ impl View {
     }
 
     /// Returns the view's files by path, each with its expectations.
-    pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, Expect)> {
-        let tables = self.tables.iter().map(|table| (&table.file, Expect::default()));
+    pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, FileExpectation)> {
+        let tables = self.tables.iter().map(|table| (&table.file, FileExpectation::default()));
         let logs = self.logs.iter().map(|log| (&log.file, log.expect));
         let manifest = self.manifest.iter().map(|file| (file, self.manifest_expect));
         let files = tables.chain(logs).chain(manifest);
@@ -252,7 +252,7 @@ impl View {
         others.retain(|(it, _)| matches!(it, FileName::Log(it) if *it > state.logs_dropped_upto));
         for (_, path) in others {
             let Some(file) = open_if_there(vfs, &path)? else { continue };
-            let header = frames::read_header(&*file, FileKind::Wal, &Expect::default());
+            let header = frames::read_header(&*file, FileKind::Wal, &FileExpectation::default());
             let owner = header.ok().and_then(|header| header.header).map(|header| header.store);
             let is_ours = owner.is_none() || owner == state.store.as_ref().map(|store| store.id);
             if is_ours && has_frame(&*file)? {
@@ -262,3 +262,7 @@ impl View {
         Ok(found)
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::StoreView as View;

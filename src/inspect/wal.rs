@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
-use super::frames::{self, Expect, FilePart, FrameReport, Piece, RawFrame};
+use super::frames::{self, FileExpectation, FilePart, FrameReport, RawFrame, RawPart};
 use crate::error::{Error, Result};
 use crate::format::frame::{BatchPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE};
@@ -104,7 +104,7 @@ pub struct LogTotals {
 
 impl LogTotals {
     /// Returns how the WAL ends. `expect` must be the expectation that the WAL was read with.
-    pub(super) fn ending(&self, expect: &Expect) -> LogEnding {
+    pub(super) fn ending(&self, expect: &FileExpectation) -> LogEnding {
         let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
         LogEnding {
             recorded_end: expect.end,
@@ -148,15 +148,15 @@ impl LogPrefix {
 /// Reads a WAL, calling `visit` with each part of it.
 pub fn read_log<E: From<Error>>(
     file: &dyn File,
-    expect: &Expect,
+    expect: &FileExpectation,
     visit: &mut dyn FnMut(LogItem<'_>) -> Result<(), E>,
 ) -> Result<LogTotals, E> {
-    let mut reading = LogReader::begin(file, expect);
-    frames::walk(file, FileKind::Wal, expect, &mut |piece| {
-        let item = reading.take(piece)?;
+    let mut reader = LogReader::begin(file, expect);
+    frames::walk(file, FileKind::Wal, expect, &mut |part| {
+        let item = reader.decode(part)?;
         visit(item)
     })?;
-    Ok(reading.totals)
+    Ok(reader.totals)
 }
 
 #[derive(Debug)]
@@ -173,7 +173,7 @@ pub(super) struct LogReader<'f> {
 }
 
 impl<'f> LogReader<'f> {
-    pub(super) fn begin(file: &'f dyn File, expect: &Expect) -> LogReader<'f> {
+    pub(super) fn begin(file: &'f dyn File, expect: &FileExpectation) -> LogReader<'f> {
         let before = |first: SeqNo| SeqNo(first.0.saturating_sub(1));
         LogReader {
             path: file.path().to_owned(),
@@ -186,22 +186,23 @@ impl<'f> LogReader<'f> {
     }
 
     /// Discards the cached search for the next batch, because the file may have grown.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn reset_lookahead(&mut self) {
         (self.ahead.scanner, self.ahead.found) = (None, None);
     }
 
-    pub(super) fn take<'a>(&mut self, piece: Piece<'a>) -> Result<LogItem<'a>> {
-        let item = match piece {
-            Piece::Header(header) => {
+    pub(super) fn decode<'a>(&mut self, part: RawPart<'a>) -> Result<LogItem<'a>> {
+        let item = match part {
+            RawPart::Header(header) => {
                 self.ahead.id = header.id;
                 self.totals.prefix.end = HEADER_SIZE as u64;
                 LogItem::Header(header)
             }
-            Piece::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
+            RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }) => {
                 let (content, damage) = match LogRecord::decode(kind, offset, payload) {
-                    Ok(content) => {
-                        (content, self.follow(&content).map(|why| (Code::RecordOutOfOrder, why)))
-                    }
+                    Ok(content) => (
+                        content,
+                        self.check_sequence(&content).map(|why| (Code::RecordOutOfOrder, why)),
+                    ),
                     Err(reason) => (LogRecord::Nonsense, Some((Code::RecordUnreadable, reason))),
                 };
                 self.totals.frames += 1;
@@ -234,14 +235,14 @@ impl<'f> LogReader<'f> {
                     finding,
                 })
             }
-            Piece::Hole(mut hole) => {
+            RawPart::Hole(mut hole) => {
                 (self.broken, self.totals.prefix.is_broken, self.written) = (true, true, None);
                 self.totals.torn += u64::from(!hole.is_damage());
                 hole.seqno_before = self.last_seqno;
                 hole.seqno_after = self.ahead.next_batch(hole.offset + hole.size)?;
                 LogItem::Hole(hole)
             }
-            Piece::Unused { offset, size } => LogItem::Unused { offset, size },
+            RawPart::Unused { offset, size } => LogItem::Unused { offset, size },
         };
         self.totals.damaged += u64::from(item.finding().is_some_and(Finding::is_damage));
         Ok(item)
@@ -249,7 +250,7 @@ impl<'f> LogReader<'f> {
 
     /// Adds a frame to the totals. Returns an error message if its sequence number does not follow
     /// the earlier frames.
-    fn follow(&mut self, content: &LogRecord<'_>) -> Option<String> {
+    fn check_sequence(&mut self, content: &LogRecord<'_>) -> Option<String> {
         let LogRecord::Batch(payload, count) = *content else {
             let is_gap = matches!(content, LogRecord::Gap(_));
             self.broken |= is_gap;

@@ -21,7 +21,7 @@ use super::dice::SeededDice;
 use super::history::{HistoryStep, LARGE, Setup, Shape, drawn_change};
 use super::oracle::{Broken, Oracle, ensure, failing, get_past_errors, scan_to_error};
 use super::player::{DIR, Player, StoreFiles, store_files};
-use crate::inspect::frames::Expect;
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::read_manifest;
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::SimVfs;
@@ -246,7 +246,7 @@ fn live_manifest(files: &StoreFiles) -> Option<&Path> {
 fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>, Broken> {
     let path = live_manifest(files).ok_or_else(|| Broken::new("a manifest", "none"))?;
     let file = failing("opening the manifest", disk.open(path, Access::Read))?;
-    let totals = read_manifest::<Error>(&*file, &Expect::default(), &mut |_| Ok(()));
+    let totals = read_manifest::<Error>(&*file, &FileExpectation::default(), &mut |_| Ok(()));
     let state = failing("reading the manifest", totals)?.state;
     let ended = state.logs.iter().filter_map(|(number, log)| Some((*number, log.end?)));
     let mut promises = BTreeMap::new();

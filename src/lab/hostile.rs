@@ -27,12 +27,12 @@ use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::coverage::coverage;
 use crate::inspect::diff;
 use crate::inspect::du::{PrefixCut, du};
-use crate::inspect::find::{Sought, find};
-use crate::inspect::frames::Expect;
+use crate::inspect::find::{KeyQuery, find};
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::table::{self, doctor};
 use crate::inspect::versions::{KeyRange, VersionQuery};
-use crate::inspect::view::View;
+use crate::inspect::view::StoreView;
 use crate::inspect::wal::read_log;
 use crate::inspect::{FileType, identify, repair, salvage, store};
 use crate::runtime::inline::InlineRuntime;
@@ -189,12 +189,12 @@ fn inspect(vfs: &SimVfs) -> Result<()> {
         let ended = diff::diff((a, b), false, &mut totals, &mut |_| Ok::<(), Error>(()));
         assert!(ended.is_err() || totals.is_equal(), "a store differs from itself");
     }
-    let view = View::take(vfs, dir)?;
+    let view = StoreView::take(vfs, dir)?;
     let _ = du(vfs, &view, Some(PrefixCut::Bytes(1)), VersionQuery::default(), &mut |_| {
         Ok::<(), Error>(())
     });
-    let _ = find(vfs, &view, Sought::Key(b"key005"), 0, &mut |_| Ok::<(), Error>(()));
-    let _ = find(vfs, &view, Sought::Prefix(b""), 1 << 41, &mut |_| Ok::<(), Error>(()));
+    let _ = find(vfs, &view, KeyQuery::Key(b"key005"), 0, &mut |_| Ok::<(), Error>(()));
+    let _ = find(vfs, &view, KeyQuery::Prefix(b""), 1 << 41, &mut |_| Ok::<(), Error>(()));
     Ok(())
 }
 
@@ -204,7 +204,7 @@ fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
     let file = vfs.open(path, Access::Read)?;
     match identify(&*file)? {
         FileType::Log => {
-            let expect = Expect::default();
+            let expect = FileExpectation::default();
             let read = read_log(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
             let salvaged = salvage::salvage(&*file, &expect, None, &mut |_| Ok::<(), Error>(()))?;
             assert_eq!(salvaged.found, read, "a salvage reads what the dump reads");

@@ -9,7 +9,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::inspect::frames::Expect;
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{self, Access, Vfs};
@@ -161,7 +161,7 @@ impl Site {
         let dir = self.store();
         for name in self.names(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
             let file = self.vfs.open(&dir.join(name), Access::Read)?;
-            let read = read_manifest::<Error>(&*file, &Expect::default(), &mut |item| {
+            let read = read_manifest::<Error>(&*file, &FileExpectation::default(), &mut |item| {
                 if let ManifestItem::Frame(edit) = item
                     && let Some(edit) = edit.edit
                 {

@@ -8,9 +8,9 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
 use crate::inspect::du::du;
-use crate::inspect::find::{FindItem, Sought, VersionFate, find};
+use crate::inspect::find::{FindItem, KeyQuery, VersionFate, find};
 use crate::inspect::versions::{KeyRange, VersionQuery};
-use crate::inspect::view::View;
+use crate::inspect::view::StoreView;
 use crate::vfs::Vfs;
 use crate::{Error, Keyspace};
 
@@ -28,14 +28,14 @@ pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> 
     if let Some(Broken { expected, found }) = first_difference(content, &shown) {
         return Err(Broken::new(expected, format!("{found}, by `diff`")));
     }
-    let view = failing("a look at the files", View::take(vfs, dir))?;
+    let view = failing("a look at the files", StoreView::take(vfs, dir))?;
     let mut keyspaces: BTreeSet<Keyspace> =
         content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.insert(Keyspace::DEFAULT);
     let mut returned = BTreeSet::new();
     for keyspace in keyspaces {
         let first = keyspace.key("").into_stored();
-        let found = find(vfs, &view, Sought::Prefix(&first), now_ms, &mut |item| {
+        let found = find(vfs, &view, KeyQuery::Prefix(&first), now_ms, &mut |item| {
             if let FindItem::Version(version, VersionFate::Returned, _) = item {
                 returned.insert(version.key.to_vec());
             }
@@ -104,7 +104,7 @@ pub(super) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
 /// # Errors
 /// When `du` fails.
 pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Broken> {
-    let view = failing("a look at the files", View::take(vfs, dir))?;
+    let view = failing("a look at the files", StoreView::take(vfs, dir))?;
     let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
     let du = failing("`du`", du(vfs, &view, None, wanted, &mut |_| Ok::<(), Error>(())))?;
     let uses = [ByteUse::Live, ByteUse::LogLive, ByteUse::Shadowed, ByteUse::Tombstones];

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
-use crate::inspect::frames::{self, Expect};
+use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::Region;
 use crate::inspect::table;
 use crate::text::fields;
@@ -91,7 +91,8 @@ fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
 }
 
 fn log_record(file: &dyn File, at: u64) -> Result<Vec<u8>> {
-    let regions = frames::regions_at(file, FileKind::Wal, &Expect::default(), at, REGIONS_MAX)?;
+    let regions =
+        frames::regions_at(file, FileKind::Wal, &FileExpectation::default(), at, REGIONS_MAX)?;
     let mut lines = Vec::new();
     for region in &regions {
         let mut bytes = vec![0; (region.size as usize).min(SHOWN_MAX)];

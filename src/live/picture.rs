@@ -13,7 +13,7 @@ use crate::format::batch::Op;
 use crate::format::names;
 use crate::format::table::TableMeta;
 use crate::inspect::versions::{KeyRange, VersionPlace, VersionQuery, Versions};
-use crate::inspect::view::View;
+use crate::inspect::view::StoreView;
 use crate::text::json::{ByteString, KeyFields, Nullable, fields, object};
 use crate::{
     Attributes, Db, Event, FileNumber, Keyspace, Level, Result, Trace, TraceOutcome, TracePlace,
@@ -170,7 +170,7 @@ impl Picture {
         // the finished jobs and all writes up to `last_seqno`.
         let (running, ended) = feed.jobs();
         let stats = db.stats();
-        let view = View::take(&*self.files.vfs, &self.files.dir)?;
+        let view = StoreView::take(&*self.files.vfs, &self.files.dir)?;
         let tables: Vec<(Level, &TableMeta)> =
             view.tables.iter().filter_map(|table| table.level.zip(table.meta.as_ref())).collect();
         self.axis = KeyAxis::of(&tables);

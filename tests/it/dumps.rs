@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use beachdb::inspect::frames::Expect;
-use beachdb::inspect::store::{self, Live};
+use beachdb::inspect::frames::FileExpectation;
+use beachdb::inspect::store::{self, LiveFiles};
 use beachdb::inspect::{manifest, table, wal};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
@@ -435,7 +435,7 @@ fn a_closed_pipe_ends_a_dump_quietly() {
 
 /// Returns the number of corrupt places in the live files of a store on a simulated disk.
 fn damaged(vfs: &SimVfs) -> Result<u64, Error> {
-    let Live { manifest: path, manifest_expect, logs, tables, findings, .. } =
+    let LiveFiles { manifest: path, manifest_expect, logs, tables, findings, .. } =
         store::live(vfs, Path::new(DIR))?;
     let mut count = findings.iter().filter(|found| found.is_damage()).count() as u64;
     let open = |path: &Path| vfs.open(path, Access::Read);
@@ -481,7 +481,7 @@ fn what_a_crash_leaves_is_not_called_damage() {
 
 fn torn_tails(vfs: &SimVfs) -> u64 {
     let live = store::live(vfs, Path::new(DIR)).expect("a store");
-    let count = |(path, expect): &(PathBuf, Expect)| {
+    let count = |(path, expect): &(PathBuf, FileExpectation)| {
         let file = vfs.open(path, Access::Read).expect("a log");
         wal::read_log(&*file, expect, &mut |_| Ok::<(), Error>(())).expect("a reading").torn
     };

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use beachdb::inspect::past::Past;
-use beachdb::inspect::view::View;
+use beachdb::inspect::past::LogHistory;
+use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::{LogItem, LogRecord, read_log};
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::{InlineRuntime, SplitMix64};
@@ -16,8 +16,8 @@ use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 use crate::history::{DIR, tiny};
 use crate::support::by_tier;
 
-fn past(sim: &SimVfs, dir: &str) -> Result<Past> {
-    Past::of(sim, &View::take(sim, Path::new(dir))?)
+fn past(sim: &SimVfs, dir: &str) -> Result<LogHistory> {
+    LogHistory::of(sim, &StoreView::take(sim, Path::new(dir))?)
 }
 
 /// Returns the sizes of the retained WALs, oldest first.

@@ -9,9 +9,9 @@ use super::session::Catalog;
 use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::Finding;
-use crate::inspect::diff::{Latest, LeftOut};
+use crate::inspect::diff::{LeftOut, VisiblePairs};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
-use crate::inspect::versions::{Dead, KeyRange, VersionQuery, Versions};
+use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
@@ -156,7 +156,7 @@ impl PairReader {
         key: &[u8],
         out: &mut Output,
     ) -> CliResult<(Option<Vec<u8>>, bool)> {
-        let mut pairs = Latest::new(self.versions(KeyRange::key(key))?);
+        let mut pairs = VisiblePairs::new(self.versions(KeyRange::key(key))?);
         let is_found = pairs.seek()?;
         self.report_findings(&mut pairs.versions, out)?;
         Ok(((is_found && !pairs.is_unmerged).then_some(pairs.value), is_found && pairs.is_unmerged))
@@ -174,7 +174,7 @@ impl PairReader {
         let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
         while let Some(it) = versions.next()?.filter(|_| !raw) {
             // Without a manifest, a version may be in several files.
-            let is_live = it.dead.is_none_or(Dead::counts_if_foreign);
+            let is_live = it.dead.is_none_or(DeadReason::is_read_if_foreign);
             if !is_live || last.replace(it.seqno) == Some(it.seqno) {
                 continue;
             }
@@ -199,7 +199,7 @@ impl PairReader {
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> CliResult<()> {
-        let mut pairs = Latest::new(self.versions(range)?);
+        let mut pairs = VisiblePairs::new(self.versions(range)?);
         loop {
             let is_found = pairs.seek()?;
             self.report_findings(&mut pairs.versions, out)?;
@@ -250,7 +250,7 @@ impl PairReader {
     /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
     /// exit status.
     pub(super) fn end(self, out: &mut Output) -> CliResult {
-        if self.reported.iter().any(|found| found.is_damage() && !found.is_mended()) {
+        if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
             out.flush_stdout()?;
             out.warn("this is the newest that is left: keys may be missing, have older values, or have been deleted");
         }

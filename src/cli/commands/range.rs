@@ -63,7 +63,7 @@ pub(super) fn is_empty(range: &KeyRange) -> bool {
 
 /// Whether an SSTable may hold a key in the range.
 pub(super) fn overlaps(range: &KeyRange, table: &TableMeta) -> bool {
-    range.touches(&table.smallest.user, &table.largest.user) && !is_empty(range)
+    range.overlaps(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
                 let between = [&b"a"[..], b"a5", b"b", b"b5", b"c", b"c5", b"d"];
                 let held = between.iter().filter(|key| (&smallest[..]..=largest).contains(*key));
                 let expected = held.clone().any(|key| within(key));
-                let touches = range.touches(smallest, largest) && !is_empty(&range);
+                let touches = range.overlaps(smallest, largest) && !is_empty(&range);
                 assert_eq!(touches, expected, "{range:?}");
             }
         }

@@ -10,10 +10,12 @@ use crate::cli::args::RewindArgs;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
 };
-use crate::inspect::past::Past;
-use crate::inspect::rewind::{Kinship, RewindItem, RewindQuery, RewindTotals, rewind as search};
+use crate::inspect::past::LogHistory;
+use crate::inspect::rewind::{
+    CopyRelation, RewindItem, RewindQuery, RewindTotals, rewind as search,
+};
 use crate::inspect::versions::KeyRange;
-use crate::inspect::view::View;
+use crate::inspect::view::StoreView;
 use crate::text::deadlines;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
@@ -27,8 +29,8 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
     // compactions may drop the versions that are needed here.
     let (view, history) = waiting::retry_while_moved(|| {
-        let view = View::take(&OsVfs, dir)?;
-        Past::of(&OsVfs, &view).map(|history| (view, history))
+        let view = StoreView::take(&OsVfs, dir)?;
+        LogHistory::of(&OsVfs, &view).map(|history| (view, history))
     })?;
     let catalog = Catalog::load(dir)?;
     let name = args.store.keyspace.as_deref().unwrap_or("default");
@@ -74,7 +76,7 @@ fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
 }
 
 /// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.
-fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<View>> {
+fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<StoreView>> {
     let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
     dirs.iter().flatten().map(|dir| session::view(dir)).collect()
 }
@@ -94,7 +96,7 @@ impl RewindPrinter<'_> {
             RewindItem::Finding(finding) => self.inspection.finding(finding, out),
             RewindItem::Copy(path, relation) => {
                 let what = match relation {
-                    Kinship::Refuted => "is left out: it has writes that this store never had",
+                    CopyRelation::Refuted => "is left out: it has writes that this store never had",
                     _ => "serves only for --guess: nothing shows that it is this store's past",
                 };
                 out.warn(format_args!("{} {what}", path.display()));

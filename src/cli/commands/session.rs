@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use crate::cli::{Args, CliResult, CommandError, Output, waiting};
 use crate::inspect::foreign::{ForeignStore, dialect_of};
-use crate::inspect::view::View;
+use crate::inspect::view::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
@@ -117,7 +117,7 @@ impl Catalog {
     pub(super) fn load(dir: &Path) -> CliResult<Catalog> {
         if dialect_of(&OsVfs, dir).is_some() {
             return Ok(Catalog::of_foreign(&waiting::retry_while_moved(|| {
-                ForeignStore::glance(&OsVfs, dir)
+                ForeignStore::open_without_scan(&OsVfs, dir)
             })?));
         }
         let read = || {
@@ -409,6 +409,6 @@ pub(super) fn release() -> CliResult<()> {
 }
 
 /// Opens a view of a store's files. Retries if a writer removes files meanwhile.
-pub(super) fn view(dir: &Path) -> CliResult<View> {
-    Ok(waiting::retry_while_moved(|| View::take(&OsVfs, dir))?)
+pub(super) fn view(dir: &Path) -> CliResult<StoreView> {
+    Ok(waiting::retry_while_moved(|| StoreView::take(&OsVfs, dir))?)
 }

@@ -20,10 +20,12 @@ use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::du::{
     Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
 };
-use crate::inspect::find::{FindItem, Maker, Sought, VersionFate, find_among, past_versions};
-use crate::inspect::past::Past;
+use crate::inspect::find::{
+    FindItem, KeyQuery, TableProducer, VersionFate, find_among, past_versions,
+};
+use crate::inspect::past::LogHistory;
 use crate::inspect::versions::{
-    self, Dead, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
+    self, DeadReason, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
 };
 use crate::inspect::{Finding, Period, Timeline, utc};
 use crate::text::{deadlines, glob};
@@ -207,7 +209,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
     };
     let key = keyspace.key(head).into_stored();
     let is_one = !options.prefix && !options.is_pattern;
-    let key_query = if is_one { Sought::Key(&key) } else { Sought::Prefix(&key) };
+    let key_query = if is_one { KeyQuery::Key(&key) } else { KeyQuery::Prefix(&key) };
     let fits = |key: &[u8]| {
         !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
     };
@@ -227,7 +229,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
         find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default()))?
     } else {
         let view = session::view(dir)?;
-        let history = Past::of(&OsVfs, &view)?;
+        let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
@@ -250,7 +252,7 @@ fn version_line(
     out: &Output,
     version: &KeyVersion<'_>,
     state: VersionFate,
-    maker: Option<&Maker>,
+    maker: Option<&TableProducer>,
     (timeline, values): (&Timeline, bool),
 ) -> String {
     let key = out.key(version.key);
@@ -268,8 +270,10 @@ fn version_line(
             format!("{path}{level} block {block} at {offset:#x} entry {position}")
         }
     };
-    let is_gone =
-        matches!(state, VersionFate::Shadowed | VersionFate::Dead(Dead::OldLog | Dead::NoManifest));
+    let is_gone = matches!(
+        state,
+        VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
+    );
     let by = version.deleted_by.filter(|_| is_gone);
     let by = by.map_or(String::new(), |seqno| {
         let hidden = if state == VersionFate::Shadowed { "" } else { ", shadowed" };
@@ -285,7 +289,7 @@ fn version_line(
         let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
         line += &format!("\tcolumn {}: {value}", out.encode(name));
     }
-    if let Some(Maker { origin, job, created_ms }) = maker {
+    if let Some(TableProducer { origin, job, created_ms }) = maker {
         line += &format!("\t{origin}, job {job}, {}", utc(*created_ms));
     }
     if let Some(period) = written(version, timeline) {
@@ -297,14 +301,14 @@ fn version_line(
 /// Returns when a version was written. Returns `None` for a version that was never live, because
 /// its sequence number may have been reused.
 fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
-    let was_live = matches!(version.dead, None | Some(Dead::OldLog | Dead::Flushed));
+    let was_live = matches!(version.dead, None | Some(DeadReason::OldLog | DeadReason::Flushed));
     timeline.period_of(version.seqno).filter(|_| was_live)
 }
 
 fn report_version(
     version: &KeyVersion<'_>,
     state: VersionFate,
-    maker: Option<&Maker>,
+    maker: Option<&TableProducer>,
     (timeline, values): (&Timeline, bool),
     out: &mut Output,
 ) -> CliResult<()> {

@@ -16,8 +16,10 @@ use serde::Serialize;
 use super::{Dump, journal};
 use crate::FileNumber;
 use crate::cli::{CliResult, CommandError, Common, Output, fields, finding, plural};
-use crate::inspect::frames::Expect;
-use crate::inspect::manifest::history::{HistoryTotals, ManifestHistory, MissingEdits, Moment};
+use crate::inspect::frames::FileExpectation;
+use crate::inspect::manifest::history::{
+    HistoryEvent, HistoryTotals, ManifestHistory, MissingEdits,
+};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::inspect::{FileKind, State, store};
 use crate::vfs::{Access, File, Vfs};
@@ -181,7 +183,7 @@ struct HistoryEnd {
 fn read_history(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
-    on_event: &mut dyn FnMut(&Moment<'_>),
+    on_event: &mut dyn FnMut(&HistoryEvent<'_>),
 ) -> CliResult<HistoryEnd> {
     let history = open(dump, target)?;
     let mut is_truncated = false;
@@ -189,19 +191,19 @@ fn read_history(
     let mut progress = dump.out.count_bar("edits", None);
     let totals: HistoryTotals = history.read(&mut |event| {
         match &event {
-            Moment::Finding(found) => {
+            HistoryEvent::Finding(found) => {
                 dump.status = dump.status.combine(finding::status(found));
                 dump.finding(Some(found))?;
                 if found.is_damage() {
                     dump.out.error(found);
                 }
             }
-            Moment::MissingEdits(gap) => {
+            HistoryEvent::MissingEdits(gap) => {
                 is_truncated |= gap.last.is_none();
                 self::gap(dump, *gap)?;
             }
-            Moment::Manifest(_) => {}
-            Moment::Edit(_) => {
+            HistoryEvent::Manifest(_) => {}
+            HistoryEvent::Edit(_) => {
                 edits += 1;
                 progress.set(edits);
             }
@@ -300,7 +302,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
 fn dump_manifest(
     dump: &mut Dump<'_>,
     file: &dyn File,
-    expect: &Expect,
+    expect: &FileExpectation,
     at: Option<u64>,
     counts: &mut EditCounts,
     is_found: &mut bool,

@@ -22,7 +22,7 @@ use crate::cli::{
     run_parsed, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
-use crate::inspect::store::{self, Live};
+use crate::inspect::store::{self, LiveFiles};
 use crate::inspect::table::EntryReport;
 use crate::inspect::{Finding, InternalKey, utc};
 use crate::vfs::os::OsVfs;
@@ -74,7 +74,7 @@ impl<'o> Dump<'o> {
     fn dump_paths<X: Default>(
         &mut self,
         paths: &[PathBuf],
-        pick: impl Fn(Live) -> Vec<(PathBuf, X)>,
+        pick: impl Fn(LiveFiles) -> Vec<(PathBuf, X)>,
         mut dump_file: impl FnMut(&mut Dump<'_>, &dyn File, X) -> CliResult<bool>,
     ) -> CliResult<()> {
         for path in paths {
@@ -127,7 +127,7 @@ impl<'o> Dump<'o> {
     fn open_targets<X: Default>(
         &mut self,
         path: &Path,
-        pick: &impl Fn(Live) -> Vec<(PathBuf, X)>,
+        pick: &impl Fn(LiveFiles) -> Vec<(PathBuf, X)>,
     ) -> Result<Vec<OpenedFile<X>>> {
         if !store::is_dir(&self.vfs, path) {
             let file = self.vfs.open(path, Access::Read);
@@ -311,7 +311,7 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
     if let Some(file) = open_if_there(vfs, path)? {
         return Ok(file);
     }
-    Err(if store::live(vfs, dir)?.names(path) {
+    Err(if store::live(vfs, dir)?.contains(path) {
         Error::corruption(path, None, "it is missing, but the manifest names it")
     } else {
         Error::Moved { path: path.to_owned() }

@@ -15,7 +15,7 @@ use crate::cli::{
     ByteString, CliResult, CommandError, Common, Dump, Output, Status, fields, plural,
 };
 use crate::inspect::FileKind;
-use crate::inspect::frames::{self, Expect};
+use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::salvage::{self, Salvaged};
 use crate::inspect::store;
@@ -138,7 +138,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         )? {
             continue;
         }
-        let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: Expect| {
+        let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation| {
             dump_log(dump, (file, &expect), &mut filter, &mut all)
         };
         if !args.wants_old_logs() || !store::is_dir(&dump.vfs, path) {
@@ -165,7 +165,7 @@ impl WalArgs {
 /// Dumps a WAL file, adds it to the totals, and returns whether it is intact.
 fn dump_log(
     dump: &mut Dump<'_>,
-    (file, expect): (&dyn File, &Expect),
+    (file, expect): (&dyn File, &FileExpectation),
     filter: &mut RecordFilter,
     all: &mut LogTotals,
 ) -> CliResult<bool> {
@@ -192,7 +192,7 @@ fn add(all: &mut LogTotals, one: &LogTotals) {
 
 fn at(path: &Path, offset: u64, out: &mut Output) -> CliResult {
     let file = OsVfs.open(path, Access::Read)?;
-    let found = frames::region_at(&*file, FileKind::Wal, &Expect::default(), offset)?;
+    let found = frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), offset)?;
     let Some(region) = found else {
         let size = file.size()?;
         out.hint(format_args!("{} has only {size} bytes", path.display()));
@@ -224,7 +224,7 @@ fn salvage(bad: &Path, written: Option<&Path>, out: &mut Output) -> CliResult {
     let vfs = dump.vfs.clone();
     let bad = vfs.open(bad, Access::Read)?;
     let mut bar = dump.out.reading_bar("salvage", Some(bad.size()?));
-    let expect = Expect::default();
+    let expect = FileExpectation::default();
     let mut on_item = |item: &LogItem<'_>| {
         bar.set(item.extent().0);
         print_salvage_item(&mut dump, item)

@@ -13,7 +13,7 @@ use crate::format::header::HEADER_SIZE;
 use crate::format::state::State;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::store;
-use crate::inspect::view::{StoreLog, View};
+use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::wal::{LogTotals, read_log};
 use crate::record::{self, LogStanding};
 use crate::types::SeqNo;
@@ -30,16 +30,16 @@ pub(super) struct LogsReport {
 
 /// Takes a view and reads its WALs, repeating until there are no findings or two consecutive
 /// attempts agree.
-pub(super) fn confirmed(vfs: &dyn Vfs, dir: &Path) -> Result<(View, LogsReport)> {
-    let look = || {
-        let view = View::take(vfs, dir)?;
+pub(super) fn read_until_stable(vfs: &dyn Vfs, dir: &Path) -> Result<(StoreView, LogsReport)> {
+    let attempt = || {
+        let view = StoreView::take(vfs, dir)?;
         let report = read(vfs, &view)?;
         Ok((view, report))
     };
-    store::confirmed(dir, look, |(_, report)| &report.findings)
+    store::retry_until_stable(dir, attempt, |(_, report)| &report.findings)
 }
 
-fn read(vfs: &dyn Vfs, view: &View) -> Result<LogsReport> {
+fn read(vfs: &dyn Vfs, view: &StoreView) -> Result<LogsReport> {
     let mut report = LogsReport::default();
     let mut all = Vec::new();
     for log in &view.logs {
@@ -60,7 +60,7 @@ fn read(vfs: &dyn Vfs, view: &View) -> Result<LogsReport> {
         all.push(CheckedLog { log, totals });
     }
     if let Some(state) = &view.state {
-        report.findings.extend(together(&all, state));
+        report.findings.extend(check_continuity(&all, state));
     }
     report.findings.extend(view.unnamed_logs(vfs)?.into_iter().map(|log| {
         let what = "it holds records of this store, but no edit ever named it";
@@ -83,7 +83,7 @@ impl CheckedLog<'_> {
 }
 
 /// Checks that each WAL continues where the previous WAL, or the flushed data, ends.
-fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
+fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut last = state.last_seqno;
     let mut before = "the tables".to_owned();
@@ -99,8 +99,8 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             last = last_in_it;
             before = format!("the operations up to log {}", log.log.number);
         }
-        let standing = record::standing(&endings, index);
-        if standing == LogStanding::Whole {
+        let continuity = record::standing(&endings, index);
+        if continuity == LogStanding::Whole {
             continue;
         }
         if log.totals.damaged > 0 {
@@ -111,7 +111,7 @@ fn together(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
                 .map_or(last, |(first, ..)| SeqNo(first.0.saturating_sub(1)));
             continue;
         }
-        if let LogStanding::Contradicted(next) = standing {
+        if let LogStanding::Contradicted(next) = continuity {
             let what = "the log breaks off here".to_owned();
             let why =
                 format!("log {} promises that it was synced to its end", logs[next].log.number);

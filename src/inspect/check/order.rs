@@ -14,12 +14,12 @@ use crate::error::Result;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::{Level, SeqNo};
 
 /// Finds SSTables that overlap within a level, and sequence numbers above the manifest's last
 /// sequence number.
-pub(super) fn problems(view: &View, facts: &[TableFacts]) -> Vec<Finding> {
+pub(super) fn problems(view: &StoreView, facts: &[TableFacts]) -> Vec<Finding> {
     let Some(state) = &view.state else { return Vec::new() };
     let last = state.last_seqno;
     let beyond = view.tables.iter().zip(facts).filter_map(|(table, facts)| {
@@ -51,8 +51,8 @@ pub(super) fn problems(view: &View, facts: &[TableFacts]) -> Vec<Finding> {
 
 /// Returns, for each SSTable, whether it needs a key-by-key check. It does if it overlaps another
 /// SSTable and their sequence number ranges do not prove that the upper one is entirely newer.
-fn undecided(view: &View, facts: &[TableFacts]) -> Vec<bool> {
-    let mut is_undecided = vec![false; facts.len()];
+fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
+    let mut needs_check = vec![false; facts.len()];
     let bounds = facts.iter().map(|facts| facts.bounds.as_ref()).enumerate();
     let mut by_key: Vec<(&[u8], &[u8], usize)> = bounds
         .filter_map(|(table, bounds)| {
@@ -73,31 +73,33 @@ fn undecided(view: &View, facts: &[TableFacts]) -> Vec<bool> {
             if let (Some((low, _)), Some((_, high))) = (facts[upper].seqnos, facts[lower].seqnos)
                 && low <= high
             {
-                (is_undecided[upper], is_undecided[lower]) = (true, true);
+                (needs_check[upper], needs_check[lower]) = (true, true);
             }
         }
         open.push((last, table));
     }
-    is_undecided
+    needs_check
 }
 
 /// The maximum number of keys to report individually; the rest are only counted.
 const REPORTED_MAX: u64 = 10;
 
 /// Finds keys for which a read reaches an older version before a newer one.
-pub(super) fn inversions(view: &View, facts: &[TableFacts]) -> Result<Vec<Finding>> {
+pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<Finding>> {
     let mut found = Vec::new();
-    let undecided = view.tables.iter().zip(facts).zip(undecided(view, facts));
-    let tables = undecided.filter(|(_, it)| *it).map(|((table, facts), _)| surveyed(table, facts));
+    let undecided = view.tables.iter().zip(facts).zip(needs_key_check(view, facts));
+    let tables = undecided
+        .filter(|(_, it)| *it)
+        .map(|((table, facts), _)| with_observed_bounds(table, facts));
     let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
     let mut key = Vec::new();
     // The key's versions by read rank: (newest seqno, oldest seqno, position of the SSTable).
-    let mut met: BTreeMap<(u8, usize), (SeqNo, SeqNo, usize)> = BTreeMap::new();
+    let mut seen: BTreeMap<(u8, usize), (SeqNo, SeqNo, usize)> = BTreeMap::new();
     let mut count = 0;
     loop {
         let version = versions.next()?;
         if version.is_none_or(|version| version.key != key) {
-            for (upper, lower) in met.values().zip(met.values().skip(1)) {
+            for (upper, lower) in seen.values().zip(seen.values().skip(1)) {
                 if upper.1 > lower.0 {
                     continue;
                 }
@@ -106,14 +108,14 @@ pub(super) fn inversions(view: &View, facts: &[TableFacts]) -> Result<Vec<Findin
                     found.push(inverted(view, &key, *upper, *lower));
                 }
             }
-            met.clear();
+            seen.clear();
         }
         let Some(version) = version else { break };
         let Some((table, _)) = version.place.table else { continue };
         key.clear();
         key.extend_from_slice(version.key);
         let seqno = version.seqno;
-        met.entry(table.rank()).or_insert((seqno, seqno, table.position)).1 = seqno;
+        seen.entry(table.rank()).or_insert((seqno, seqno, table.position)).1 = seqno;
     }
     if count > REPORTED_MAX {
         let more = count - REPORTED_MAX;
@@ -124,14 +126,14 @@ pub(super) fn inversions(view: &View, facts: &[TableFacts]) -> Result<Vec<Findin
 }
 
 /// Returns the SSTable with the key bounds and footer that were found by reading it.
-fn surveyed(table: &StoreTable, facts: &TableFacts) -> StoreTable {
+fn with_observed_bounds(table: &StoreTable, facts: &TableFacts) -> StoreTable {
     let bounds = table.meta.clone().zip(facts.bounds.clone());
     let meta = bounds.map(|(meta, (smallest, largest))| TableMeta { smallest, largest, ..meta });
     StoreTable { meta, surveyed: facts.footer, ..table.clone() }
 }
 
 fn inverted(
-    view: &View,
+    view: &StoreView,
     key: &[u8],
     (_, upper, above): (SeqNo, SeqNo, usize),
     (lower, _, below): (SeqNo, SeqNo, usize),

@@ -7,7 +7,7 @@ use crate::format::table::{Footer, Handle, Properties, TableMeta};
 use crate::inspect::Halt;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::table::{FooterReport, TableItem, TableTotals, read_table};
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::runtime::ordered::{self, Give, Stopped};
 use crate::types::{SeqNo, StoreId};
 
@@ -27,7 +27,7 @@ pub(in crate::inspect) struct TableFacts {
 }
 
 /// An event emitted while an SSTable is verified.
-pub(in crate::inspect) enum TableNews {
+pub(in crate::inspect) enum TableEvent {
     Found(Finding),
     /// This many more bytes were read.
     Read(u64),
@@ -39,7 +39,7 @@ pub(in crate::inspect) enum TableNews {
 
 /// The result of reading a whole SSTable.
 #[derive(Debug, Default)]
-pub(in crate::inspect) struct TableReading {
+pub(in crate::inspect) struct VerifiedTable {
     /// The footer, intact or reconstructed.
     pub(in crate::inspect) footer: Option<Footer>,
     pub(in crate::inspect) properties: Option<Properties>,
@@ -48,7 +48,7 @@ pub(in crate::inspect) struct TableReading {
 
 /// Reads all SSTables of a view and returns their [`TableFacts`], in the same order.
 pub(super) fn read<E: From<Error>>(
-    view: &View,
+    view: &StoreView,
     options: &CheckOptions<'_>,
     check: &mut Check<'_, E>,
 ) -> Result<Vec<TableFacts>, E> {
@@ -58,29 +58,31 @@ pub(super) fn read<E: From<Error>>(
     for table in &view.tables {
         total += table.file.size()?;
     }
-    let work = |index: usize, give: &mut Give<'_, TableNews>| {
+    let work = |index: usize, emit: &mut Give<'_, TableEvent>| {
         let table = &view.tables[index];
         // If the receiver is gone, there is nothing left to do.
         let _ = match known.binary_search(&table.number) {
-            Ok(_) => give(TableNews::Done(Box::new(facts(table, &TableReading::default())), 0, 0)),
-            Err(_) => report(table, store, give),
+            Ok(_) => {
+                emit(TableEvent::Done(Box::new(facts(table, &VerifiedTable::default())), 0, 0))
+            }
+            Err(_) => report(table, store, emit),
         };
     };
     let mut all = Vec::with_capacity(view.tables.len());
     let mut done = 0;
-    ordered::in_order(options.threads.max(1), view.tables.len(), &work, &mut |news| {
-        match news {
-            TableNews::Found(finding) => return check.found(finding),
-            TableNews::Failed(error) => {
+    ordered::in_order(options.threads.max(1), view.tables.len(), &work, &mut |event| {
+        match event {
+            TableEvent::Found(finding) => return check.report_finding(finding),
+            TableEvent::Failed(error) => {
                 check.report.failed.push(error);
                 all.push(TableFacts::default());
             }
-            TableNews::Done(facts, size, entries) => {
-                check.report.file(size);
+            TableEvent::Done(facts, size, entries) => {
+                check.report.count_file(size);
                 check.report.entries += entries;
                 all.push(*facts);
             }
-            TableNews::Read(bytes) => {
+            TableEvent::Read(bytes) => {
                 done += bytes;
                 if let Some(progress) = options.progress {
                     progress(done, total);
@@ -96,15 +98,15 @@ pub(super) fn read<E: From<Error>>(
 fn report(
     table: &StoreTable,
     store: Option<StoreId>,
-    give: &mut Give<'_, TableNews>,
+    emit: &mut Give<'_, TableEvent>,
 ) -> Result<(), Stopped> {
     let size = table.file.size().unwrap_or(0);
-    match verify(table, store, give) {
+    match verify(table, store, emit) {
         Ok(read) => {
             let entries = read.totals.entries;
-            give(TableNews::Done(Box::new(facts(table, &read)), size, entries))
+            emit(TableEvent::Done(Box::new(facts(table, &read)), size, entries))
         }
-        Err(Halt::File(error)) => give(TableNews::Failed(error)),
+        Err(Halt::File(error)) => emit(TableEvent::Failed(error)),
         Err(Halt::Visitor(stopped)) => Err(stopped),
     }
 }
@@ -113,43 +115,43 @@ fn report(
 pub(in crate::inspect) fn verify<E>(
     table: &StoreTable,
     store: Option<StoreId>,
-    give: &mut dyn FnMut(TableNews) -> Result<(), E>,
-) -> Result<TableReading, Halt<E>> {
-    let (mut footer, mut properties, mut unread) = (None, None, 0);
-    let mut give = |news| give(news).map_err(Halt::Visitor);
-    if let Some(finding) = table.wrong_size()? {
-        give(TableNews::Found(finding))?;
+    emit: &mut dyn FnMut(TableEvent) -> Result<(), E>,
+) -> Result<VerifiedTable, Halt<E>> {
+    let (mut footer, mut properties, mut unreported) = (None, None, 0);
+    let mut emit = |event| emit(event).map_err(Halt::Visitor);
+    if let Some(finding) = table.check_size()? {
+        emit(TableEvent::Found(finding))?;
     }
     let read = read_table(&*table.file, false, &mut |item| {
         match &item {
             TableItem::Footer(report) => footer = Some((*report).clone()),
             TableItem::Properties(_, found) => properties = Some((*found).clone()),
-            TableItem::Block(block) => unread += u64::from(block.handle.size),
+            TableItem::Block(block) => unreported += u64::from(block.handle.size),
             _ => {}
         }
-        if unread > PROGRESS_STEP {
-            give(TableNews::Read(std::mem::take(&mut unread)))?;
+        if unreported > PROGRESS_STEP {
+            emit(TableEvent::Read(std::mem::take(&mut unreported)))?;
         }
         let finding = item.finding().map(|finding| finding.clone().in_level(table.level));
-        finding.map_or(Ok(()), |finding| give(TableNews::Found(finding)))
+        finding.map_or(Ok(()), |finding| emit(TableEvent::Found(finding)))
     });
     let totals = match read {
         Err(Halt::File(Error::NotOurs { detail, .. })) => {
-            give(TableNews::Found(table.finding(Code::FooterDamaged, detail)))?;
+            emit(TableEvent::Found(table.finding(Code::FooterDamaged, detail)))?;
             TableTotals::default()
         }
         read => read?,
     };
     if let (Some(footer), Some(meta)) = (&footer, &table.meta) {
         for finding in contradictions(table, meta, footer, properties.as_ref(), store, &totals) {
-            give(TableNews::Found(finding.in_level(table.level)))?;
+            emit(TableEvent::Found(finding.in_level(table.level)))?;
         }
     }
-    Ok(TableReading { footer: footer.and_then(|report| report.footer), properties, totals })
+    Ok(VerifiedTable { footer: footer.and_then(|report| report.footer), properties, totals })
 }
 
 /// Formats a block handle, as in `4096 bytes at 0x1000`.
-fn place(handle: Handle) -> String {
+fn format_handle(handle: Handle) -> String {
     format!("{} bytes at {:#x}", handle.size, handle.offset)
 }
 
@@ -162,19 +164,19 @@ fn contradictions(
     totals: &TableTotals,
 ) -> Vec<Finding> {
     let Some(footer) = report.footer.filter(|_| report.damage.is_none()) else { return Vec::new() };
-    if let Some(finding) = table.wrong_id(&footer) {
+    if let Some(finding) = table.check_id(&footer) {
         return vec![finding.at(report.offset, 8)];
     }
     let mut wrong = Vec::new();
-    let mut differs = |what: &str, found: String, said: String| {
-        if found != said {
-            let what = format!("{what}: it has {found}, the manifest says {said}");
+    let mut differs = |what: &str, found: String, recorded: String| {
+        if found != recorded {
+            let what = format!("{what}: it has {found}, the manifest says {recorded}");
             wrong.push(Finding::new(Code::TableDisagrees, table.path(), what));
         }
     };
-    differs("filter block", place(footer.filter), place(meta.filter));
-    differs("properties block", place(footer.properties), place(meta.properties));
-    differs("index block", place(footer.index), place(meta.index));
+    differs("filter block", format_handle(footer.filter), format_handle(meta.filter));
+    differs("properties block", format_handle(footer.properties), format_handle(meta.properties));
+    differs("index block", format_handle(footer.index), format_handle(meta.index));
     if let Some((first, last)) = totals.bounds.as_ref().filter(|_| totals.damaged == 0) {
         let raw_bytes = totals.raw_bytes.0.saturating_add(totals.raw_bytes.1);
         let (low, high) = totals.seqnos.unwrap_or_default();
@@ -192,17 +194,17 @@ fn contradictions(
     wrong
 }
 
-fn facts(table: &StoreTable, TableReading { footer, totals, .. }: &TableReading) -> TableFacts {
+fn facts(table: &StoreTable, VerifiedTable { footer, totals, .. }: &VerifiedTable) -> TableFacts {
     let meta = table.meta.as_ref();
-    if footer.is_some_and(|footer| table.wrong_id(&footer).is_some()) {
+    if footer.is_some_and(|footer| table.check_id(&footer).is_some()) {
         // This file is not the SSTable that the manifest references, so skip its overlap check.
         return TableFacts::default();
     }
-    let said = || meta.map(|meta| (meta.smallest.clone(), meta.largest.clone()));
+    let recorded = || meta.map(|meta| (meta.smallest.clone(), meta.largest.clone()));
     let seqnos = totals.seqnos.filter(|_| totals.bounds.is_some());
     TableFacts {
         footer: *footer,
-        bounds: totals.bounds.clone().or_else(said),
+        bounds: totals.bounds.clone().or_else(recorded),
         seqnos: seqnos.or(meta.map(|meta| (meta.min_seqno, meta.max_seqno))),
     }
 }

@@ -10,7 +10,7 @@ use crate::format::table::TableMeta;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::CheckReport;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::versions::{Dead, VersionQuery};
+use crate::inspect::versions::{DeadReason, VersionQuery};
 use crate::types::{Level, SeqNo};
 
 /// A summary of a foreign store's live files.
@@ -67,7 +67,7 @@ impl ForeignStore {
             progress(notes.read, total);
         }
         survey.log_bytes = self.replay(false, &mut notes, &mut |op, _, dead| {
-            if dead.is_none_or(Dead::counts_if_foreign) {
+            if dead.is_none_or(DeadReason::is_read_if_foreign) {
                 (survey.log_ops, last) = (survey.log_ops + 1, last.max(op.trailer.seqno()));
             }
         })?;
@@ -88,8 +88,8 @@ impl ForeignStore {
         notes
             .findings
             .extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));
-        let mut told = HashSet::new();
-        notes.findings.retain(|it| told.insert(it.clone()));
+        let mut seen = HashSet::new();
+        notes.findings.retain(|it| seen.insert(it.clone()));
         let report = &mut survey.report;
         (report.files, report.bytes) = (sizes.len() as u64, sizes.iter().sum());
         report.entries += survey.log_ops;

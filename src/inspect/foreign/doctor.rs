@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::{ForeignNotes, parts};
 use crate::error::Result;
+use crate::inspect::corrected_byte;
 use crate::inspect::finding::Finding;
-use crate::inspect::flipped_back;
 use crate::inspect::salvage::write_new;
-use crate::inspect::table::doctor::{Cure, DamageCause, Diagnosis, copy_changed};
+use crate::inspect::table::doctor::{BytePatch, DamageCause, Diagnosis, copy_changed};
 use crate::vfs::{File, Vfs};
 
 /// Diagnoses an SSTable of another engine. Only a single flipped bit in checksummed data can be
@@ -27,8 +27,8 @@ pub fn doctor(file: Arc<dyn File>) -> Result<Vec<Diagnosis>> {
         let Some(&(offset, bit)) = finding.offset.and_then(|it| notes.flips.get(&it)) else {
             return Ok(Diagnosis { finding, causes: Vec::new(), cure: None });
         };
-        let bytes = flipped_back(&*file, (offset, bit))?;
-        let cure = Some(Cure { offset, bytes, from: "the checksum" });
+        let bytes = corrected_byte(&*file, (offset, bit))?;
+        let cure = Some(BytePatch { offset, bytes, from: "the checksum" });
         let causes = vec![DamageCause::FlippedBit { offset, bit }];
         Ok(Diagnosis { finding: finding.because(""), causes, cure })
     };

@@ -11,7 +11,7 @@ use crate::types::SeqNo;
 const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
 const REVERSED: [&str; 2] = ["rocksdb.ReverseBytewiseComparator", "rev:RocksDB_SE_v3.10"];
 /// The suffix of a comparator's name if keys end with an eight-byte timestamp.
-const TIMED: &str = ".u64ts";
+const TIMESTAMP_SUFFIX: &str = ".u64ts";
 
 /// The order of a comparator, ignoring timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,14 +31,14 @@ pub(super) struct ColumnFamily {
 }
 
 impl ColumnFamily {
-    pub(super) fn shape(&self, keyspace: Keyspace) -> KeyShape {
+    pub(super) fn key_format(&self, keyspace: Keyspace) -> KeyFormat {
         let name = self.comparator.as_deref().unwrap_or(BYTEWISE[0]);
-        let order = match name.trim_end_matches(TIMED) {
+        let order = match name.trim_end_matches(TIMESTAMP_SUFFIX) {
             name if BYTEWISE.contains(&name) => KeyOrder::Bytes,
             name if REVERSED.contains(&name) => KeyOrder::Reversed,
             _ => KeyOrder::Unknown,
         };
-        KeyShape { keyspace, order, has_times: name.ends_with(TIMED) }
+        KeyFormat { keyspace, order, has_timestamps: name.ends_with(TIMESTAMP_SUFFIX) }
     }
 }
 
@@ -51,21 +51,21 @@ pub(super) fn keyspace(family: u32) -> Keyspace {
 /// Describes the keys of one column family in one file, so that they can be converted to
 /// bytewise-ordered stored keys.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct KeyShape {
+pub(super) struct KeyFormat {
     pub(super) keyspace: Keyspace,
     pub(super) order: KeyOrder,
-    pub(super) has_times: bool,
+    pub(super) has_timestamps: bool,
 }
 
-impl KeyShape {
+impl KeyFormat {
     /// Whether the keys are like BeachDB's: in bytewise order and without timestamps.
     pub(super) fn is_plain(self) -> bool {
-        self.order == KeyOrder::Bytes && !self.has_times
+        self.order == KeyOrder::Bytes && !self.has_timestamps
     }
 
     /// Splits a user key into the key without its timestamp, and the timestamp.
     pub(super) fn split(self, key: &[u8]) -> (&[u8], Option<u64>) {
-        let timed = key.split_last_chunk().filter(|_| self.has_times);
+        let timed = key.split_last_chunk().filter(|_| self.has_timestamps);
         timed.map_or((key, None), |(key, time)| (key, Some(u64::from_le_bytes(*time))))
     }
 
@@ -108,7 +108,7 @@ impl DeletionSweep {
     }
 
     /// Returns the sequence number of the newest range deletion that covers this key.
-    pub(super) fn over(&mut self, key: &[u8]) -> Option<SeqNo> {
+    pub(super) fn newest_covering(&mut self, key: &[u8]) -> Option<SeqNo> {
         while self.ahead.peek().is_some_and(|next| *next.0.0 <= *key) {
             self.begun.extend(self.ahead.pop().map(|Reverse((_, end))| end));
         }
@@ -130,7 +130,7 @@ mod tests {
             .into_iter()
             .flat_map(|it| (0..=255u8).map(move |ends| (it, ends)))
         {
-            let shape = KeyShape { keyspace: keyspace(3), order, has_times: false };
+            let shape = KeyFormat { keyspace: keyspace(3), order, has_timestamps: false };
             let deletions =
                 [(ends & 3, ends >> 2 & 3, SeqNo(1)), (ends >> 4 & 3, ends >> 6, SeqNo(2))];
             let mut sweep = DeletionSweep::default();
@@ -144,7 +144,7 @@ mod tests {
                 };
                 let newest = deletions.iter().filter(covers).map(|it| it.2).max();
                 assert_eq!(
-                    sweep.over(&shape.keyspace.key([key]).into_stored()),
+                    sweep.newest_covering(&shape.keyspace.key([key]).into_stored()),
                     newest,
                     "{order:?} {deletions:?}"
                 );

@@ -68,7 +68,7 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
         names::parse(name).number().is_some() && open(name).is_some_and(is_ours)
     };
-    let tells = |name: &String| match ForeignName::of(name) {
+    let is_foreign = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),
         ForeignName::Log(_) | ForeignName::Manifest => head(name, record::BLOCK_SIZE as u64)
             .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. })),
@@ -85,8 +85,8 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
             let file = open(name)?;
             let size = file.size().ok()?;
             let end = read(&*file, size.saturating_sub(FOOTER_SIZE_MAX), FOOTER_SIZE_MAX).ok()?;
-            let told = ForeignFooter::decode(&end, size).ok()?.format.dialect;
-            Some(told).filter(|it| *it != Dialect::LevelDb)
+            let detected = ForeignFooter::decode(&end, size).ok()?.format.dialect;
+            Some(detected).filter(|it| *it != Dialect::LevelDb)
         }
         _ => None,
     };
@@ -100,14 +100,14 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     // A foreign CURRENT and an engine-specific file name are enough, which avoids opening thousands
     // of SSTables.
     if !(is_plain && named.is_some())
-        && (!(is_plain || names.iter().any(tells)) || names.iter().any(is_ours))
+        && (!(is_plain || names.iter().any(is_foreign)) || names.iter().any(is_ours))
     {
         return None;
     }
-    let told = named
+    let detected = named
         .or_else(|| names.iter().any(|name| name == "IDENTITY").then_some(Dialect::RocksDb))
         .or_else(|| names.iter().rev().find_map(by_table));
-    Some(told.unwrap_or_else(by_manifest))
+    Some(detected.unwrap_or_else(by_manifest))
 }
 
 /// How many of the files that are opened on demand stay open after a read.
@@ -132,7 +132,7 @@ impl FileOpener {
         match open_if_there(&*self.vfs, path)? {
             Some(file) if count >= limits::open_files_max() / 4 => {
                 let (opener, path, size) = (Arc::clone(self), path.to_owned(), file.size()?);
-                Ok(Some(Arc::new(ClosedFile { opener, path, size })))
+                Ok(Some(Arc::new(LazyFile { opener, path, size })))
             }
             file => Ok(file),
         }
@@ -140,13 +140,13 @@ impl FileOpener {
 }
 
 #[derive(Debug)]
-struct ClosedFile {
+struct LazyFile {
     opener: Arc<FileOpener>,
     path: PathBuf,
     size: u64,
 }
 
-impl File for ClosedFile {
+impl File for LazyFile {
     fn path(&self) -> &Path {
         &self.path
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::family::{ColumnFamily, KeyOrder, KeyShape};
+use super::family::{ColumnFamily, KeyFormat, KeyOrder};
 use super::files::{FileOpener, ForeignName};
 use super::records::{self, ForeignPart, RecordFile};
 use super::table::ForeignTable;
@@ -18,7 +18,7 @@ use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::{foreign, names};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::frames::Expect;
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::store;
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreLog, StoreTable};
@@ -29,7 +29,7 @@ use crate::vfs::{self, File, Vfs, open_if_there};
 const HEAD_MAX: u64 = 256 << 10;
 
 /// The options that name other directories.
-const ELSEWHERE: [&str; 4] = ["wal_dir", "db_paths", "cf_paths", "blob_dir"];
+const DIR_OPTIONS: [&str; 4] = ["wal_dir", "db_paths", "cf_paths", "blob_dir"];
 
 type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
@@ -43,8 +43,8 @@ struct DataFiles {
     nameless: Vec<Arc<dyn File>>,
 }
 
-pub(super) fn is_lost(found: &Finding) -> bool {
-    found.is_damage() && !found.is_mended()
+pub(super) fn is_unrecoverable(found: &Finding) -> bool {
+    found.is_damage() && !found.is_bit_corrected()
 }
 
 /// Returns the state and the path of the current manifest. If no current manifest is found, the
@@ -77,7 +77,7 @@ pub(super) fn manifest(
         }
     };
     read(&*file, notes)?;
-    if !notes.findings.iter().any(is_lost) && !state.is_complete(dialect) {
+    if !notes.findings.iter().any(is_unrecoverable) && !state.is_complete(dialect) {
         let what = "it ends before it says which files count";
         notes.findings.push(finding(Code::ManifestCut, file.path(), what));
     }
@@ -107,7 +107,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
     Ok(open_if_there(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
 }
 
-pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {
+pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {
     let mut notes = ForeignNotes::default();
     let (state, manifest) = manifest(vfs, dir, &store::list(vfs, dir)?, dialect, &mut notes)?;
     let families = state.families.iter().map(|(number, it)| {
@@ -117,19 +117,19 @@ pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Foreig
     let mut store = ForeignStore {
         dialect,
         dir: dir.to_owned(),
-        last_seqno: state.last_seqno.filter(|_| !notes.findings.iter().any(is_lost)),
+        last_seqno: state.last_seqno.filter(|_| !notes.findings.iter().any(is_unrecoverable)),
         families: families.collect(),
         tables: Arc::default(),
         logs: Vec::new(),
         blobs: Arc::default(),
         others: Vec::new(),
-        elsewhere: Vec::new(),
+        dir_options: Vec::new(),
         findings: notes.findings,
     };
     // List the files after reading the manifest. A WAL created in between is then included, and a
     // WAL deleted in between is reported as missing.
     let names = store::list(vfs, dir)?;
-    let files = store.sort_files(vfs, &names, manifest.as_deref())?;
+    let files = store.classify_files(vfs, &names, manifest.as_deref())?;
     if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
         let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
         let mut missing = store.missing_tables(&state, &files);
@@ -145,12 +145,12 @@ pub(super) fn look(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Foreig
         }
         store.findings.extend(missing);
     }
-    store.arrange(&state, files)?;
+    store.register_files(&state, files)?;
     Ok(store)
 }
 
 impl ForeignStore {
-    fn sort_files(
+    fn classify_files(
         &mut self,
         vfs: &dyn Vfs,
         names: &[String],
@@ -176,8 +176,8 @@ impl ForeignStore {
                 }
                 ForeignName::Manifest if manifest == Some(&path) => (ByteUse::Manifest, Some(file)),
                 ForeignName::Manifest => (ByteUse::History, Some(file)),
-                ForeignName::Options if self.elsewhere.is_empty() => {
-                    self.elsewhere = elsewhere(&*file)?;
+                ForeignName::Options if self.dir_options.is_empty() => {
+                    self.dir_options = dir_options(&*file)?;
                     (ByteUse::Unknown, Some(file))
                 }
                 ForeignName::Marker(..) => (ByteUse::Names, Some(file)),
@@ -203,7 +203,7 @@ impl ForeignStore {
                         &format!("; it is kept in directory {} of db_paths", named.path + 1);
                 }
                 let [first, last] = [&named.keys.0, &named.keys.1]
-                    .map(|it| self.shape(*id).keyspace.key(it).into_stored());
+                    .map(|it| self.key_format(*id).keyspace.key(it).into_stored());
                 found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
             }
             let blobs = family.blobs().filter(|it| !files.blobs.contains_key(&it.0));
@@ -233,7 +233,7 @@ impl ForeignStore {
             }
             None => {
                 was_opened
-                    && (newest > 0 || self.elsewhere.iter().any(|it| it.starts_with("wal_dir")))
+                    && (newest > 0 || self.dir_options.iter().any(|it| it.starts_with("wal_dir")))
             }
         };
         missing.extend(is_missing.then_some(newest));
@@ -256,9 +256,9 @@ impl ForeignStore {
     /// Records the SSTables, WALs and blob files, and marks the live files. Even an unreliable
     /// `state` supplies the column families of the SSTables that it lists, and the sequence numbers
     /// of ingested SSTables.
-    fn arrange(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
-        let (is_ruled, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
-        let place = |file: StoreTable, shape: KeyShape| -> Result<PlacedTable> {
+    fn register_files(&mut self, state: &ForeignState, mut files: DataFiles) -> Result<()> {
+        let (has_manifest, dialect, mut tables) = (self.has_manifest(), self.dialect, Vec::new());
+        let place = |file: StoreTable, shape: KeyFormat| -> Result<PlacedTable> {
             let table = ForeignTable {
                 dialect: Some(dialect),
                 keyspace: shape.keyspace,
@@ -279,14 +279,16 @@ impl ForeignStore {
             // Only in LevelDB does the manifest give the order in which a read goes through L0.
             let position = if dialect == Dialect::LevelDb { position } else { 0 };
             let (file, level) =
-                (StoreTable::new(FileNumber(*number), file), is_ruled.then_some(Level(*level)));
-            let mut it = place(StoreTable { level, position, ..file }, self.shape(id))?;
+                (StoreTable::new(FileNumber(*number), file), has_manifest.then_some(Level(*level)));
+            let mut it = place(StoreTable { level, position, ..file }, self.key_format(id))?;
             let wrong =
-                is_ruled.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
+                has_manifest.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
             it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
             if wrong == Some(None) {
-                let shape =
-                    KeyShape { has_times: it.shape.has_times && !named.lacks_times, ..it.shape };
+                let shape = KeyFormat {
+                    has_timestamps: it.shape.has_timestamps && !named.lacks_times,
+                    ..it.shape
+                };
                 it.span = shape.range(&named.keys.0, &named.keys.1, !named.is_end_excluded);
                 it.is_ordered = shape.order == KeyOrder::Bytes;
             }
@@ -296,8 +298,8 @@ impl ForeignStore {
         let nameless = files.nameless.into_iter().map(|file| (0, file));
         for (number, file) in files.tables.into_iter().rev().chain(nameless) {
             let file =
-                StoreTable { is_live: !is_ruled, ..StoreTable::new(FileNumber(number), file) };
-            tables.push(place(file, self.shape(0))?);
+                StoreTable { is_live: !has_manifest, ..StoreTable::new(FileNumber(number), file) };
+            tables.push(place(file, self.key_format(0))?);
         }
         tables.reverse();
         self.tables = Arc::new(tables);
@@ -306,16 +308,16 @@ impl ForeignStore {
         let first =
             if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
         for (number, file) in files.logs {
-            let is_live = !is_ruled || Some(number) >= first || number == state.previous_log;
+            let is_live = !has_manifest || Some(number) >= first || number == state.previous_log;
             self.logs.push(StoreLog {
                 number: FileNumber(number),
                 file,
-                expect: Expect::default(),
+                expect: FileExpectation::default(),
                 is_live,
             });
         }
         let mut blobs: BTreeMap<_, _> =
-            files.blobs.into_iter().map(|(number, file)| (number, (file, !is_ruled))).collect();
+            files.blobs.into_iter().map(|(number, file)| (number, (file, !has_manifest))).collect();
         for (number, ..) in state.families.values().flat_map(|it| it.blobs()) {
             blobs.entry(number).and_modify(|it| it.1 = true);
         }
@@ -325,10 +327,11 @@ impl ForeignStore {
 }
 
 /// Returns the lines of an OPTIONS file that name other directories.
-fn elsewhere(file: &dyn File) -> Result<Vec<String>> {
+fn dir_options(file: &dyn File) -> Result<Vec<String>> {
     let text = super::read(file, 0, file.size()?.min(HEAD_MAX))?;
     let is_set = |line: &&str| {
-        line.split_once('=').is_some_and(|(name, dir)| ELSEWHERE.contains(&name) && !dir.is_empty())
+        line.split_once('=')
+            .is_some_and(|(name, dir)| DIR_OPTIONS.contains(&name) && !dir.is_empty())
     };
     let text = String::from_utf8_lossy(&text);
     Ok(text

@@ -79,17 +79,17 @@ impl ForeignStore {
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
     is_table(&**file)
         || identify(&**file).is_ok_and(|it| it == FileType::Unknown)
-            && lone(file).and_then(|it| it.begins_with_block()).unwrap_or(false)
+            && standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false)
 }
 
-fn lone(file: &Arc<dyn File>) -> Result<ForeignTable> {
+fn standalone_table(file: &Arc<dyn File>) -> Result<ForeignTable> {
     ForeignTable::new(StoreTable::new(FileNumber(0), Arc::clone(file)))
 }
 
 /// Opens an iterator over an SSTable. It checks the key order if the properties name the bytewise
 /// comparator.
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
-    let mut walk = ForeignWalk::open(lone(file)?, false, notes)?;
+    let mut walk = ForeignWalk::open(standalone_table(file)?, false, notes)?;
     walk.is_ordered =
         walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
     Ok(walk)
@@ -109,12 +109,12 @@ pub fn read_foreign_table<E: From<Error>>(
     let open = |notes: &mut ForeignNotes| -> Result<ForeignWalk> {
         let mut walk = walk(file, notes)?;
         let key = key.filter(|_| walk.is_ordered).map(|it| Keyspace::DEFAULT.key(it).into_stored());
-        walk.narrow(key.as_ref(), key.as_ref().map(|it| [it, &[0][..]].concat()).as_ref());
+        walk.set_bounds(key.as_ref(), key.as_ref().map(|it| [it, &[0][..]].concat()).as_ref());
         Ok(walk)
     };
-    let (notes, unheard) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
+    let (notes, ignored) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
     // A block's summary is visited before its entries, so a second iterator follows the first.
-    let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(unheard)).transpose()?);
+    let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(ignored)).transpose()?);
     let is_timed = walk.head.properties.has_timestamps();
     let is_wanted = |entry: &ForeignEntry<'_>| {
         let untimed = entry.key.split_last_chunk::<8>().filter(|_| is_timed).map(|it| it.0);
@@ -137,9 +137,9 @@ pub fn read_foreign_table<E: From<Error>>(
         totals.blocks += 1;
         visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
         if let Some(second) = &mut second
-            && second.next_block(unheard)?
+            && second.next_block(ignored)?
         {
-            while block.entries > 0 && second.next_entry(unheard)? {
+            while block.entries > 0 && second.next_entry(ignored)? {
                 Some(entry_of(second))
                     .filter(is_wanted)
                     .map_or(Ok(()), |it| visit(ForeignItem::Entry(it)))?;
@@ -171,7 +171,7 @@ pub fn read_foreign_table<E: From<Error>>(
 
 fn entry_of(walk: &ForeignWalk) -> ForeignEntry<'_> {
     let (key, seqno) = (Keyspace::split(&walk.key).1, walk.trailer.seqno());
-    ForeignEntry { position: walk.place().2, key, seqno, kind: walk.kind, value: walk.value() }
+    ForeignEntry { position: walk.location().2, key, seqno, kind: walk.kind, value: walk.value() }
 }
 
 impl ForeignEntry<'_> {

@@ -5,7 +5,7 @@
 //! remains of an older WAL begin. In such a file, bad bytes are reported as corruption only if
 //! there is evidence that they are not such remains.
 
-use super::{ForeignNotes, finding, known};
+use super::{ForeignNotes, finding, none_if_malformed};
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::Dialect;
@@ -115,7 +115,7 @@ pub(super) fn read(
     let mut counted = 0;
     source.walk::<Error>(file, size, &mut |part| {
         let (what, size, found) = match part {
-            ForeignPart::Record(record) if known(file, visit(record))?.is_some() => {
+            ForeignPart::Record(record) if none_if_malformed(file, visit(record))?.is_some() => {
                 counted += record.size;
                 return Ok(());
             }
@@ -164,7 +164,7 @@ struct WalkState {
     /// The records carry no log number, so bytes that look like a numbered fragment are just part
     /// of a user's value.
     is_plain: bool,
-    is_packed: bool,
+    is_compressed: bool,
     is_skipped: bool,
     /// Three end offsets. `done`: the last complete record. `used`: the data before the
     /// preallocated zeros. `own`: the data that does not belong to an older WAL.
@@ -172,7 +172,7 @@ struct WalkState {
     used: u64,
     own: u64,
     /// The most severe anomaly and the first older WAL number seen since the last complete record.
-    doubt: WalkDoubt,
+    anomaly: WalkAnomaly,
     older: Option<u32>,
     /// The record being assembled: its offset, whether the engine would skip it, its bytes, and its
     /// corrected bit flips.
@@ -185,11 +185,11 @@ struct WalkState {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum WalkDoubt {
+enum WalkAnomaly {
     #[default]
     None,
     /// The file ends inside a fragment.
-    Cut,
+    Truncated,
     /// Bytes that are not a fragment of this WAL.
     Invalid,
     /// Corruption that neither a crash nor an older WAL explains.
@@ -208,17 +208,18 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             let (offset, rest) = (start + at as u64, &mut block[at..]);
             let found = if is_due { record::any_piece(rest) } else { record::piece(rest) };
             if let RecordPiece::Intact { role, header, log, data } = found {
-                self.piece(offset, (role, header, log), data, None)?;
+                self.add_fragment(offset, (role, header, log), data, None)?;
                 (at, is_due) = (at + header + data.len(), true);
                 continue;
             }
             if std::mem::take(&mut is_due) {
-                let is_cut = matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
+                let is_truncated =
+                    matches!(found, RecordPiece::Cut(size) if at + size <= BLOCK_SIZE);
                 if searches < SEARCHES_MAX
                     && let Some((byte, bit)) = record::repair_bit_flip(rest)
                     && let RecordPiece::Intact { role, header, log, data } = record::piece(rest)
                 {
-                    self.piece(
+                    self.add_fragment(
                         offset,
                         (role, header, log),
                         data,
@@ -228,7 +229,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                     continue;
                 }
                 searches += 1;
-                self.bad(offset, rest, is_cut, start + filled as u64);
+                self.note_bad_fragment(offset, rest, is_truncated, start + filled as u64);
             }
             at += 1;
         }
@@ -237,27 +238,28 @@ impl<E: From<Error>> RecordWalk<'_, E> {
 
     /// Records that there is no valid fragment at an offset where one must start. The block
     /// contains only zeros from `filled` on.
-    fn bad(&mut self, offset: u64, rest: &[u8], is_cut: bool, filled: u64) {
+    fn note_bad_fragment(&mut self, offset: u64, rest: &[u8], is_truncated: bool, filled: u64) {
         let at = &mut self.at;
         let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
         let end = claimed.map(|size| offset + (at.header + size) as u64);
-        let doubt = match end {
-            _ if is_cut => WalkDoubt::Cut,
+        let anomaly = match end {
+            _ if is_truncated => WalkAnomaly::Truncated,
             // This is not a recycled file's remains: an older WAL would have left data after this
             // fragment, and a fragment at the start of every block.
-            Some(end) if end == self.size => WalkDoubt::Damage,
+            Some(end) if end == self.size => WalkAnomaly::Damage,
             None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
-                WalkDoubt::Damage
+                WalkAnomaly::Damage
             }
-            _ => WalkDoubt::Invalid,
+            _ => WalkAnomaly::Invalid,
         };
-        if end.is_some() || doubt == WalkDoubt::Damage {
+        if end.is_some() || anomaly == WalkAnomaly::Damage {
             at.own = end.unwrap_or(filled).min(filled);
         }
-        (at.doubt, at.used, at.begun, at.is_skipped) = (at.doubt.max(doubt), filled, None, true);
+        (at.anomaly, at.used, at.begun, at.is_skipped) =
+            (at.anomaly.max(anomaly), filled, None, true);
     }
 
-    fn piece(
+    fn add_fragment(
         &mut self,
         offset: u64,
         (role, header, log): (PieceRole, usize, Option<u32>),
@@ -270,7 +272,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             None
         };
         if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
-            return self.refuse("a record of RocksDB or Pebble".into());
+            return self.unsupported("a record of RocksDB or Pebble".into());
         }
         let (at, size) = (&mut self.at, header + data.len());
         if !at.is_plain {
@@ -283,7 +285,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
         at.used = offset + size as u64;
         if log != at.log.filter(|_| at.header > HEADER_SIZE) {
-            (at.doubt, at.older) = (at.doubt.max(WalkDoubt::Invalid), at.older.or(log));
+            (at.anomaly, at.older) = (at.anomaly.max(WalkAnomaly::Invalid), at.older.or(log));
             (at.begun, at.is_skipped) = (None, true);
             return Ok(());
         }
@@ -291,8 +293,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         // Early versions of LevelDB could leave an empty first fragment before a record.
         let is_lost =
             if is_first { at.begun.is_some() && !at.bytes.is_empty() } else { at.begun.is_none() };
-        if is_lost || !follows || at.doubt > WalkDoubt::None && is_first {
-            (at.doubt, at.begun) = (WalkDoubt::Damage, None);
+        if is_lost || !follows || at.anomaly > WalkAnomaly::None && is_first {
+            (at.anomaly, at.begun) = (WalkAnomaly::Damage, None);
             at.is_skipped |= self.source.dialect != Dialect::LevelDb;
         }
         at.own = at.used;
@@ -303,20 +305,24 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         } else if at.begun.is_none() {
             return Ok(());
         } else if at.bytes.len() > SIZE_MAX {
-            return self.refuse(format!("a record of more than {} MiB", SIZE_MAX >> 20));
+            return self.unsupported(format!("a record of more than {} MiB", SIZE_MAX >> 20));
         }
         at.bytes.extend_from_slice(data);
         if flipped.is_some() {
             let hole = self.hole(HoleClass::FlippedBit, (offset, self.at.used), flipped);
             self.at.flips.push(hole);
         }
-        self.at.begun.take_if(|_| is_last).map_or(Ok(()), |begun| self.record(role, begun))
+        self.at.begun.take_if(|_| is_last).map_or(Ok(()), |begun| self.finish_record(role, begun))
     }
 
     /// Visits the record that was just completed, after reporting any corruption before it or
     /// inside it.
-    fn record(&mut self, role: PieceRole, (offset, is_skipped): (u64, bool)) -> Result<(), E> {
-        let is_after_damage = std::mem::take(&mut self.at.doubt) > WalkDoubt::None;
+    fn finish_record(
+        &mut self,
+        role: PieceRole,
+        (offset, is_skipped): (u64, bool),
+    ) -> Result<(), E> {
+        let is_after_damage = std::mem::take(&mut self.at.anomaly) > WalkAnomaly::None;
         if is_after_damage {
             self.report(HoleClass::Hole, (self.at.done, offset))?;
         }
@@ -332,10 +338,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                 // The control record that names the compression may have been lost.
                 let may_be_packed =
                     is_first && is_after_damage && source.dialect == Dialect::RocksDb;
-                let is_unpacked = (at.is_packed || may_be_packed)
+                let is_unpacked = (at.is_compressed || may_be_packed)
                     && at.unpacker.zstd(record.bytes, &mut at.unpacked).is_some();
-                at.is_packed |= is_unpacked;
-                let bytes = match at.is_packed {
+                at.is_compressed |= is_unpacked;
+                let bytes = match at.is_compressed {
                     true if is_unpacked => &at.unpacked,
                     // Decompression failed. An empty batch is invalid, so the visitor treats it as
                     // malformed.
@@ -345,10 +351,11 @@ impl<E: From<Error>> RecordWalk<'_, E> {
                 return visit(ForeignPart::Record(ForeignRecord { bytes, ..record }));
             }
             PieceRole::Compression => {
-                at.is_packed = known(*file, record::is_packed(record.bytes))?.unwrap_or(true)
+                at.is_compressed =
+                    none_if_malformed(*file, record::is_packed(record.bytes))?.unwrap_or(true)
             }
             PieceRole::Unknown(kind @ ..128) => {
-                return self.refuse(format!("a record of type {kind}"));
+                return self.unsupported(format!("a record of type {kind}"));
             }
             _ => {}
         }
@@ -356,10 +363,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
     }
 
     fn end(mut self) -> Result<(), E> {
-        let WalkState { done, used, own, doubt, older, header, .. } = self.at;
+        let WalkState { done, used, own, anomaly, older, header, .. } = self.at;
         let (own, is_damaged) = match header {
-            HEADER_SIZE => (used, doubt > WalkDoubt::Cut),
-            _ => (own.clamp(done, used), doubt == WalkDoubt::Damage),
+            HEADER_SIZE => (used, anomaly > WalkAnomaly::Truncated),
+            _ => (own.clamp(done, used), anomaly == WalkAnomaly::Damage),
         };
         if own > done {
             self.report(
@@ -402,7 +409,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         Hole { offset, size, class, finding, flipped, seqno_before: None, seqno_after: None }
     }
 
-    fn refuse(&self, what: String) -> Result<(), E> {
+    fn unsupported(&self, what: String) -> Result<(), E> {
         Err(Error::Unsupported { path: self.file.path().into(), what }.into())
     }
 }

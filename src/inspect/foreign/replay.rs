@@ -14,7 +14,7 @@ use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::key::Trailer;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
-use crate::inspect::versions::Dead;
+use crate::inspect::versions::DeadReason;
 
 /// The location of an operation in a WAL.
 #[derive(Clone, Copy, Debug)]
@@ -31,14 +31,14 @@ pub(super) struct LoggedAt {
 
 /// A buffered operation of a prepared transaction: the operation without key and value, the key,
 /// the value, and the location.
-type HeldOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
+type PreparedOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
 
-type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<Dead>) + 'v;
+type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<DeadReason>) + 'v;
 
 struct LogReplay<'r> {
     store: &'r ForeignStore,
     visit: &'r mut OpVisitor<'r>,
-    prepared: BTreeMap<Vec<u8>, Vec<HeldOp>>,
+    prepared: BTreeMap<Vec<u8>, Vec<PreparedOp>>,
     /// The first WAL that contains a transaction that writes its data before it commits.
     early: Option<usize>,
     /// Whether the engine would skip the current record because of earlier corruption.
@@ -72,7 +72,7 @@ impl ForeignStore {
             notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
         }
         for ops in std::mem::take(&mut replay.prepared).into_values() {
-            replay.give_up(ops, Dead::Pending);
+            replay.visit_uncommitted(ops, DeadReason::Pending);
         }
         notes.findings.extend(replay.early.map(|log| {
             let what = "transactions write before they commit: the order of versions is uncertain, and tables may have some that do not count";
@@ -116,7 +116,7 @@ impl LogReplay<'_> {
                 }
                 BatchItem::Rollback(name) => {
                     let ops = self.prepared.remove(name).unwrap_or_default();
-                    self.give_up(ops, Dead::RolledBack);
+                    self.visit_uncommitted(ops, DeadReason::RolledBack);
                 }
                 BatchItem::Note(_) => {}
             }
@@ -124,9 +124,9 @@ impl LogReplay<'_> {
         counted
     }
 
-    fn commit(&mut self, ops: Vec<HeldOp>, first: Option<u64>, time: &[u8], log: usize) {
+    fn commit(&mut self, ops: Vec<PreparedOp>, first: Option<u64>, time: &[u8], log: usize) {
         for (count, (op, mut key, mut value, at)) in (0..).zip(ops) {
-            if self.store.shape(op.family).has_times {
+            if self.store.key_format(op.family).has_timestamps {
                 let end = (op.kind == ForeignKind::RangeDeletion).then_some(&mut value);
                 for key in end.into_iter().chain([&mut key]) {
                     key.splice(key.len().saturating_sub(time.len()).., time.iter().copied());
@@ -138,9 +138,9 @@ impl LogReplay<'_> {
         }
     }
 
-    fn give_up(&mut self, ops: Vec<HeldOp>, why: Dead) {
+    fn visit_uncommitted(&mut self, ops: Vec<PreparedOp>, why: DeadReason) {
         for (op, key, value, at) in ops {
-            let why = if self.store.logs[at.log].is_live { why } else { Dead::DroppedLog };
+            let why = if self.store.logs[at.log].is_live { why } else { DeadReason::DroppedLog };
             (self.visit)(ForeignOp { key: &key, value: &value, ..op }, at, Some(why));
         }
     }
@@ -150,13 +150,13 @@ impl LogReplay<'_> {
         let LogReplay { store, is_skipped, .. } = *self;
         let log = &store.logs[log];
         let dead = match store.families.get(&op.family) {
-            _ if !store.has_manifest() => Some(Dead::NoManifest),
-            _ if !log.is_live => Some(Dead::DroppedLog),
-            None => Some(Dead::DroppedFamily),
+            _ if !store.has_manifest() => Some(DeadReason::NoManifest),
+            _ if !log.is_live => Some(DeadReason::DroppedLog),
+            None => Some(DeadReason::DroppedFamily),
             Some(it) if store.dialect == Dialect::RocksDb && log.number.0 < it.log => {
-                Some(Dead::Flushed)
+                Some(DeadReason::Flushed)
             }
-            Some(_) => is_skipped.then_some(Dead::BehindDamage),
+            Some(_) => is_skipped.then_some(DeadReason::BehindDamage),
         };
         (self.visit)(op, at, dead);
     }

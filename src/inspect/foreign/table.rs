@@ -116,7 +116,12 @@ impl ForeignTable {
     }
 
     /// Returns a function that creates findings about one block.
-    fn part(&self, code: Code, name: &str, handle: ForeignHandle) -> impl Fn(&str) -> Finding {
+    fn block_reporter(
+        &self,
+        code: Code,
+        name: &str,
+        handle: ForeignHandle,
+    ) -> impl Fn(&str) -> Finding {
         move |what| self.finding(code, format!("{name}: {what}")).at(handle.offset, handle.size)
     }
 }

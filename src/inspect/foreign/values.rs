@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::{ForeignNotes, ForeignStore, finding, known, read};
+use super::{ForeignNotes, ForeignStore, finding, none_if_malformed, read};
 use crate::error::Result;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::foreign::table::unpack::Unpacker;
@@ -11,7 +11,7 @@ use crate::format::foreign::table::{ForeignFormat, SIZE_MAX};
 use crate::format::foreign::value::{self, BLOB_HEADER_SIZE, BlobPlace};
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Code;
-use crate::inspect::versions::{Dead, KeyVersion};
+use crate::inspect::versions::{DeadReason, KeyVersion};
 use crate::vfs::File;
 
 /// The maximum number of corrupt values to report per blob file. One more finding summarises the
@@ -48,13 +48,15 @@ impl ValueReader {
     ) -> Result<()> {
         let value = match kind {
             ForeignKind::TimedValue => it.value.split_last_chunk::<8>().map(|(value, _)| value),
-            ForeignKind::Columns => known(file, value::columns(it.value))?.map(|columns| {
-                self.columns = columns;
-                let plain = self.columns.first().filter(|(name, _)| name.is_empty());
-                it.detail.columns = &self.columns[usize::from(plain.is_some())..];
-                plain.map_or(&[][..], |(_, value)| value)
-            }),
-            _ => match known(file, value::blob_reference(it.value))? {
+            ForeignKind::Columns => {
+                none_if_malformed(file, value::columns(it.value))?.map(|columns| {
+                    self.columns = columns;
+                    let plain = self.columns.first().filter(|(name, _)| name.is_empty());
+                    it.detail.columns = &self.columns[usize::from(plain.is_some())..];
+                    plain.map_or(&[][..], |(_, value)| value)
+                })
+            }
+            _ => match none_if_malformed(file, value::blob_reference(it.value))? {
                 Some(reference) => {
                     it.is_expired = reference.expires.is_some_and(|at| at <= self.now_ms / 1000);
                     if let Some(place) = reference.place {
@@ -104,7 +106,8 @@ impl ValueReader {
         let is_read = match value::blob(&record, &key) {
             Some(packed) => {
                 let sealed = [packed, &[place.compression, 0, 0, 0, 0]].concat();
-                known(file, self.unpacker.unpack(BLOB_FORMAT, &sealed, &mut self.blob))?.is_some()
+                none_if_malformed(file, self.unpacker.unpack(BLOB_FORMAT, &sealed, &mut self.blob))?
+                    .is_some()
             }
             None => false,
         };
@@ -126,7 +129,7 @@ impl ValueReader {
 fn set<'a>(it: &mut KeyVersion<'a>, value: Option<&'a [u8]>) {
     it.value = value.unwrap_or_default();
     it.value_size = it.value.len() as u64;
-    if value.is_none() && it.dead.is_none_or(Dead::counts_if_foreign) {
-        it.dead = Some(Dead::ValueLost);
+    if value.is_none() && it.dead.is_none_or(DeadReason::is_read_if_foreign) {
+        it.dead = Some(DeadReason::ValueLost);
     }
 }

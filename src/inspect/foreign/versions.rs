@@ -9,7 +9,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
 
-use super::family::{DeletionSweep, KeyOrder, KeyShape};
+use super::family::{DeletionSweep, KeyFormat, KeyOrder};
 use super::table::ForeignWalk;
 use super::values::ValueReader;
 use super::{ForeignNotes, ForeignStore, PlacedTable, finding};
@@ -21,7 +21,7 @@ use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::window::SortWindow;
 use crate::inspect::versions::{
-    Dead, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery,
+    DeadReason, KeyRange, KeyVersion, LastKey, Progress, VersionDetail, VersionPlace, VersionQuery,
 };
 use crate::types::{SeqNo, ValueKind};
 
@@ -33,13 +33,13 @@ const VERSION_SIZE: u64 = 320;
 /// An iterator over the versions in a range of keys.
 #[derive(Debug)]
 pub(in crate::inspect) struct ForeignVersions {
-    reading: ForeignReading,
+    reading: ScanContext,
     runs: Vec<ForeignRun>,
     /// The indexes of the runs that are not exhausted, ordered by their next version.
     order: VecDeque<usize>,
     /// The SSTables that must be sorted, and whether each was read before.
     unordered: Vec<(usize, bool)>,
-    window: SortWindow<VersionOrder, (VersionFacts, Vec<u8>)>,
+    window: SortWindow<VersionOrder, (VersionMeta, Vec<u8>)>,
     /// Whether the last version came from the first run rather than the window. `None` before the
     /// first version and after the last.
     is_from_run: Option<bool>,
@@ -49,15 +49,15 @@ pub(in crate::inspect) struct ForeignVersions {
     /// versions.
     blob_key: LastKey,
     pub(super) wants_all_blobs: bool,
-    told: HashSet<Finding>,
+    reported: HashSet<Finding>,
     total: u64,
 }
 
 /// The state shared by all sources of versions.
 #[derive(Debug)]
-struct ForeignReading {
+struct ScanContext {
     store: ForeignStore,
-    wanted: VersionQuery,
+    query: VersionQuery,
     deletions: DeletionSweep,
     notes: ForeignNotes,
 }
@@ -73,9 +73,9 @@ struct ForeignRun {
 #[derive(Debug)]
 struct TableVersions {
     walk: ForeignWalk,
-    shape: KeyShape,
+    shape: KeyFormat,
     /// The current key without its timestamp. Only set if keys have timestamps.
-    timeless: Vec<u8>,
+    key_without_timestamp: Vec<u8>,
     age: VersionAge,
 }
 
@@ -95,30 +95,30 @@ struct VersionAge {
 
 /// The metadata of a version that does not affect its order.
 #[derive(Clone, Copy, Debug)]
-struct VersionFacts {
+struct VersionMeta {
     kind: ForeignKind,
     /// The size of the version's block or record.
     size: u64,
     block: u64,
     value_size: u64,
     bytes: u64,
-    dead: Option<Dead>,
+    dead: Option<DeadReason>,
 }
 
 impl TableVersions {
     /// Opens an iterator that is positioned before the first entry. Registers the SSTable's range
     /// deletions, unless it `was_read` before.
-    fn open(file: usize, was_read: bool, reading: &mut ForeignReading) -> Result<TableVersions> {
-        let ForeignReading { store, deletions, notes, .. } = reading;
+    fn open(file: usize, was_read: bool, reading: &mut ScanContext) -> Result<TableVersions> {
+        let ScanContext { store, deletions, notes, .. } = reading;
         let mut placed = store.tables[file].clone();
         if placed.span == KeyRange::default() && store.dialect != Dialect::LevelDb {
-            store.ask(&mut placed)?;
+            store.place_by_properties(&mut placed)?;
         }
         let PlacedTable { table, shape, span, is_ordered } = placed;
-        let is_heard = table.file.is_live && !was_read;
-        let notes = if is_heard { notes } else { &mut ForeignNotes::default() };
-        let walk = ForeignWalk::open(table, is_ordered && !shape.has_times, notes)?;
-        if is_heard {
+        let should_report = table.file.is_live && !was_read;
+        let notes = if should_report { notes } else { &mut ForeignNotes::default() };
+        let walk = ForeignWalk::open(table, is_ordered && !shape.has_timestamps, notes)?;
+        if should_report {
             let ranges = walk.table.range_deletions(&walk.head, notes)?;
             if shape.order == KeyOrder::Unknown && !ranges.is_empty() {
                 notes.findings.push(unapplied(walk.table.file.path(), ranges.len()));
@@ -136,7 +136,7 @@ impl TableVersions {
         Ok(TableVersions {
             walk,
             shape,
-            timeless: Vec::new(),
+            key_without_timestamp: Vec::new(),
             age: VersionAge { file, ..VersionAge::default() },
         })
     }
@@ -145,28 +145,30 @@ impl TableVersions {
         if !self.walk.advance(notes)? {
             return Ok(false);
         }
-        let ((handle, _, position), seqno) = (self.walk.place(), self.walk.trailer.seqno());
+        let ((handle, _, position), seqno) = (self.walk.location(), self.walk.trailer.seqno());
         self.age = VersionAge { seqno, offset: handle.offset, position, ..self.age };
-        if self.shape.has_times {
+        if self.shape.has_timestamps {
             let (key, time) = self.shape.split(Keyspace::split(&self.walk.key).1);
-            (self.timeless, self.age.time) = (self.shape.keyspace.key(key).into_stored(), time);
+            (self.key_without_timestamp, self.age.time) =
+                (self.shape.keyspace.key(key).into_stored(), time);
         }
         Ok(true)
     }
 
     fn key(&self) -> &[u8] {
-        if self.shape.has_times { &self.timeless } else { &self.walk.key }
+        if self.shape.has_timestamps { &self.key_without_timestamp } else { &self.walk.key }
     }
 
-    fn facts(&self) -> VersionFacts {
+    fn meta(&self) -> VersionMeta {
         let ForeignWalk { kind, bytes, ref table, .. } = self.walk;
-        let ((handle, block, _), value_size) = (self.walk.place(), self.walk.value().len() as u64);
+        let ((handle, block, _), value_size) =
+            (self.walk.location(), self.walk.value().len() as u64);
         let dead = if table.file.is_live {
-            table.file.level.is_none().then_some(Dead::NoManifest)
+            table.file.level.is_none().then_some(DeadReason::NoManifest)
         } else {
-            Some(Dead::Orphan)
+            Some(DeadReason::Orphan)
         };
-        VersionFacts { kind, size: handle.size, block, value_size, bytes, dead }
+        VersionMeta { kind, size: handle.size, block, value_size, bytes, dead }
     }
 }
 
@@ -178,10 +180,10 @@ fn unapplied(path: &Path, count: usize) -> Finding {
 }
 
 impl ForeignRun {
-    fn advance(&mut self, reading: &mut ForeignReading) -> Result<()> {
+    fn advance(&mut self, reading: &mut ScanContext) -> Result<()> {
         loop {
             if let Some(walk) = &mut self.walk {
-                let range = &reading.wanted.range;
+                let range = &reading.query.range;
                 while walk.advance(&mut reading.notes)? && !range.is_passed(walk.key()) {
                     if range.from.as_deref().is_none_or(|from| from <= walk.key()) {
                         return Ok(());
@@ -193,8 +195,8 @@ impl ForeignRun {
             let it = self.walk.insert(TableVersions::open(table, false, reading)?);
             // An index key that includes a timestamp may wrongly compare as past the end, so use no
             // upper bound then.
-            let KeyRange { from, to } = &reading.wanted.range;
-            it.walk.narrow(from.as_ref(), to.as_ref().filter(|_| !it.shape.has_times));
+            let KeyRange { from, to } = &reading.query.range;
+            it.walk.set_bounds(from.as_ref(), to.as_ref().filter(|_| !it.shape.has_timestamps));
         }
     }
 
@@ -204,7 +206,7 @@ impl ForeignRun {
 }
 
 /// Whether two ranges may have a key in common.
-fn meet(a: &KeyRange, b: &KeyRange) -> bool {
+fn overlaps(a: &KeyRange, b: &KeyRange) -> bool {
     let is_before =
         |a: &KeyRange, b: &KeyRange| b.from.as_ref().is_some_and(|from| a.is_passed(from));
     !is_before(a, b) && !is_before(b, a)
@@ -213,17 +215,19 @@ fn meet(a: &KeyRange, b: &KeyRange) -> bool {
 impl ForeignVersions {
     pub(in crate::inspect) fn new(
         store: &ForeignStore,
-        wanted: VersionQuery,
+        query: VersionQuery,
     ) -> Result<ForeignVersions> {
         let is_wanted = |(_, it): &(usize, &PlacedTable)| {
-            (it.table.file.is_live || wanted.dead_files) && meet(&it.span, &wanted.range)
+            (it.table.file.is_live || query.dead_files) && overlaps(&it.span, &query.range)
         };
         let mut tables: Vec<_> = store.tables.iter().enumerate().filter(is_wanted).collect();
         tables.sort_by_key(|(_, it)| &it.span.from);
         let (mut runs, mut unordered) = (Vec::<ForeignRun>::new(), Vec::new());
         for (file, table) in &tables {
             let fits = |run: &&mut ForeignRun| {
-                run.tables.back().is_some_and(|last| !meet(&store.tables[*last].span, &table.span))
+                run.tables
+                    .back()
+                    .is_some_and(|last| !overlaps(&store.tables[*last].span, &table.span))
             };
             match table.is_ordered.then(|| runs.iter_mut().find(fits)) {
                 None => unordered.push((*file, false)),
@@ -234,14 +238,14 @@ impl ForeignVersions {
         let blobs =
             store.blobs.values().filter(|(_, is_live)| *is_live).map(|(file, _)| file.size());
         let mut values = ValueReader::default();
-        (values.now_ms, values.garbage) = (wanted.now_ms, blobs.sum::<Result<_>>()?);
+        (values.now_ms, values.garbage) = (query.now_ms, blobs.sum::<Result<_>>()?);
         let notes = ForeignNotes { findings: store.findings.clone(), ..ForeignNotes::default() };
         Ok(ForeignVersions {
             total: tables.iter().map(|(_, it)| it.table.size).sum(),
-            wants_all_blobs: wanted.dead_files,
-            reading: ForeignReading {
+            wants_all_blobs: query.dead_files,
+            reading: ScanContext {
                 store: store.clone(),
-                wanted,
+                query,
                 deletions: DeletionSweep::default(),
                 notes,
             },
@@ -253,13 +257,13 @@ impl ForeignVersions {
             has_begun: false,
             values,
             blob_key: LastKey::default(),
-            told: HashSet::new(),
+            reported: HashSet::new(),
         })
     }
 
     pub(in crate::inspect) fn take_findings(&mut self) -> Vec<Finding> {
         let mut found = std::mem::take(&mut self.reading.notes.findings);
-        found.retain(|it| self.told.insert(it.clone()));
+        found.retain(|it| self.reported.insert(it.clone()));
         found
     }
 
@@ -273,21 +277,21 @@ impl ForeignVersions {
 
     pub(in crate::inspect) fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
         self.advance()?;
-        let ForeignReading { store, wanted, deletions, notes } = &mut self.reading;
+        let ScanContext { store, query, deletions, notes } = &mut self.reading;
         let merged = self.order.front().and_then(|run| self.runs[*run].walk.as_ref());
         let sorted = self.window.first().filter(|((key, age), _)| {
             merged.is_none_or(|it| (**key).cmp(it.key()).then(it.age.cmp(&age.0)) == Ordering::Less)
         });
         self.is_from_run = (sorted.is_some() || merged.is_some()).then_some(sorted.is_none());
-        let (key, age, facts, value) = match (sorted, merged) {
-            (Some(((key, age), (facts, value))), _) => (&**key, age.0, *facts, &**value),
-            (None, Some(it)) => (it.key(), it.age, it.facts(), it.walk.value()),
+        let (key, age, meta, value) = match (sorted, merged) {
+            (Some(((key, age), (meta, value))), _) => (&**key, age.0, *meta, &**value),
+            (None, Some(it)) => (it.key(), it.age, it.meta(), it.walk.value()),
             (None, None) => {
                 notes.overhead.add(ByteUse::Shadowed, std::mem::take(&mut self.values.garbage), 0);
                 return Ok(None);
             }
         };
-        let VersionFacts { kind, size, block, value_size, bytes, dead } = facts;
+        let VersionMeta { kind, size, block, value_size, bytes, dead } = meta;
         let VersionAge { time, seqno, file, offset, position } = age;
         let table = store.tables.get(file).map(|it| &it.table.file);
         let file =
@@ -302,7 +306,7 @@ impl ForeignVersions {
             is_expired: false,
             bytes,
             dead,
-            deleted_by: deletions.over(key).filter(|newest| *newest > seqno),
+            deleted_by: deletions.newest_covering(key).filter(|newest| *newest > seqno),
             detail: VersionDetail {
                 is_operand: kind == ForeignKind::Merge,
                 timestamp: time,
@@ -317,13 +321,13 @@ impl ForeignVersions {
             },
         };
         if matches!(kind, ForeignKind::Blob | ForeignKind::Columns | ForeignKind::TimedValue) {
-            let counts = dead.is_none_or(Dead::counts_if_foreign);
+            let is_live = dead.is_none_or(DeadReason::is_read_if_foreign);
             let is_wanted = self.wants_all_blobs
-                || wanted.values
-                    && counts
+                || query.values
+                    && is_live
                     && version.deleted_by.is_none()
                     && self.blob_key.move_to(key);
-            let notes = if counts { notes } else { &mut ForeignNotes::default() };
+            let notes = if is_live { notes } else { &mut ForeignNotes::default() };
             self.values.resolve(store, (&mut version, kind, file), is_wanted, notes)?;
         }
         Ok(Some(version))
@@ -356,30 +360,27 @@ impl ForeignVersions {
     /// Reads the files that must be sorted.
     fn fill(&mut self, is_first: bool) -> Result<()> {
         let ForeignVersions { reading, unordered, window, .. } = self;
-        let wanted = reading.wanted.clone();
-        let offer = |window: &mut SortWindow<_, _>,
-                     key: Vec<u8>,
-                     age,
-                     facts: VersionFacts,
-                     value: &[u8]| {
-            let is_plain = matches!(facts.kind, ForeignKind::Value | ForeignKind::Merge);
-            let value = if is_plain && !wanted.values { &[] } else { value };
-            let size = (key.len() + value.len()) as u64 + VERSION_SIZE;
-            if wanted.range.contains(&key) {
-                window.offer((key, Reverse(age)), size, || (facts, value.to_vec()));
-            }
-        };
-        let ForeignReading { store, deletions, notes, .. } = reading;
+        let query = reading.query.clone();
+        let offer =
+            |window: &mut SortWindow<_, _>, key: Vec<u8>, age, meta: VersionMeta, value: &[u8]| {
+                let is_plain = matches!(meta.kind, ForeignKind::Value | ForeignKind::Merge);
+                let value = if is_plain && !query.values { &[] } else { value };
+                let size = (key.len() + value.len()) as u64 + VERSION_SIZE;
+                if query.range.contains(&key) {
+                    window.offer((key, Reverse(age)), size, || (meta, value.to_vec()));
+                }
+            };
+        let ScanContext { store, deletions, notes, .. } = reading;
         let notes = if is_first { notes } else { &mut ForeignNotes::default() };
         let mut unknown = BTreeMap::new();
-        store.replay(wanted.dead_files, notes, &mut |op, at, dead| {
-            let (shape, seqno) = (store.shape(op.family), op.trailer.seqno());
+        store.replay(query.dead_files, notes, &mut |op, at, dead| {
+            let (shape, seqno) = (store.key_format(op.family), op.trailer.seqno());
             if op.kind != ForeignKind::RangeDeletion {
                 let ((key, time), file) = (shape.split(op.key), store.tables.len() + at.log);
                 let age =
                     VersionAge { time, seqno, file, offset: at.offset, position: at.position };
                 let value_size = op.value.len() as u64;
-                let facts = VersionFacts {
+                let meta = VersionMeta {
                     kind: op.kind,
                     size: at.size,
                     block: 0,
@@ -387,15 +388,15 @@ impl ForeignVersions {
                     bytes: at.bytes,
                     dead,
                 };
-                return offer(window, shape.keyspace.key(key).into_stored(), age, facts, op.value);
+                return offer(window, shape.keyspace.key(key).into_stored(), age, meta, op.value);
             }
             // `find` shows the engine's own behaviour, and the engine stops replaying at
             // corruption.
-            let counts = |dead: Dead| {
-                dead == Dead::NoManifest || dead.counts_if_foreign() && !wanted.dead_files
+            let applies = |dead: DeadReason| {
+                dead == DeadReason::NoManifest || dead.is_read_if_foreign() && !query.dead_files
             };
             let range = shape.range(op.key, op.value, false);
-            if is_first && dead.is_none_or(counts) && meet(&range, &wanted.range) {
+            if is_first && dead.is_none_or(applies) && overlaps(&range, &query.range) {
                 match shape.order {
                     KeyOrder::Unknown => *unknown.entry(at.log).or_default() += 1,
                     _ => deletions.add(range, seqno),
@@ -414,11 +415,12 @@ impl ForeignVersions {
                 continue;
             }
             // Problems in an obsolete SSTable lose no data, so they are not reported.
-            let is_heard = table.file.is_live && !*was_read;
+            let should_report = table.file.is_live && !*was_read;
             let mut it = TableVersions::open(*file, std::mem::replace(was_read, true), reading)?;
-            let notes = if is_heard { &mut reading.notes } else { &mut ForeignNotes::default() };
+            let notes =
+                if should_report { &mut reading.notes } else { &mut ForeignNotes::default() };
             while it.advance(notes)? {
-                offer(window, it.key().to_vec(), it.age, it.facts(), it.walk.value());
+                offer(window, it.key().to_vec(), it.age, it.meta(), it.walk.value());
             }
         }
         Ok(())
@@ -438,8 +440,8 @@ mod tests {
             let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name);
             let store = ForeignStore::open(&OsVfs, &dir)?;
             let all = |budget| -> Result<Vec<_>> {
-                let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-                let (mut versions, mut all) = (ForeignVersions::new(&store, wanted)?, Vec::new());
+                let query = VersionQuery { values: true, ..VersionQuery::default() };
+                let (mut versions, mut all) = (ForeignVersions::new(&store, query)?, Vec::new());
                 versions.window = SortWindow::new(budget);
                 while let Some(it) = versions.next()? {
                     let version =

@@ -21,7 +21,7 @@ pub use crate::format::foreign::edit::{BlobAmount, ForeignEdit, ForeignFamily, F
 pub use crate::format::foreign::record::{PieceRole, is_packed, previous_log, time_sizes};
 
 /// The number of bytes at the start of a file that are read to identify it.
-const TELLING_SIZE: u64 = 1 << 20;
+const PROBE_SIZE: u64 = 1 << 20;
 
 /// A WAL or manifest of another engine.
 #[derive(Clone, Debug)]
@@ -75,8 +75,8 @@ impl ForeignJournals {
             Err(error) => return Err(error),
         };
         let findings = notes.findings;
-        let state = state.filter(|_| !findings.iter().any(look::is_lost));
-        let store = match state.as_ref().map(|_| ForeignStore::glance(vfs, dir)) {
+        let state = state.filter(|_| !findings.iter().any(look::is_unrecoverable));
+        let store = match state.as_ref().map(|_| ForeignStore::open_without_scan(vfs, dir)) {
             Some(Err(Error::Unsupported { .. })) => None,
             store => store.transpose()?,
         };
@@ -114,7 +114,7 @@ impl ForeignJournals {
 
 impl ForeignJournal {
     fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
-        let size = file.size()?.min(TELLING_SIZE);
+        let size = file.size()?.min(PROBE_SIZE);
         if identify(&*file)? != FileType::Unknown || super::is_table(&*file) {
             return Ok(None);
         }
@@ -189,6 +189,6 @@ impl ForeignJournal {
                 failed => found = failed,
             }
         }
-        super::known(&*self.file, found)
+        super::none_if_malformed(&*self.file, found)
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the header of a WAL or manifest, with fallbacks for a corrupt header.
 
-use super::{Expect, FileHeader, foreign_mix, of_kind};
+use super::{FileExpectation, FileHeader, foreign_mix, of_kind};
 use crate::error::{Error, Result};
 use crate::format::coding::mix;
 use crate::format::frame::FrameKind;
@@ -17,7 +17,7 @@ use crate::vfs::File;
 pub(in crate::inspect) fn read_header(
     file: &dyn File,
     kind: FileKind,
-    expect: &Expect,
+    expect: &FileExpectation,
 ) -> Result<FileHeader> {
     let mut bytes = [0; HEADER_SIZE];
     let read = file.read_at(&mut bytes, 0)?;
@@ -29,10 +29,10 @@ pub(in crate::inspect) fn read_header(
             return Err(Error::Unsupported { path, what: format!("format version {version}") });
         }
         Err(HeaderError::Damaged(detail)) => {
-            let mended = with_a_bit_flipped(bytes, |bytes| Header::decode(bytes, kind).ok());
-            (mended.map(|(header, _)| header), Some(detail))
+            let corrected = with_a_bit_flipped(bytes, |bytes| Header::decode(bytes, kind).ok());
+            (corrected.map(|(header, _)| header), Some(detail))
         }
-        Err(HeaderError::TooShort) if is_cut(bytes, kind) => {
+        Err(HeaderError::TooShort) if is_truncated_header(bytes, kind) => {
             let detail = format!("the file has {read} bytes, its header alone {HEADER_SIZE}");
             (None, Some(detail))
         }
@@ -53,16 +53,16 @@ pub(in crate::inspect) fn read_header(
         let code = of_kind(kind, Code::LogHeader, Code::ManifestHeader);
         Finding::new(code, &path, what).at(0, size.min(HEADER_SIZE as u64))
     });
-    let damage = damage.or_else(|| unexpected(file, kind, header, size, expect));
+    let damage = damage.or_else(|| check_expectation(file, kind, header, size, expect));
     Ok(FileHeader { path, kind, size, header, damage, id })
 }
 
-fn unexpected(
+fn check_expectation(
     file: &dyn File,
     kind: FileKind,
     header: Option<Header>,
     size: u64,
-    expect: &Expect,
+    expect: &FileExpectation,
 ) -> Option<Finding> {
     if let Some(what) =
         header.and_then(|header| named::header_mismatch(&header, None, expect.id, None))
@@ -76,7 +76,7 @@ fn unexpected(
 
 /// Whether a file that is shorter than a header looks like a truncated header, or contains only
 /// zeros.
-fn is_cut(bytes: &[u8], kind: FileKind) -> bool {
+fn is_truncated_header(bytes: &[u8], kind: FileKind) -> bool {
     let magic = kind.magic();
     let common = bytes.len().min(magic.len());
     bytes[..common] == magic[..common] || bytes.iter().all(|&byte| byte == 0)

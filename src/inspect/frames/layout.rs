@@ -3,12 +3,14 @@
 //! Invariant: the regions cover the file from its first byte to its last, without gaps or overlaps,
 //! whatever it contains. A malformed record is unexplained.
 
-use super::{Expect, FileHeader, Piece, RawFrame, read_header, walk};
+use super::{FileExpectation, FileHeader, RawFrame, RawPart, read_header, walk};
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::FRAME_HEADER_SIZE;
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::inspect::region::{Purpose, Region, RegionVisitor, RegionWriter, region_holding, shown};
+use crate::inspect::region::{
+    Purpose, Region, RegionVisitor, RegionWriter, preview, region_holding,
+};
 use crate::inspect::wal::LogRecord;
 use crate::inspect::{manifest, utc};
 use crate::record::{Item, Scanner};
@@ -18,10 +20,10 @@ use crate::vfs::File;
 pub fn layout<E: From<Error>>(
     file: &dyn File,
     kind: FileKind,
-    expect: &Expect,
+    expect: &FileExpectation,
     visit: &mut RegionVisitor<'_, E>,
 ) -> Result<(), E> {
-    walk(file, kind, expect, &mut |piece| regions(file, kind, &piece, visit))
+    walk(file, kind, expect, &mut |part| regions(file, kind, &part, visit))
 }
 
 /// Returns up to `most` leading regions of the header, record or hole that contains `offset`. The
@@ -29,13 +31,13 @@ pub fn layout<E: From<Error>>(
 pub fn regions_at(
     file: &dyn File,
     kind: FileKind,
-    expect: &Expect,
+    expect: &FileExpectation,
     offset: u64,
     most: usize,
 ) -> Result<Vec<Region>> {
     let mut found = Vec::new();
-    let mut keep = |piece: &Piece<'_>| {
-        regions(file, kind, piece, &mut |region| {
+    let mut keep = |part: &RawPart<'_>| {
+        regions(file, kind, part, &mut |region| {
             if found.len() < most {
                 found.push(region);
             }
@@ -45,7 +47,7 @@ pub fn regions_at(
     // An intact frame can be decoded on its own. Anything else requires a scan of the file.
     let header = read_header(file, kind, expect)?;
     if offset < HEADER_SIZE as u64 {
-        keep(&Piece::Header(&header))?;
+        keep(&RawPart::Header(&header))?;
         return Ok(found);
     }
     if let Some(id) = header.id
@@ -53,12 +55,12 @@ pub fn regions_at(
             Scanner::new(file, id, offset, expect.end)?.next()?
         && at == offset
     {
-        keep(&Piece::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
+        keep(&RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
         return Ok(found);
     }
-    walk(file, kind, expect, &mut |piece| {
-        let (start, size) = piece.extent();
-        if (start..start + size).contains(&offset) { keep(&piece) } else { Ok(()) }
+    walk(file, kind, expect, &mut |part| {
+        let (start, size) = part.extent();
+        if (start..start + size).contains(&offset) { keep(&part) } else { Ok(()) }
     })?;
     Ok(found)
 }
@@ -68,14 +70,14 @@ pub fn regions_at(
 pub fn region_at(
     file: &dyn File,
     kind: FileKind,
-    expect: &Expect,
+    expect: &FileExpectation,
     offset: u64,
 ) -> Result<Option<Region>> {
     region_holding(offset, |visit| {
-        walk(file, kind, expect, &mut |piece| {
-            let (start, size) = piece.extent();
-            let is_there = (start..start + size).contains(&offset);
-            if is_there { regions(file, kind, &piece, visit) } else { Ok(()) }
+        walk(file, kind, expect, &mut |part| {
+            let (start, size) = part.extent();
+            let contains_offset = (start..start + size).contains(&offset);
+            if contains_offset { regions(file, kind, &part, visit) } else { Ok(()) }
         })
     })
 }
@@ -83,22 +85,22 @@ pub fn region_at(
 fn regions<E: From<Error>>(
     file: &dyn File,
     kind: FileKind,
-    piece: &Piece<'_>,
+    raw_part: &RawPart<'_>,
     visit: &mut RegionVisitor<'_, E>,
 ) -> Result<(), E> {
-    let (offset, size) = piece.extent();
-    match piece {
-        Piece::Header(header) => header_regions(file, header, visit),
-        Piece::Frame(frame) => {
+    let (offset, size) = raw_part.extent();
+    match raw_part {
+        RawPart::Header(header) => header_regions(file, header, visit),
+        RawPart::Frame(frame) => {
             let part = format!("{} frame at {offset:#x}", frame.kind);
             frame_regions(RegionWriter::begin(part, offset, visit), kind, frame)
         }
-        Piece::Hole(hole) => {
+        RawPart::Hole(hole) => {
             let purpose = if hole.is_damage() { Purpose::Unexplained } else { Purpose::Torn };
             let mut hole_region = RegionWriter::begin("hole", offset, visit);
             hole_region.put(size, purpose, hole.class.to_string(), hole.finding.detail())
         }
-        Piece::Unused { .. } => {
+        RawPart::Unused { .. } => {
             let value = "allocated and not used, or given up by recovery";
             let mut unused = RegionWriter::begin("unused", offset, visit);
             unused.put(size, Purpose::Preallocated, "space", value)
@@ -120,7 +122,7 @@ fn header_regions<E: From<Error>>(
     let mut bytes = [0; HEADER_SIZE];
     file.read_at(&mut bytes, 0)?;
     // If a flipped bit was corrected, the field that contains it is marked as unexplained.
-    let meant = header.encode();
+    let corrected = header.encode();
     for (name, size, value) in [
         ("magic", 8, header.kind.magic().escape_ascii().to_string()),
         ("format version", 2, header.version.to_string()),
@@ -134,7 +136,7 @@ fn header_regions<E: From<Error>>(
     ] {
         let range = regions.at as usize..regions.at as usize + size;
         let purpose = match name {
-            _ if bytes[range.clone()] != meant[range] => Purpose::Unexplained,
+            _ if bytes[range.clone()] != corrected[range] => Purpose::Unexplained,
             "reserved" => Purpose::Padding,
             _ => Purpose::Field,
         };
@@ -212,7 +214,7 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Resul
             let bits = usize::BITS - (bytes.len() | 1).leading_zeros();
             let length = format!("{what} length of #{seqno}");
             regions.field(bits.div_ceil(7) as usize, length, bytes.len())?;
-            regions.field(bytes.len(), format!("{what} of #{seqno}"), shown(bytes))?;
+            regions.field(bytes.len(), format!("{what} of #{seqno}"), preview(bytes))?;
         }
     }
     Ok(())

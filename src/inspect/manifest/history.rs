@@ -22,7 +22,7 @@ use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::frames::{Expect, read_header};
+use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::store::{self, number_of};
 use crate::record::{self, Item, Scanner};
 use crate::types::{FileNumber, Level, StoreId};
@@ -43,7 +43,7 @@ pub struct Link {
     /// The file.
     pub file: Arc<dyn File>,
     /// The facts that other files record about this manifest.
-    pub expect: Expect,
+    pub expect: FileExpectation,
     /// The record of earlier manifests in the first edit; `None` if that edit is unreadable, or if
     /// this is the store's first manifest.
     pub lineage: Option<Lineage>,
@@ -51,7 +51,7 @@ pub struct Link {
 
 /// An event in the manifest history.
 #[derive(Debug)]
-pub enum Moment<'a> {
+pub enum HistoryEvent<'a> {
     /// A manifest begins.
     Manifest(&'a Path),
     /// Edits are missing: their manifest was deleted, or they are unreadable.
@@ -142,7 +142,7 @@ impl ManifestHistory {
         for number in numbers.take_while(|number| *number < number_of(&current)) {
             // None if a rollover has just deleted it.
             if let Some(file) = open_if_there(vfs, &dir.join(names::manifest(number)))? {
-                links.extend(Link::open(file, Expect::default(), &mut findings)?);
+                links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
         }
         // Skip older manifests of other stores, which were left over or copied here.
@@ -155,7 +155,7 @@ impl ManifestHistory {
 
     /// The history in one manifest.
     pub fn of_file(file: Arc<dyn File>) -> Result<ManifestHistory> {
-        let link = Link { lineage: lineage(&*file)?, file, expect: Expect::default() };
+        let link = Link { lineage: lineage(&*file)?, file, expect: FileExpectation::default() };
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
@@ -174,13 +174,13 @@ impl ManifestHistory {
     /// Reads everything, calling `visit` with each event in order.
     pub fn read<E: From<Error>>(
         &self,
-        visit: &mut dyn FnMut(Moment<'_>) -> Result<(), E>,
+        visit: &mut dyn FnMut(HistoryEvent<'_>) -> Result<(), E>,
     ) -> Result<HistoryTotals, E> {
         let mut reader =
             HistoryReader { visit, totals: HistoryTotals::default(), last: 0, lost: false };
         for finding in &self.findings {
             reader.totals.damaged += u64::from(finding.is_damage());
-            (reader.visit)(Moment::Finding(finding))?;
+            (reader.visit)(HistoryEvent::Finding(finding))?;
         }
         for (index, link) in self.links.iter().enumerate() {
             let next = self.links.get(index + 1).and_then(|next| next.lineage);
@@ -198,7 +198,7 @@ impl Link {
     /// Opens a manifest. If the file is not a manifest, adds a finding and returns `None`.
     fn open(
         file: Arc<dyn File>,
-        expect: Expect,
+        expect: FileExpectation,
         findings: &mut Vec<Finding>,
     ) -> Result<Option<Link>> {
         match read_header(&*file, FileKind::Manifest, &expect) {
@@ -230,7 +230,7 @@ fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) ->
 }
 
 struct HistoryReader<'v, E> {
-    visit: &'v mut (dyn FnMut(Moment<'_>) -> Result<(), E> + 'v),
+    visit: &'v mut (dyn FnMut(HistoryEvent<'_>) -> Result<(), E> + 'v),
     totals: HistoryTotals,
     /// The number of the last edit that was reported or is known to be missing.
     last: u64,
@@ -242,13 +242,13 @@ impl<E: From<Error>> HistoryReader<'_, E> {
     /// Reads a manifest. Edits numbered above `upto` never took effect.
     fn link(&mut self, link: &Link, upto: Option<u64>) -> Result<(), E> {
         let path = link.file.path();
-        (self.visit)(Moment::Manifest(path))?;
+        (self.visit)(HistoryEvent::Manifest(path))?;
         self.lost = false;
         let upto = upto.unwrap_or(u64::MAX);
         let read = read_manifest(&*link.file, &link.expect, &mut |item| {
             if let Some(finding) = item.finding() {
                 self.totals.damaged += u64::from(finding.is_damage());
-                (self.visit)(Moment::Finding(finding))?;
+                (self.visit)(HistoryEvent::Finding(finding))?;
             }
             match item {
                 ManifestItem::Frame(report) => match (report.number, &report.edit) {
@@ -294,13 +294,21 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         let first = self.totals.numbers.map_or(number, |(first, _)| first);
         self.totals.numbers = Some((first, number));
         let change = &change;
-        (self.visit)(Moment::Edit(AppliedEdit { number, path, offset, size, edit, change, state }))
+        (self.visit)(HistoryEvent::Edit(AppliedEdit {
+            number,
+            path,
+            offset,
+            size,
+            edit,
+            change,
+            state,
+        }))
     }
 
     fn gap(&mut self, last: Option<u64>) -> Result<(), E> {
         self.totals.gaps += 1;
         let first = self.last.saturating_add(1);
-        (self.visit)(Moment::MissingEdits(MissingEdits { first, last }))
+        (self.visit)(HistoryEvent::MissingEdits(MissingEdits { first, last }))
     }
 }
 
@@ -327,3 +335,7 @@ pub fn between(before: &State, after: &State) -> TreeChange {
     };
     TreeChange { added: only(after, &old), removed: only(before, &new) }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::HistoryEvent as Moment;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::history::{AppliedEdit, Moment};
+use super::history::{AppliedEdit, HistoryEvent};
 use crate::format::edit::{Edit, LogMeta, Reason};
 use crate::format::names::FileName;
 use crate::format::table::TableMeta;
@@ -15,7 +15,7 @@ use crate::types::{FileNumber, Level};
 /// The history of the file with a given number. Pass it the events of the manifest history in
 /// order.
 #[derive(Clone, Debug, Default)]
-pub struct Story {
+pub struct FileHistory {
     /// The file number.
     pub number: FileNumber,
     /// The file's events, in order.
@@ -44,13 +44,13 @@ pub struct FileEvent {
     pub job: u64,
     /// The kind of event.
     #[serde(flatten)]
-    pub what: Happening,
+    pub what: FileEventKind,
 }
 
 /// The kind of a [`FileEvent`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "what", rename_all = "snake_case")]
-pub enum Happening {
+pub enum FileEventKind {
     /// An SSTable was created.
     Made {
         /// The level that it was added to.
@@ -117,11 +117,11 @@ pub struct Descendant {
     pub dropped: Option<u64>,
 }
 
-impl Story {
+impl FileHistory {
     /// Creates an empty history for the file with this number.
     #[must_use]
-    pub fn of(number: FileNumber) -> Story {
-        Story { number, ..Story::default() }
+    pub fn of(number: FileNumber) -> FileHistory {
+        FileHistory { number, ..FileHistory::default() }
     }
 
     /// Whether the file appears in the history.
@@ -131,19 +131,19 @@ impl Story {
     }
 
     /// Adds the next event of the manifest history.
-    pub fn hear(&mut self, moment: &Moment<'_>) {
-        if let Moment::Edit(applied) = moment {
+    pub fn add_event(&mut self, event: &HistoryEvent<'_>) {
+        if let HistoryEvent::Edit(applied) = event {
             self.tree(applied);
             self.logs(applied);
             if applied.edit.store.is_some()
                 && name_of(applied.path) == FileName::Manifest(self.number)
             {
-                self.event(applied, Happening::Manifest);
+                self.record(applied, FileEventKind::Manifest);
             }
         }
     }
 
-    fn event(&mut self, applied: &AppliedEdit<'_>, what: Happening) {
+    fn record(&mut self, applied: &AppliedEdit<'_>, what: FileEventKind) {
         let Edit { time_ms, reason, job, .. } = *applied.edit;
         self.events.push(FileEvent { edit: applied.number, time_ms, reason, job, what });
     }
@@ -158,26 +158,26 @@ impl Story {
         let what = match (&removed, &added) {
             (None, None) => None,
             (Some((from_level, _)), Some((level, _))) => {
-                Some(Happening::Moved { level: *level, from_level: *from_level })
+                Some(FileEventKind::Moved { level: *level, from_level: *from_level })
             }
-            (None, Some(_)) if is_restated => Some(Happening::Known),
-            (Some(_), None) if is_restated => Some(Happening::Gone),
+            (None, Some(_)) if is_restated => Some(FileEventKind::Known),
+            (Some(_), None) if is_restated => Some(FileEventKind::Gone),
             (None, Some((level, _))) => {
-                Some(Happening::Made { level: *level, from: sources(applied) })
+                Some(FileEventKind::Made { level: *level, from: sources(applied) })
             }
             (Some((level, _)), None) => {
-                Some(Happening::Dropped { level: *level, into: numbers(&change.added) })
+                Some(FileEventKind::Dropped { level: *level, into: numbers(&change.added) })
             }
         };
         if let Some(what) = what {
-            self.event(applied, what);
+            self.record(applied, what);
             self.is_live = added.is_some();
             self.table = added.map(|(_, table)| table).or(self.table.take());
         }
-        self.descend(applied, is_restated);
+        self.update_descendants(applied, is_restated);
     }
 
-    fn descend(&mut self, applied: &AppliedEdit<'_>, is_restated: bool) {
+    fn update_descendants(&mut self, applied: &AppliedEdit<'_>, is_restated: bool) {
         let mut parent: Option<u32> = None;
         let moved = numbers(&applied.change.added);
         for (_, table) in &applied.change.removed {
@@ -216,10 +216,10 @@ impl Story {
             && self.log.replace(*log).is_none()
         {
             let what = match applied.is_restatement() {
-                true => Happening::Known,
-                false => Happening::LogBegun { size: log.size },
+                true => FileEventKind::Known,
+                false => FileEventKind::LogBegun { size: log.size },
             };
-            self.event(applied, what);
+            self.record(applied, what);
             self.is_live = true;
         }
         if applied.is_restatement() {
@@ -229,13 +229,16 @@ impl Story {
             list.iter().find(|(log, _)| *log == number).map(|(_, value)| *value)
         };
         if let Some(size) = of(&edit.logs_grown) {
-            self.event(applied, Happening::LogGrown { size });
+            self.record(applied, FileEventKind::LogGrown { size });
         }
         if let Some(end) = of(&edit.logs_ended) {
-            self.event(applied, Happening::LogEnded { end });
+            self.record(applied, FileEventKind::LogEnded { end });
         }
         if edit.logs_dropped.contains(&number) {
-            self.event(applied, Happening::LogDropped { into: numbers(&applied.change.added) });
+            self.record(
+                applied,
+                FileEventKind::LogDropped { into: numbers(&applied.change.added) },
+            );
             self.is_live = false;
         }
     }
@@ -252,4 +255,16 @@ fn sources(applied: &AppliedEdit<'_>) -> Vec<FileNumber> {
 
 fn numbers(tables: &[(Level, TableMeta)]) -> Vec<FileNumber> {
     tables.iter().map(|(_, table)| table.number).collect()
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{FileEventKind as Happening, FileHistory as Story};
+
+#[doc(hidden)]
+impl FileHistory {
+    #[deprecated(note = "renamed to `add_event`")]
+    pub fn hear(&mut self, event: &HistoryEvent<'_>) {
+        self.add_event(event)
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::history::{AppliedEdit, Moment};
+use super::history::{AppliedEdit, HistoryEvent};
 use crate::format::edit::{Counters, Reason};
 
 /// The possible bucket widths in milliseconds, from 1 ms to about a thousand years.
@@ -109,8 +109,8 @@ impl Traffic {
 
 impl Summary {
     /// Adds the next event of the manifest history.
-    pub fn hear(&mut self, moment: &Moment<'_>) {
-        let Moment::Edit(applied) = moment else { return };
+    pub fn add_event(&mut self, event: &HistoryEvent<'_>) {
+        let HistoryEvent::Edit(applied) = event else { return };
         let traffic = self.traffic(applied);
         let time = applied.edit.time_ms;
         self.total.add(&traffic);
@@ -174,4 +174,13 @@ impl Summary {
 
 fn sizes(sizes: impl Iterator<Item = u64>) -> u64 {
     sizes.fold(0, u64::saturating_add)
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl Summary {
+    #[deprecated(note = "renamed to `add_event`")]
+    pub fn hear(&mut self, event: &HistoryEvent<'_>) {
+        self.add_event(event)
+    }
 }

@@ -120,7 +120,7 @@ mod tests {
     /// With more overlapping runs than levels, the newest runs all go to L0, which keeps them in
     /// order.
     #[test]
-    fn the_newest_lie_on_top() {
+    fn newer_tables_are_placed_above_older_ones() {
         let tables: Vec<_> = (1..=10).map(|n| table(n, ("a", "z"), (n * 10, n * 10 + 9))).collect();
         let levels: Vec<u8> = arranged(&tables).into_iter().map(|(level, _)| level).collect();
         assert_eq!(levels, [6, 5, 4, 3, 2, 1, 0, 0, 0, 0]);

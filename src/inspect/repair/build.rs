@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::logs::LogPart;
-use super::older::{self, LostKeys};
-use super::survey::Surveyed;
-use super::{MergeUnit, Recipe, Repaired};
+use super::older::{self, LostRange};
+use super::survey::SurveyedTable;
+use super::{BuildPlan, MergeUnit, Repaired};
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
@@ -22,7 +22,7 @@ use crate::format::ranges::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
 use crate::inspect::table::doctor::copy_checked;
-use crate::inspect::versions::{Dead, KeyRange, KeyVersion, Versions};
+use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, Versions};
 use crate::inspect::view::StoreTable;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
@@ -36,32 +36,32 @@ const TABLE_SIZE: u64 = 64 << 20;
 const LOG_SIZE: u64 = 4096;
 
 pub(super) fn build<E: From<Error>>(
-    recipe: &Recipe,
+    plan: &BuildPlan,
     vfs: &dyn Vfs,
     out: &Path,
     runtime: &dyn Runtime,
     leaves_out: bool,
     visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
 ) -> Result<Repaired, E> {
-    let private = recipe.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
+    let private = plan.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
     let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
     let store = StoreId(runtime.random_u64());
     let mut build =
-        Build { vfs, out, runtime, store, next: recipe.next_file.0, tables: Vec::new() };
-    for unit in &recipe.units {
+        StoreBuilder { vfs, out, runtime, store, next: plan.next_file.0, tables: Vec::new() };
+    for unit in &plan.units {
         if unit.is_copy() {
             build.copy(unit)?;
         } else {
             build.merge(unit)?;
         }
     }
-    let mut last_seqno = build.logs(recipe)?.max(recipe.in_tables);
+    let mut last_seqno = build.replay_logs(plan)?.max(plan.in_tables);
     let next = last_seqno.plus(1);
-    if build.older(&recipe.lost, leaves_out.then_some(next), visit)? {
+    if build.handle_stale_keys(&plan.lost, leaves_out.then_some(next), visit)? {
         last_seqno = next;
     }
-    let edit = build.begin(recipe, last_seqno)?;
+    let edit = build.commit(plan, last_seqno)?;
     let added = edit.tables_added.iter().map(|(_, table)| table);
     Ok(Repaired {
         store,
@@ -86,7 +86,7 @@ fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
     vfs.sync_dir(out)
 }
 
-struct Build<'b> {
+struct StoreBuilder<'b> {
     vfs: &'b dyn Vfs,
     out: &'b Path,
     runtime: &'b dyn Runtime,
@@ -95,7 +95,7 @@ struct Build<'b> {
     tables: Vec<(Level, TableMeta)>,
 }
 
-impl Build<'_> {
+impl StoreBuilder<'_> {
     fn new_number(&mut self) -> FileNumber {
         self.next += 1;
         FileNumber(self.next - 1)
@@ -120,7 +120,7 @@ impl Build<'_> {
     }
 
     fn merge(&mut self, unit: &MergeUnit) -> Result<()> {
-        let tables = unit.tables.iter().map(|Surveyed { table, meta, .. }| StoreTable {
+        let tables = unit.tables.iter().map(|SurveyedTable { table, meta, .. }| StoreTable {
             meta: Some(meta.clone()),
             ..table.clone()
         });
@@ -137,7 +137,7 @@ impl Build<'_> {
         })?;
         // The survey already reported the unreadable blocks. Fail if more have become unreadable
         // since.
-        if let Some(Surveyed { table, .. }) = unit.tables.first()
+        if let Some(SurveyedTable { table, .. }) = unit.tables.first()
             && read < unit.tables.iter().map(|table| table.entries).sum::<u64>()
         {
             let what = "less of it can be read than before; the disk is failing";
@@ -147,29 +147,30 @@ impl Build<'_> {
     }
 
     /// Writes the WALs' records to L0 SSTables, and returns the last sequence number.
-    fn logs(&mut self, recipe: &Recipe) -> Result<SeqNo> {
-        let logs = recipe.logs.iter().map(|part| part.log.clone()).collect();
+    fn replay_logs(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
+        let logs = plan.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
         let (mut versions, place) =
             (Versions::of_logs(logs, KeyRange::default())?, (Level(0), Vec::new()));
         self.write_run(&mut versions, place, Vec::new(), &mut |version| {
             let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
-            let part = recipe.logs.iter().find(is_in);
-            let counts = part.is_some_and(|part| part.counts(version.seqno, recipe.in_tables))
-                && version.dead != Some(Dead::BehindEnd);
-            if counts {
+            let part = plan.logs.iter().find(is_in);
+            let is_kept = part
+                .is_some_and(|part| part.should_replay(version.seqno, plan.in_tables))
+                && version.dead != Some(DeadReason::BehindEnd);
+            if is_kept {
                 last = last.max(version.seqno);
             }
-            counts
+            is_kept
         })?;
         Ok(last)
     }
 
     /// Visits the keys whose value may be outdated. With `delete_at`, also writes a tombstone for
     /// each at that sequence number. Returns whether any tombstone was written.
-    fn older<E: From<Error>>(
+    fn handle_stale_keys<E: From<Error>>(
         &mut self,
-        lost: &[LostKeys],
+        lost: &[LostRange],
         delete_at: Option<SeqNo>,
         visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
     ) -> Result<bool, E> {
@@ -218,7 +219,7 @@ impl Build<'_> {
         versions: &mut Versions,
         (level, inputs): (Level, Vec<FileNumber>),
         mut ranges: Vec<RangeTombstone>,
-        counts: &mut dyn FnMut(&KeyVersion<'_>) -> bool,
+        keep: &mut dyn FnMut(&KeyVersion<'_>) -> bool,
     ) -> Result<()> {
         let mut writer: Option<TableWriter> = None;
         let mut last: Option<InternalKey> = None;
@@ -241,7 +242,7 @@ impl Build<'_> {
             while let Some(it) = ranges.next_if(is_before) {
                 write(&it.from, it.trailer(), &it.to)?;
             }
-            if counts(&version) {
+            if keep(&version) {
                 write(version.key, at.1, &version.stored())?;
             }
         }
@@ -261,10 +262,10 @@ impl Build<'_> {
     }
 
     /// Writes a WAL, a complete manifest, and CURRENT.
-    fn begin(&mut self, recipe: &Recipe, last_seqno: SeqNo) -> Result<Edit> {
+    fn commit(&mut self, plan: &BuildPlan, last_seqno: SeqNo) -> Result<Edit> {
         let (log, manifest) = (self.new_number(), self.new_number());
         let meta = LogMeta { number: log, id: self.new_id(), size: LOG_SIZE };
-        let order = if recipe.is_older { COMPARATOR } else { STORE_ORDER };
+        let order = if plan.predates_keyspaces { COMPARATOR } else { STORE_ORDER };
         let edit = Edit {
             time_ms: self.runtime.now_ms(),
             reason: Reason::Recovery,
@@ -275,7 +276,7 @@ impl Build<'_> {
             }),
             next_file: Some(FileNumber(self.next)),
             last_seqno: Some(last_seqno),
-            counters: Some(recipe.counters),
+            counters: Some(plan.counters),
             logs_added: vec![meta],
             tables_added: std::mem::take(&mut self.tables),
             ..Edit::default()

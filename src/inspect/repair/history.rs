@@ -11,9 +11,9 @@ use crate::error::{Error, Result};
 use crate::format::edit::{Counters, Edit};
 use crate::format::header::FileKind;
 use crate::format::names;
-use crate::inspect::frames::Expect;
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
-use crate::inspect::store::{Witness, manifest_numbers};
+use crate::inspect::store::{WalEvidence, manifest_numbers};
 use crate::record;
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Vfs};
@@ -27,7 +27,7 @@ pub(super) struct EditHistory {
     pub(super) removed: BTreeSet<FileNumber>,
     /// Whether a missing edit added SSTables that were later removed. If so, it is unknown which
     /// SSTables that edit removed.
-    pub(super) has_lost_merge: bool,
+    pub(super) has_lost_compaction: bool,
     /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,
     /// WALs up to this number are not needed.
@@ -45,7 +45,7 @@ impl EditHistory {
         vfs: &dyn Vfs,
         dir: &Path,
         names: &[String],
-        logs: &[Witness],
+        logs: &[WalEvidence],
     ) -> Result<EditHistory> {
         let mut history = EditHistory::default();
         let numbers = manifest_numbers(names).into_iter();
@@ -73,12 +73,13 @@ impl EditHistory {
     fn manifest(&mut self, vfs: &dyn Vfs, path: &Path) -> Result<()> {
         let file = vfs.open(path, Access::Read)?;
         let mut edits = Vec::new();
-        let mut is_stranger = false;
-        let read = read_manifest(&*file, &Expect::default(), &mut |item| {
+        let mut is_from_other_store = false;
+        let read = read_manifest(&*file, &FileExpectation::default(), &mut |item| {
             match item {
                 ManifestItem::Header(header) => {
                     let store = header.header.map(|header| header.store);
-                    is_stranger = store.is_some() && self.store.is_some() && store != self.store;
+                    is_from_other_store =
+                        store.is_some() && self.store.is_some() && store != self.store;
                 }
                 ManifestItem::Frame(edit) => edits.extend(edit.edit),
                 _ => {}
@@ -86,7 +87,7 @@ impl EditHistory {
             Ok::<(), Error>(())
         });
         match read {
-            Ok(_) if !is_stranger => {
+            Ok(_) if !is_from_other_store => {
                 self.log_ends.extend(edits.iter().flat_map(|edit| edit.logs_ended.iter().copied()));
                 if edits.len() > 1 {
                     edits.pop();
@@ -106,7 +107,8 @@ impl EditHistory {
             self.alive.clear();
         }
         for (_, number) in &edit.tables_removed {
-            self.has_lost_merge |= !self.alive.remove(number) && !self.removed.contains(number);
+            self.has_lost_compaction |=
+                !self.alive.remove(number) && !self.removed.contains(number);
             self.removed.insert(*number);
         }
         for number in added {

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
-use crate::inspect::flipped_back;
-use crate::inspect::frames::{Expect, FileHeader};
+use crate::inspect::corrected_byte;
+use crate::inspect::frames::{FileExpectation, FileHeader};
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::vfs::{Access, File, Fill, Lock, Vfs};
 
@@ -16,29 +16,30 @@ const PAGE_SIZE: usize = 4096;
 
 /// A read-only file system on which bad sectors never make a read fail.
 #[derive(Debug)]
-pub(super) struct Lenient<'v> {
+pub(super) struct LenientVfs<'v> {
     pub(super) vfs: &'v dyn Vfs,
     /// Whether to correct flipped bits when reading a manifest.
-    pub(super) mends: bool,
+    pub(super) corrects_flips: bool,
 }
 
-fn refused(path: &Path) -> Error {
+fn read_only_error(path: &Path) -> Error {
     Error::io("change", path, std::io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Vfs for Lenient<'_> {
+impl Vfs for LenientVfs<'_> {
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        Err(refused(dir))
+        Err(read_only_error(dir))
     }
 
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
-        Err(refused(path))
+        Err(read_only_error(path))
     }
 
     fn open(&self, path: &Path, _access: Access) -> Result<Arc<dyn File>> {
-        let file = LenientFile { file: self.vfs.open(path, Access::Read)?, cures: BTreeMap::new() };
-        let cures = if self.mends { flips(&file)? } else { BTreeMap::new() };
-        Ok(Arc::new(LenientFile { cures, ..file }))
+        let file =
+            LenientFile { file: self.vfs.open(path, Access::Read)?, patches: BTreeMap::new() };
+        let patches = if self.corrects_flips { flip_patches(&file)? } else { BTreeMap::new() };
+        Ok(Arc::new(LenientFile { patches, ..file }))
     }
 
     fn exists(&self, path: &Path) -> Result<bool> {
@@ -50,47 +51,47 @@ impl Vfs for Lenient<'_> {
     }
 
     fn rename(&self, from: &Path, _to: &Path) -> Result<()> {
-        Err(refused(from))
+        Err(read_only_error(from))
     }
 
     fn link(&self, from: &Path, _to: &Path) -> Result<()> {
-        Err(refused(from))
+        Err(read_only_error(from))
     }
 
     fn remove(&self, path: &Path) -> Result<()> {
-        Err(refused(path))
+        Err(read_only_error(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<bool> {
-        Err(refused(path))
+        Err(read_only_error(path))
     }
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
-        Err(refused(path))
+        Err(read_only_error(path))
     }
 
     fn lock(&self, path: &Path, _content: &[u8]) -> Result<Box<dyn Lock>> {
-        Err(refused(path))
+        Err(read_only_error(path))
     }
 }
 
 /// Returns the patches, by offset, that correct a manifest's flipped bits. The result is empty for
 /// other files.
-fn flips(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
-    let mut cures = BTreeMap::new();
-    let read = read_manifest(file, &Expect::default(), &mut |item| {
+fn flip_patches(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
+    let mut patches = BTreeMap::new();
+    let read = read_manifest(file, &FileExpectation::default(), &mut |item| {
         if let ManifestItem::Header(FileHeader { header: Some(header), .. }) = &item {
-            cures.insert(0, header.encode().to_vec());
+            patches.insert(0, header.encode().to_vec());
         } else if let ManifestItem::Hole(hole) = &item
             && let Some(flipped) = hole.flipped
         {
-            cures.insert(flipped.0, flipped_back(file, flipped)?);
+            patches.insert(flipped.0, corrected_byte(file, flipped)?);
         }
         Ok::<(), Error>(())
     });
     match read {
         Err(Error::NotOurs { .. }) => Ok(BTreeMap::new()),
-        read => read.map(|_| cures),
+        read => read.map(|_| patches),
     }
 }
 
@@ -99,7 +100,7 @@ fn flips(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
 pub(super) struct LenientFile {
     pub(super) file: Arc<dyn File>,
     /// Replacement bytes by offset.
-    pub(super) cures: BTreeMap<u64, Vec<u8>>,
+    pub(super) patches: BTreeMap<u64, Vec<u8>>,
 }
 
 impl LenientFile {
@@ -131,26 +132,26 @@ impl File for LenientFile {
             Err(_) => self.read_pages(buffer, offset)?,
         };
         let end = offset + read as u64;
-        for (&at, bytes) in &self.cures {
+        for (&at, bytes) in &self.patches {
             let (from, to) = (at.max(offset), (at + bytes.len() as u64).min(end));
             if from < to {
-                let cure = &bytes[(from - at) as usize..(to - at) as usize];
-                buffer[(from - offset) as usize..(to - offset) as usize].copy_from_slice(cure);
+                let patch = &bytes[(from - at) as usize..(to - at) as usize];
+                buffer[(from - offset) as usize..(to - offset) as usize].copy_from_slice(patch);
             }
         }
         Ok(read)
     }
 
     fn write_at(&self, _bytes: &[u8], _offset: u64) -> Result<()> {
-        Err(refused(self.path()))
+        Err(read_only_error(self.path()))
     }
 
     fn allocate(&self, _size: u64, _fill: Fill) -> Result<()> {
-        Err(refused(self.path()))
+        Err(read_only_error(self.path()))
     }
 
     fn sync(&self) -> Result<()> {
-        Err(refused(self.path()))
+        Err(read_only_error(self.path()))
     }
 
     fn size(&self) -> Result<u64> {

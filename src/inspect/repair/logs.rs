@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::Loss;
 use super::lenient::LenientFile;
 use crate::error::{Error, Result};
+use crate::inspect::corrected_byte;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::flipped_back;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{self, LogEnding, LogStanding};
@@ -34,26 +34,26 @@ pub(super) struct LogSurvey {
     pub(super) first: Option<SeqNo>,
     /// Set if the WAL is truncated although its end was promised. If no later batch follows, the
     /// extent of the loss is unknown.
-    pub(super) broken_off: Option<Loss>,
+    pub(super) truncation: Option<Loss>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,
 }
 
 impl LogPart {
-    pub(super) fn counts(&self, seqno: SeqNo, in_tables: SeqNo) -> bool {
+    pub(super) fn should_replay(&self, seqno: SeqNo, in_tables: SeqNo) -> bool {
         seqno > in_tables && self.upto.is_none_or(|upto| seqno < upto)
     }
 }
 
 /// Patches `log` so that reads correct the flipped bits that its checksums locate. Returns the
 /// findings for those bits.
-pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
-    let (mut cures, mut findings) = (BTreeMap::new(), Vec::new());
+pub(super) fn correct_flips(log: &mut StoreLog) -> Result<Vec<Finding>> {
+    let (mut patches, mut findings) = (BTreeMap::new(), Vec::new());
     let read = read_log(&*log.file, &log.expect, &mut |item| {
         if let LogItem::Hole(hole) = &item
             && let Some(flipped) = hole.flipped
         {
-            cures.insert(flipped.0, flipped_back(&*log.file, flipped)?);
+            patches.insert(flipped.0, corrected_byte(&*log.file, flipped)?);
             findings.extend(item.finding().cloned());
         }
         Ok::<(), Error>(())
@@ -63,13 +63,13 @@ pub(super) fn mend(log: &mut StoreLog) -> Result<Vec<Finding>> {
         Ok(_) | Err(Error::NotOurs { .. }) => {}
         Err(error) => return Err(error),
     }
-    log.file = Arc::new(LenientFile { file: Arc::clone(&log.file), cures });
+    log.file = Arc::new(LenientFile { file: Arc::clone(&log.file), patches });
     Ok(findings)
 }
 
 /// Assigns operations that appear in two WALs to the newer WAL, and checks older WALs against the
 /// newer WALs' promises.
-pub(super) fn share_out(parts: &mut [LogPart]) -> Result<()> {
+pub(super) fn resolve_overlaps(parts: &mut [LogPart]) -> Result<()> {
     parts.sort_by_key(|part| part.log.number);
     let mut upto: Option<SeqNo> = None;
     let mut endings = vec![LogEnding::default(); parts.len()];
@@ -100,13 +100,13 @@ pub(super) fn survey(
     let mut survey = LogSurvey { next: expected, ..LogSurvey::default() };
     let mut broken = false;
     // The number of bytes by which the file is shorter than the manifest records.
-    let mut cut = 0;
+    let mut missing_bytes = 0;
     let read = read_log(file, expect, &mut |item| {
         survey.findings.extend(item.finding().cloned());
         let (offset, size) = item.extent();
         match &item {
             LogItem::Header(header) => {
-                cut = expect.end.unwrap_or(expect.size).saturating_sub(header.size);
+                missing_bytes = expect.end.unwrap_or(expect.size).saturating_sub(header.size);
             }
             LogItem::Hole(hole) => {
                 broken = true;
@@ -120,18 +120,19 @@ pub(super) fn survey(
             }
             LogItem::Frame(frame) => match frame.content {
                 // Nothing follows an end frame.
-                LogRecord::End(_) => cut = 0,
+                LogRecord::End(_) => missing_bytes = 0,
                 LogRecord::Batch(payload, count) => {
                     let first = payload.first.max(in_tables.plus(1));
                     let is_next = survey.next.is_none_or(|next| first <= next);
-                    let counts = first == payload.first && part.counts(first, in_tables);
-                    if !is_next && counts && !broken {
+                    let is_replayed =
+                        first == payload.first && part.should_replay(first, in_tables);
+                    if !is_next && is_replayed && !broken {
                         survey.gap(path, offset, first);
                     }
                     broken = false;
                     let seqnos = payload.first.0..payload.first.0.saturating_add(count);
                     survey.next = survey.next.max(Some(SeqNo(seqnos.end)));
-                    let kept = seqnos.filter(|seqno| part.counts(SeqNo(*seqno), in_tables));
+                    let kept = seqnos.filter(|seqno| part.should_replay(SeqNo(*seqno), in_tables));
                     survey.ops += kept.count() as u64;
                 }
                 LogRecord::Gap(gap) => {
@@ -161,9 +162,9 @@ pub(super) fn survey(
         read => read?,
     };
     survey.first = totals.first_seqno;
-    if cut > 0 {
+    if missing_bytes > 0 {
         let what = "its end is missing; what was there is not known";
-        let loss = Loss::unknown(path, what).at(file.size()?, cut);
+        let loss = Loss::unknown(path, what).at(file.size()?, missing_bytes);
         survey.losses.push(Loss { seqnos: (survey.last(), None), ..loss });
     }
     if part.is_contradicted && expect.end.is_none() {
@@ -171,7 +172,7 @@ pub(super) fn survey(
             "the log breaks off, although a later one promises that it was synced to its end";
         survey.findings.push(Finding::new(Code::LogsGap, path, what));
         let loss = Loss::unknown(path, "it breaks off; what followed is not known");
-        survey.broken_off = Some(Loss { seqnos: (survey.last(), None), ..loss });
+        survey.truncation = Some(Loss { seqnos: (survey.last(), None), ..loss });
     }
     Ok(survey)
 }
@@ -187,8 +188,8 @@ impl LogSurvey {
         let next = self.next.unwrap_or(first);
         let what = format!("it goes on with seqno {first}, expected {next}");
         let code = if self.ops == 0 { Code::LogsGap } else { Code::RecordOutOfOrder };
-        let is_told = self.findings.iter().any(|found| found.offset == Some(offset));
-        if !is_told {
+        let is_reported = self.findings.iter().any(|found| found.offset == Some(offset));
+        if !is_reported {
             self.findings.push(Finding::new(code, path, what).at(offset, 0));
         }
         let loss = Loss::new(path, "operations that are in no file").at(offset, 0);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::RepairPlan;
-use super::lenient::Lenient;
+use super::lenient::LenientVfs;
 use crate::error::{Error, Result};
 use crate::format::filter::{self, Filter};
 use crate::format::keyspace::Keyspace;
@@ -16,8 +16,8 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::past::old_logs;
 use crate::inspect::store::number_of;
 use crate::inspect::table::filter_of;
-use crate::inspect::versions::{Dead, KeyRange, KeyVersion, LastKey, VersionQuery, Versions};
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, LastKey, VersionQuery, Versions};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::{Level, SeqNo};
 use crate::vfs::Vfs;
 
@@ -40,7 +40,7 @@ pub enum LostKey<'a> {
 
 /// A key range in which an SSTable may have lost versions.
 #[derive(Debug)]
-pub(super) struct LostKeys {
+pub(super) struct LostRange {
     /// The first key of the range; `last` is the last key.
     first: Vec<u8>,
     last: Vec<u8>,
@@ -53,7 +53,7 @@ pub(super) struct LostKeys {
     filter: Option<Arc<Filter>>,
 }
 
-impl LostKeys {
+impl LostRange {
     /// Whether the SSTable may have contained `key`, which must be in the range.
     fn may_hold(&self, key: &[u8]) -> bool {
         self.filter.as_ref().is_none_or(|it| it.may_contain(filter::hash(key)))
@@ -78,28 +78,28 @@ impl RepairPlan {
         vfs: &dyn Vfs,
         visit: &mut dyn FnMut(LostKey<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (recipe, vfs) = (&self.recipe, Lenient { vfs, mends: false });
-        let Some(view) = &recipe.view else { return Ok(()) };
+        let (plan, vfs) = (&self.build_plan, LenientVfs { vfs, corrects_flips: false });
+        let Some(view) = &plan.view else { return Ok(()) };
         let open = |range| {
-            let wanted = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
+            let query = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
             let logs = [old_logs(&vfs, view)?, view.logs.clone()].concat();
-            Versions::of_store(&vfs, &View { logs, ..view.clone() }, wanted)
+            Versions::of_store(&vfs, &StoreView { logs, ..view.clone() }, query)
         };
-        let counts = |version: &KeyVersion<'_>| match version.place.table {
+        let is_kept = |version: &KeyVersion<'_>| match version.place.table {
             Some((table, _)) => table.is_live,
-            None => recipe.logs.iter().any(|part| {
+            None => plan.logs.iter().any(|part| {
                 part.log.file.path() == version.place.path
-                    && part.counts(version.seqno, recipe.in_tables)
-                    && version.dead != Some(Dead::BehindEnd)
+                    && part.should_replay(version.seqno, plan.in_tables)
+                    && version.dead != Some(DeadReason::BehindEnd)
             }),
         };
-        find(open, &counts, &recipe.lost, visit)
+        find(open, &is_kept, &plan.lost, visit)
     }
 
     /// Returns a view of the corrupt store with only the SSTables and WALs that the new store is
     /// built from.
-    pub(super) fn as_repaired(&self, view: View) -> View {
-        let tables = self.recipe.units.iter().flat_map(|unit| {
+    pub(super) fn as_repaired(&self, view: StoreView) -> StoreView {
+        let tables = self.build_plan.units.iter().flat_map(|unit| {
             unit.tables.iter().map(|it| StoreTable {
                 level: Some(unit.level),
                 meta: Some(it.meta.clone()),
@@ -107,13 +107,17 @@ impl RepairPlan {
                 ..it.table.clone()
             })
         });
-        let logs = self.recipe.logs.iter().map(|part| part.log.clone());
-        View { tables: tables.collect(), logs: logs.collect(), ..view }
+        let logs = self.build_plan.logs.iter().map(|part| part.log.clone());
+        StoreView { tables: tables.collect(), logs: logs.collect(), ..view }
     }
 
     /// Returns the known key ranges that SSTables have lost, sorted by their first key.
-    pub(super) fn lost_keys(&self, state: Option<&State>, files: &[StoreTable]) -> Vec<LostKeys> {
-        let units = self.recipe.units.iter();
+    pub(super) fn lost_ranges(
+        &self,
+        state: Option<&State>,
+        files: &[StoreTable],
+    ) -> Vec<LostRange> {
+        let units = self.build_plan.units.iter();
         let left = units.flat_map(|unit| unit.tables.iter().map(|it| (unit.level, &it.meta)));
         let tables = state.into_iter().flat_map(State::tables).chain(left);
         let tables: BTreeMap<_, _> = tables.map(|(level, it)| (it.number, (level, it))).collect();
@@ -136,7 +140,7 @@ impl RepairPlan {
                 let filter = filter_of(&*table.file, meta.id)?;
                 (!self.findings.iter().any(is_worse)).then(|| Arc::new(filter))
             });
-            lost.push(LostKeys { first, last, newest, level, filter: filter.clone() });
+            lost.push(LostRange { first, last, newest, level, filter: filter.clone() });
         }
         lost.sort_by(|a, b| a.first.cmp(&b.first));
         lost
@@ -147,8 +151,8 @@ impl RepairPlan {
 /// in a key range, and `is_kept` returns whether the new store contains a version.
 pub(super) fn find<E: From<Error>>(
     open: impl FnOnce(KeyRange) -> Result<Versions>,
-    counts: &dyn Fn(&KeyVersion<'_>) -> bool,
-    lost: &[LostKeys],
+    is_kept: &dyn Fn(&KeyVersion<'_>) -> bool,
+    lost: &[LostRange],
     visit: &mut dyn FnMut(LostKey<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let Some(first) = lost.first() else { return Ok(()) };
@@ -157,7 +161,7 @@ pub(super) fn find<E: From<Error>>(
     let range = KeyRange { from: Some(first.first.clone()), to };
     let mut versions = open(range)?;
     let mut later = lost.iter().peekable();
-    let mut around: Vec<&LostKeys> = Vec::new();
+    let mut covering: Vec<&LostRange> = Vec::new();
     let mut key = LastKey::default();
     // `missing` holds the current key until a kept version disproves its loss. `is_decided` is set
     // once a kept version of the key was seen.
@@ -174,17 +178,18 @@ pub(super) fn find<E: From<Error>>(
             continue;
         }
         while let Some(begun) = later.next_if(|lost| *lost.first <= *version.key) {
-            around.push(begun);
+            covering.push(begun);
         }
-        around.retain(|lost| *version.key <= *lost.last);
+        covering.retain(|lost| *version.key <= *lost.last);
         let known = || Some((version.key.to_vec(), version.seqno, version.place.path.to_owned()));
-        is_decided = counts(&version);
+        is_decided = is_kept(&version);
         if !is_decided {
-            let had = |lost: &&LostKeys| version.seqno <= lost.newest && lost.may_hold(version.key);
-            if is_new && version.is_value() && around.iter().any(had) {
+            let had =
+                |lost: &&LostRange| version.seqno <= lost.newest && lost.may_hold(version.key);
+            if is_new && version.is_value() && covering.iter().any(had) {
                 missing = known();
             }
-        } else if !around.iter().any(|lost| lost.may_hide(&version)) {
+        } else if !covering.iter().any(|lost| lost.may_hide(&version)) {
             missing = None;
         } else if version.is_value() {
             missing = None;

@@ -5,29 +5,29 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::history::EditHistory;
-use super::lenient::Lenient;
+use super::lenient::LenientVfs;
 use super::logs::LogPart;
 use super::survey::ingest_of;
-use super::{Loss, Recipe};
+use super::{BuildPlan, Loss};
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
 use crate::format::table::COMPARATOR;
 use crate::format::table::{Origin, Properties};
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::manifest::summed_up;
-use crate::inspect::store::{self, Live, Witness, number_of};
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::manifest::read_totals;
+use crate::inspect::store::{self, LiveFiles, WalEvidence, number_of};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::record;
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, File, Vfs};
 
 /// The files to build a store from.
 #[derive(Debug)]
-pub(super) struct Stock {
+pub(super) struct RepairInventory {
     pub(super) store: Option<StoreId>,
     /// The store's files. If the view has a state, its SSTables and levels are authoritative.
-    pub(super) view: View,
+    pub(super) view: StoreView,
     pub(super) logs: Vec<LogPart>,
     /// Files of the store that are not used.
     pub(super) strays: Vec<PathBuf>,
@@ -35,12 +35,12 @@ pub(super) struct Stock {
     pub(super) unfinished: BTreeSet<(u64, SeqNo)>,
     pub(super) history: EditHistory,
     /// The new store's metadata from the edits. Its SSTables and WALs are filled in later.
-    pub(super) recipe: Recipe,
+    pub(super) build_plan: BuildPlan,
     /// Possible losses: SSTables that a lost edit may have added.
-    doubtful: Vec<Loss>,
+    possible_losses: Vec<Loss>,
 }
 
-impl Stock {
+impl RepairInventory {
     /// Whether a manifest is trusted.
     pub(super) fn has_state(&self) -> bool {
         self.view.state.is_some()
@@ -65,32 +65,32 @@ impl Stock {
         let what = "no manifest says for certain which files made up the store: a table or log that is \
                     gone too is not missed";
         let unknown = (!self.has_state()).then(|| Loss::unknown(&self.view.dir, what));
-        losses.chain(unknown).chain(self.doubtful.iter().cloned()).collect()
+        losses.chain(unknown).chain(self.possible_losses.iter().cloned()).collect()
     }
 }
 
-pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
+pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let mut names = vfs.list(dir)?;
     names.sort();
     let mut live = store::live(vfs, dir)?;
     let mut findings = std::mem::take(&mut live.findings);
     if live.state.is_none() {
-        live = believable(vfs, dir)?.unwrap_or(live);
+        live = recover_manifest(vfs, dir)?.unwrap_or(live);
     }
     let by_name = store::by_name(vfs, dir)?;
-    let history = EditHistory::read(vfs, dir, &names, &Witness::all(vfs, &by_name.logs))?;
-    let (mut view, mut missing) = View::open(vfs, dir, names, live)?;
+    let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.logs))?;
+    let (mut view, mut missing) = StoreView::open(vfs, dir, names, live)?;
     // SSTables that have a final name but are not referenced by any edit. The edit that adds them
     // was either never written, or lost with the end of the manifest.
     let mut new = view.others();
     new.retain(|(name, _)| matches!(name, FileName::Table(it) if !history.removed.contains(it)));
-    let mut doubtful = Vec::new();
-    if let Some(what) = why_older(vfs, &view, !new.is_empty() && !missing.is_empty())? {
+    let mut possible_losses = Vec::new();
+    if let Some(what) = stale_manifest_reason(vfs, &view, !new.is_empty() && !missing.is_empty())? {
         findings.push(Finding::new(Code::ManifestOlder, dir, what));
-        (view, missing) = View::open(vfs, dir, view.names, by_name)?;
+        (view, missing) = StoreView::open(vfs, dir, view.names, by_name)?;
     } else if view.state.is_some() {
         for (_, path) in new {
-            doubtful.extend(doubtful_table(vfs, &path)?);
+            possible_losses.extend(unreferenced_table_loss(vfs, &path)?);
         }
     }
     // Tables before logs.
@@ -110,40 +110,44 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<Stock> {
     }
     let state = view.state.as_ref();
     let above = names::number_above(&view.names).0;
-    let mut stock = Stock {
+    let mut inventory = RepairInventory {
         store: state.and_then(|state| state.store.as_ref()).map(|it| it.id).or(history.store),
         logs: Vec::new(),
         strays: Vec::new(),
         unfinished,
-        recipe: Recipe {
+        build_plan: BuildPlan {
             in_tables: state.map_or(history.last_seqno, |state| state.last_seqno),
             next_file: FileNumber(state.map_or(0, |state| state.next_file.0).max(above)),
             counters: state.map_or(history.counters, |state| state.counters),
-            is_older: (state.and_then(|state| state.store.as_ref()))
+            predates_keyspaces: (state.and_then(|state| state.store.as_ref()))
                 .is_some_and(|store| store.comparator == COMPARATOR),
-            ..Recipe::default()
+            ..BuildPlan::default()
         },
         history,
-        doubtful,
+        possible_losses,
         view,
     };
-    stock.sort_logs();
-    if !stock.has_state() {
-        stock.missing_by_history(vfs)?;
+    inventory.select_logs();
+    if !inventory.has_state() {
+        inventory.report_missing_tables(vfs)?;
     }
-    let has_state = stock.has_state();
+    let has_state = inventory.has_state();
     let strays = others.into_iter().filter(|(name, path)| match name {
         FileName::TableAside(_) => !names::is_table_kept(path),
         FileName::Table(_) | FileName::Log(_) => has_state,
         _ => false,
     });
-    stock.strays.extend(strays.map(|(_, path)| path));
-    Ok(stock)
+    inventory.strays.extend(strays.map(|(_, path)| path));
+    Ok(inventory)
 }
 
 /// Returns the reason why the manifest must be out of date, if there is one. `is_replaced` means
 /// that some referenced files are missing while unreferenced SSTables exist.
-fn why_older(vfs: &dyn Vfs, view: &View, is_replaced: bool) -> Result<Option<String>> {
+fn stale_manifest_reason(
+    vfs: &dyn Vfs,
+    view: &StoreView,
+    is_replaced: bool,
+) -> Result<Option<String>> {
     if let Some(log) = view.unnamed_logs(vfs)?.first() {
         let number = number_of(log.path());
         return Ok(Some(format!("log {number} holds records of this store, and no edit names it")));
@@ -155,19 +159,19 @@ fn why_older(vfs: &dyn Vfs, view: &View, is_replaced: bool) -> Result<Option<Str
 /// Returns the live files of a manifest that can still be trusted. That is the manifest that
 /// CURRENT points to, if all its corruption can be corrected. Without CURRENT, it is the manifest
 /// that the newest WAL was closed with, if no edit came later.
-fn believable(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Live>> {
+fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
     let found = store::by_name(vfs, dir)?;
-    let newest = Witness::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
+    let newest = WalEvidence::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
     let closed = newest.as_ref().and_then(|log| log.closed);
     let named = match record::read_current(vfs, dir) {
         Err(Error::Corruption(_)) => None,
         named => named?,
     };
     let Some(number) = named.or(closed.map(|(number, _)| number)) else { return Ok(None) };
-    let vfs = Lenient { vfs, mends: true };
-    let live = store::named(&vfs, dir, number, found)?;
+    let vfs = LenientVfs { vfs, corrects_flips: true };
+    let live = store::from_manifest(&vfs, dir, number, found)?;
     let (Some(state), Some(path)) = (&live.state, &live.manifest) else { return Ok(None) };
-    let (read, _) = summed_up(&*vfs.open(path, Access::Read)?, &live.manifest_expect)?;
+    let (read, _) = read_totals(&*vfs.open(path, Access::Read)?, &live.manifest_expect)?;
     let owner = state.store.as_ref().map(|store| store.id);
     let is_last = closed == Some((number, read.state_end)) && owner == newest.map(|log| log.store);
     Ok((named.is_some() || is_last).then_some(live))
@@ -176,7 +180,7 @@ fn believable(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Live>> {
 /// Returns the data that is lost with an unreferenced SSTable if its edit was in fact written. A
 /// compaction output is never a loss: its data is also in the inputs, which exist until the edit is
 /// committed.
-fn doubtful_table(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
+fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
     let what = "no edit names this table: whether it counts is not known";
     let loss = Loss::unknown(path, what);
     Ok(match properties(vfs.open(path, Access::Read)?)? {
@@ -191,16 +195,17 @@ fn doubtful_table(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
     })
 }
 
-impl Stock {
+impl RepairInventory {
     /// Selects the WALs to replay. Without a trusted manifest, a WAL is replayed if it belongs to
     /// this store and no edit dropped it.
-    fn sort_logs(&mut self) {
+    fn select_logs(&mut self) {
         for mut log in std::mem::take(&mut self.view.logs) {
             if !self.has_state() {
                 let header = record::read_header(&*log.file, FileKind::Wal).ok();
                 self.store = self.store.or(header.map(|header| header.store));
-                let is_stranger = header.is_some_and(|header| Some(header.store) != self.store);
-                if is_stranger || self.history.is_dropped(log.number) {
+                let is_from_other_store =
+                    header.is_some_and(|header| Some(header.store) != self.store);
+                if is_from_other_store || self.history.is_dropped(log.number) {
                     self.strays.push(log.file.path().to_owned());
                     continue;
                 }
@@ -213,8 +218,8 @@ impl Stock {
     /// Reports the SSTables that the last readable edits reference but that do not exist. Used when
     /// no manifest is trusted. An SSTable is not missing if it was an input of an existing SSTable.
     /// With `has_lost_compaction`, any SSTable may have been compacted away, so none is reported.
-    fn missing_by_history(&mut self, vfs: &dyn Vfs) -> Result<()> {
-        if self.history.has_lost_merge {
+    fn report_missing_tables(&mut self, vfs: &dyn Vfs) -> Result<()> {
+        if self.history.has_lost_compaction {
             return Ok(());
         }
         let tables = &self.view.tables;

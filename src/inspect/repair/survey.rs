@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::format::key::InternalKey;
 use crate::format::table::{Origin, Properties, TableMeta};
 use crate::inspect::Halt;
-use crate::inspect::check::tables::{TableNews, TableReading, verify};
+use crate::inspect::check::tables::{TableEvent, VerifiedTable, verify};
 use crate::inspect::finding::Finding;
 use crate::inspect::table::TableWalk;
 use crate::inspect::table::doctor::{changes, doctor};
@@ -17,15 +17,15 @@ use crate::types::SeqNo;
 
 /// An SSTable that is at least partly readable.
 #[derive(Debug)]
-pub(super) struct Surveyed {
+pub(super) struct SurveyedTable {
     pub(super) table: StoreTable,
     /// The SSTable's metadata for the manifest. For a corrupt SSTable, only the keys and sequence
     /// numbers are valid.
     pub(super) meta: TableMeta,
     /// Whether the SSTable can be copied unchanged.
-    pub(super) is_sound: bool,
+    pub(super) is_intact: bool,
     /// Whether reads of the SSTable go through patches that correct its corruption.
-    pub(super) is_mended: bool,
+    pub(super) is_patched: bool,
     /// The number of readable entries.
     pub(super) entries: u64,
     /// The job and sequence number of the ingest it belongs to.
@@ -34,7 +34,7 @@ pub(super) struct Surveyed {
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
-    pub(super) found: Option<Surveyed>,
+    pub(super) found: Option<SurveyedTable>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,
     entries: u64,
@@ -45,10 +45,10 @@ pub(super) struct Survey {
 pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
     let survey = read(table)?;
     if survey.findings.iter().any(Finding::is_damage)
-        && let Some(mended) = mended(table)?
+        && let Some(mended) = patched(table)?
     {
         let Survey { found, losses, .. } = read(&mended)?;
-        let found = found.map(|found| Surveyed { is_mended: true, ..found });
+        let found = found.map(|found| SurveyedTable { is_patched: true, ..found });
         return Ok(Survey { found, losses, ..survey });
     }
     Ok(survey)
@@ -56,54 +56,54 @@ pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
 
 /// Returns the SSTable with all patches from `doctor` applied in memory, or `None` if there are no
 /// patches. The file itself is not modified.
-fn mended(table: &StoreTable) -> Result<Option<StoreTable>> {
-    let mut cures = match doctor(&*table.file, &[]) {
+fn patched(table: &StoreTable) -> Result<Option<StoreTable>> {
+    let mut patches = match doctor(&*table.file, &[]) {
         Ok(diagnoses) => changes(&diagnoses),
         Err(Error::NotOurs { .. } | Error::Corruption(_)) => return Ok(None),
         Err(error) => return Err(error),
     };
     // Drop patches beyond the end of a truncated file. Its data blocks can be found without them.
     let size = table.file.size()?;
-    cures.retain(|offset, bytes| offset + bytes.len() as u64 <= size);
-    if cures.is_empty() {
+    patches.retain(|offset, bytes| offset + bytes.len() as u64 <= size);
+    if patches.is_empty() {
         return Ok(None);
     }
-    let file = Arc::new(LenientFile { file: Arc::clone(&table.file), cures });
+    let file = Arc::new(LenientFile { file: Arc::clone(&table.file), patches });
     Ok(Some(StoreTable { file, ..table.clone() }))
 }
 
 fn read(table: &StoreTable) -> Result<Survey> {
     let mut survey = Survey::default();
-    let read = verify(table, None, &mut |news| {
-        if let TableNews::Found(found) = news {
+    let read = verify(table, None, &mut |event| {
+        if let TableEvent::Found(found) = event {
             survey.findings.push(found);
         }
         Ok::<(), Error>(())
     });
-    let TableReading { footer, properties, totals } =
+    let VerifiedTable { footer, properties, totals } =
         read.map_err(|(Halt::File(error) | Halt::Visitor(error))| error)?;
-    let is_sound = !survey.findings.iter().any(Finding::is_damage);
+    let is_intact = !survey.findings.iter().any(Finding::is_damage);
     let (number, size) = (table.number, table.file.size()?);
     let found = footer.as_ref().zip(properties.as_ref());
     let found = found.map(|(it, says)| TableMeta { number, ..TableMeta::of(says, it, size) });
     // Prefer the file's own footer, and fall back on the block handles in the manifest.
-    let is_foreign = footer.is_some_and(|footer| table.wrong_id(&footer).is_some());
+    let is_foreign = footer.is_some_and(|footer| table.check_id(&footer).is_some());
     let surveyed = footer.or(table.described_footer()?).filter(|_| !is_foreign);
     let table = StoreTable { surveyed, ..table.clone() };
     let meta = match table.meta.clone().or(found) {
-        Some(meta) if is_sound => {
+        Some(meta) if is_intact => {
             survey.entries = totals.entries;
             Some(meta)
         }
         _ if is_foreign => {
-            survey.losses.push(all_of(&table, "another table is in its place"));
+            survey.losses.push(whole_table_loss(&table, "another table is in its place"));
             None
         }
         described => survey.count(&table, described)?,
     };
     let ingest = properties.as_ref().and_then(ingest_of);
     let entries = survey.entries;
-    let found = |meta| Surveyed { table, meta, is_sound, is_mended: false, entries, ingest };
+    let found = |meta| SurveyedTable { table, meta, is_intact, is_patched: false, entries, ingest };
     survey.found = meta.map(found);
     Ok(survey)
 }
@@ -114,7 +114,7 @@ pub(super) fn ingest_of(properties: &Properties) -> Option<(u64, SeqNo)> {
 }
 
 /// Returns the loss of a whole SSTable.
-fn all_of(table: &StoreTable, what: impl Into<String>) -> Loss {
+fn whole_table_loss(table: &StoreTable, what: impl Into<String>) -> Loss {
     let keys = table.meta.as_ref();
     let keys = keys.map(|meta| (Some(meta.smallest.user.clone()), meta.largest.user.clone()));
     Loss {
@@ -133,7 +133,7 @@ impl Survey {
         described: Option<TableMeta>,
     ) -> Result<Option<TableMeta>> {
         let Some(mut walk) = TableWalk::open(table.clone(), &mut Vec::new())? else {
-            self.losses.push(all_of(table, "no data block of it can be found"));
+            self.losses.push(whole_table_loss(table, "no data block of it can be found"));
             return Ok(None);
         };
         let mut lost = Vec::new();
@@ -159,9 +159,9 @@ impl Survey {
         let of_block =
             |lost| Loss { keys: of_block(lost).keys.filter(|_| is_known), ..of_block(lost) };
         self.losses.extend(lost.iter().map(of_block));
-        if let (Some(offset), Some(left)) = (walk.cut_at, &span) {
+        if let (Some(offset), Some(left)) = (walk.truncated_at, &span) {
             let size = table.file.size()?.saturating_sub(offset);
-            let end = the_end(table, left, described.as_ref(), lost.is_empty());
+            let end = truncation_loss(table, left, described.as_ref(), lost.is_empty());
             self.losses.extend(end.map(|loss| loss.at(offset, size)));
         }
         self.entries = span.as_ref().map_or(0, |span| span.entries);
@@ -173,11 +173,11 @@ impl Survey {
 
 /// Returns the loss of the entries after the last block of a truncated SSTable, or `None` if there
 /// were no such entries. `is_only_loss` means that no other block is lost.
-fn the_end(
+fn truncation_loss(
     table: &StoreTable,
     left: &TableMeta,
     described: Option<&TableMeta>,
-    is_all: bool,
+    is_only_loss: bool,
 ) -> Option<Loss> {
     let Some(whole) = described else {
         return Some(Loss::unknown(
@@ -187,7 +187,7 @@ fn the_end(
     };
     let keys = (Some(left.largest.user.clone()), whole.largest.user.clone());
     let what = "the end of the table; older versions of its keys may show again";
-    let ops = is_all.then(|| whole.entries.saturating_sub(left.entries));
+    let ops = is_only_loss.then(|| whole.entries.saturating_sub(left.entries));
     let loss = Loss { keys: Some(keys), ops, ..Loss::new(table.path(), what) };
     (left.largest != whole.largest).then_some(loss)
 }

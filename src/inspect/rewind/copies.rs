@@ -5,21 +5,21 @@
 //! same sequence numbers stand for different operations. A true copy has exactly the SSTables that
 //! the store had at some time, plus the contents of the memtables at that time.
 
-use super::gaps::{Outline, fingerprint};
+use super::gaps::{TreeHistory, fingerprint};
 use super::logs::TrustedLogs;
-use super::marks::after;
+use super::marks::key_successor;
 use super::proof::TableSet;
 use super::reader::{KeyReader, SeenVersion};
 use super::{RewindItem, RewindVisitor};
 use crate::error::{Error, Result};
 use crate::format::timeline::Timeline;
 use crate::inspect::versions::{KeyRange, Versions};
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::SeqNo;
 
 /// How a checkpoint or backup relates to the store's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kinship {
+pub enum CopyRelation {
     /// The copy is a past state of the store.
     Proven,
     /// The relation cannot be proven, so the copy is used only for guesses.
@@ -29,12 +29,12 @@ pub enum Kinship {
 }
 
 /// The store's SSTables, its earlier trees, its WALs, and the write times of its operations.
-type OwnFiles<'a> = (&'a TableSet, &'a Outline, &'a TrustedLogs, &'a Timeline);
+type OwnFiles<'a> = (&'a TableSet, &'a TreeHistory, &'a TrustedLogs, &'a Timeline);
 
 /// Selects the copies to read: the nearest at or before `at`, and the nearest after it. Proven
 /// copies are preferred.
 pub(super) fn nearest<E: From<Error>>(
-    copies: &[View],
+    copies: &[StoreView],
     own: OwnFiles<'_>,
     at: SeqNo,
     visit: &mut RewindVisitor<'_, E>,
@@ -45,15 +45,15 @@ pub(super) fn nearest<E: From<Error>>(
     let mut sides: [Option<TableSet>; 2] = [None, None];
     for (view, mut set) in sets {
         let side = &mut sides[usize::from(set.upto > at)];
-        if side.as_ref().is_some_and(|chosen| chosen.is_kin) {
+        if side.as_ref().is_some_and(|chosen| chosen.shares_history) {
             continue;
         }
-        let kinship = place(view, &mut set, own)?;
-        set.is_kin = kinship == Kinship::Proven;
-        if !set.is_kin {
-            visit(RewindItem::Copy(&view.dir, kinship))?;
+        let relation = locate(view, &mut set, own)?;
+        set.shares_history = relation == CopyRelation::Proven;
+        if !set.shares_history {
+            visit(RewindItem::Copy(&view.dir, relation))?;
         }
-        if set.is_kin || kinship == Kinship::Unproven && side.is_none() {
+        if set.shares_history || relation == CopyRelation::Unproven && side.is_none() {
             *side = Some(set);
         }
     }
@@ -61,11 +61,11 @@ pub(super) fn nearest<E: From<Error>>(
 }
 
 /// Locates a copy in the store's history.
-fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship> {
+fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<CopyRelation> {
     let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
     if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
         copy.edits = tree.edit;
-        return Ok(Kinship::Proven);
+        return Ok(CopyRelation::Proven);
     }
     // If the copy's last operation is also the store's, both must record the same write time for
     // it.
@@ -73,7 +73,7 @@ fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship>
     let times = times.zip(own.3.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
     if is_apart || copy.upto > own.2.last {
-        return Ok(Kinship::Refuted);
+        return Ok(CopyRelation::Refuted);
     }
     let id = view.state.as_ref().and_then(|state| state.store.as_ref()).map(|store| store.id);
     let (mut from_memory, mut made_ms) = (Vec::new(), 0);
@@ -87,34 +87,34 @@ fn place(view: &View, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Kinship>
     }
     copy.from_memory = from_memory.iter().filter_map(|table| table.meta.clone()).collect();
     let Some(first) = copy.from_memory.iter().map(|table| table.min_seqno).min() else {
-        return Ok(Kinship::Unproven);
+        return Ok(CopyRelation::Unproven);
     };
-    let Some(agrees) = agreement(from_memory, (first, copy.upto), own)? else {
-        return Ok(Kinship::Refuted);
+    let Some(agrees) = compare_operations(from_memory, (first, copy.upto), own)? else {
+        return Ok(CopyRelation::Refuted);
     };
     let shared = all ^ fingerprint(copy.from_memory.iter());
     let is_whole = copy.from_memory.iter().any(|table| table.max_seqno == copy.upto);
     let found = trees.iter().rposition(|it| it.tables == shared && it.upto < first);
     let Some(index) = found.filter(|it| is_whole && trees[*it].time_ms <= made_ms) else {
-        return Ok(Kinship::Unproven);
+        return Ok(CopyRelation::Unproven);
     };
     (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
     // Matching SSTables alone are no proof: every store starts with none, or with its origin's.
-    let has_sign = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
+    let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
-    Ok(if has_sign && is_in_time { Kinship::Proven } else { Kinship::Unproven })
+    Ok(if has_evidence && is_in_time { CopyRelation::Proven } else { CopyRelation::Unproven })
 }
 
 /// Compares the operations in `tables`, which range from `first` to `last`, with the store's.
 /// Returns whether at least one matches, or `None` if the store contradicts any of them.
-fn agreement(
+fn compare_operations(
     tables: Vec<StoreTable>,
     (first, last): (SeqNo, SeqNo),
     (store, _, logs, _): OwnFiles<'_>,
 ) -> Result<Option<bool>> {
     let metas = || tables.iter().filter_map(|table| table.meta.as_ref());
     let from = metas().map(|it| it.smallest.user.clone()).min();
-    let range = KeyRange { from, to: metas().map(|it| after(&it.largest.user)).max() };
+    let range = KeyRange { from, to: metas().map(|it| key_successor(&it.largest.user)).max() };
     let mut own = store.tables.clone();
     own.retain(|it| {
         it.meta.as_ref().is_some_and(|it| it.min_seqno <= last && first <= it.max_seqno)

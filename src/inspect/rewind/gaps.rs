@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::logs::{TrustedLogs, touches};
-use super::marks::{KeyMarks, after};
+use super::marks::{KeyMarks, key_successor};
 use super::proof::TableSet;
 use crate::error::{Error, Result};
 use crate::format::edit::{PastTree, Reason};
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
-use crate::inspect::manifest::history::{AppliedEdit, ManifestHistory, Moment};
+use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, ManifestHistory};
 use crate::inspect::versions::KeyRange;
 use crate::types::{FileId, FileNumber, SeqNo};
 
 /// The trees that a store has had.
 #[derive(Debug, Default)]
-pub(super) struct Outline {
+pub(super) struct TreeHistory {
     /// The trees, oldest first.
     pub(super) trees: Vec<PastTree>,
     /// The remaining manifests do not record how the WALs up to this number ended.
@@ -42,8 +42,8 @@ fn each_edit(
     mut visit: impl FnMut(&AppliedEdit<'_>, bool),
 ) -> Result<()> {
     let mut last = 0;
-    history.read::<Error>(&mut |moment| {
-        if let Moment::Edit(edit) = moment
+    history.read::<Error>(&mut |event| {
+        if let HistoryEvent::Edit(edit) = event
             && edit.number <= upto
         {
             visit(&edit, last == 0 || edit.number != last + 1);
@@ -55,24 +55,24 @@ fn each_edit(
     if last == upto { Ok(()) } else { Err(Error::Moved { path }) }
 }
 
-impl Outline {
-    pub(super) fn read(history: &ManifestHistory, edits: u64) -> Result<Outline> {
-        let mut outline = Outline::default();
+impl TreeHistory {
+    pub(super) fn read(history: &ManifestHistory, edits: u64) -> Result<TreeHistory> {
+        let mut tree_history = TreeHistory::default();
         each_edit(history, edits, |edit, is_first| {
             let upto = edit.state.last_seqno;
             if is_first {
-                outline.logs_forgotten = edit.state.logs_dropped_upto;
+                tree_history.logs_forgotten = edit.state.logs_dropped_upto;
             }
-            let last = outline.trees.last().copied();
+            let last = tree_history.trees.last().copied();
             let changed = edit.change.added.iter().chain(&edit.change.removed);
             let tables = last.unwrap_or_default().tables ^ fingerprint(changed.map(|it| &it.1));
             if last.is_none_or(|last| (last.tables, last.upto) != (tables, upto)) {
                 let time_ms = edit.edit.time_ms;
-                outline.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
+                tree_history.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
             }
         })?;
-        outline.trees.splice(..0, history.purged_trees()?);
-        Ok(outline)
+        tree_history.trees.splice(..0, history.purged_trees()?);
+        Ok(tree_history)
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) struct Gaps {
     pub(super) shadowed: KeyMarks,
     /// For each key, the newest unlogged operation up to the target time that may have been dropped
     /// because of a range tombstone written after that time.
-    pub(super) buried: KeyMarks,
+    pub(super) range_deleted: KeyMarks,
     /// For each SSTable, the newest unlogged operation up to the target time that may have been
     /// dropped because of a version in this SSTable or in the SSTables it was compacted from.
     pub(super) by_table: BTreeMap<FileId, SeqNo>,
@@ -97,7 +97,7 @@ pub(super) struct Gaps {
     pub(super) unlogged_later: KeyMarks,
     /// For each key, the newest version that may have been removed without an operation, at an
     /// unknown time: in an SSTable that was dropped because of its age, or by a repair.
-    pub(super) void: KeyMarks,
+    pub(super) discarded: KeyMarks,
 }
 
 /// Collects the [`Gaps`] for one target time.
@@ -110,17 +110,17 @@ pub(super) struct GapSearch<'a> {
     tombstones: BTreeMap<FileId, Arc<[RangeTombstone]>>,
     /// The sequence number of the last flushed operation.
     flushed: SeqNo,
-    merges: u64,
+    compactions: u64,
 }
 
 impl<'a> GapSearch<'a> {
     pub(super) fn new(at: SeqNo, logs: &'a TrustedLogs, range: &'a KeyRange) -> GapSearch<'a> {
         let (gaps, tombstones) = Default::default();
-        GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, merges: 0 }
+        GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, compactions: 0 }
     }
 
     /// Replays the recorded edits that led to the SSTables in `set`.
-    pub(super) fn follow(&mut self, history: &ManifestHistory, set: &TableSet) -> Result<()> {
+    pub(super) fn replay(&mut self, history: &ManifestHistory, set: &TableSet) -> Result<()> {
         let forgotten =
             history.links.first().and_then(|link| link.lineage).map_or(0, |it| it.edits);
         if set.edits > forgotten {
@@ -138,15 +138,15 @@ impl<'a> GapSearch<'a> {
         let (change, upto) = (edit.change, edit.state.last_seqno);
         let added: Vec<&TableMeta> = change.added.iter().map(|it| &it.1).collect();
         let removed: Vec<&TableMeta> = change.removed.iter().map(|it| &it.1).collect();
-        let merges = std::mem::replace(&mut self.merges, edit.state.counters.compactions);
+        let compactions = std::mem::replace(&mut self.compactions, edit.state.counters.compactions);
         match edit.edit.reason {
             _ if is_first => self.unrecorded(edit),
             Reason::Move => {}
             Reason::Flush => added.iter().for_each(|table| self.flush(table, upto)),
-            Reason::Ingest => added.iter().for_each(|table| self.wrote(table, upto, upto)),
+            Reason::Ingest => added.iter().for_each(|table| self.record_write(table, upto, upto)),
             Reason::Compaction => {
-                self.merge(&removed, &added);
-                if merges == self.merges {
+                self.compaction(&removed, &added);
+                if compactions == self.compactions {
                     self.drop_unread(&removed);
                 }
             }
@@ -173,7 +173,7 @@ impl<'a> GapSearch<'a> {
         let upto = edit.state.last_seqno;
         self.unrecorded_tables(edit.state.tables().map(|(_, table)| table), upto);
         if upto > self.at && edit.edit.reason == Reason::Recovery && edit.number == 1 {
-            self.gaps.void.raise(&[], &[], upto);
+            self.gaps.discarded.raise(&[], &[], upto);
         }
     }
 
@@ -191,7 +191,7 @@ impl<'a> GapSearch<'a> {
     }
 
     /// Records that an SSTable received the operations from `first` to `last`.
-    fn wrote(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
+    fn record_write(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
         let later = self.logs.newest_missing(first.max(self.at.plus(1)), last);
         let marks = [(self.missing(first, last), &mut self.gaps.unlogged)];
         for (seqno, marks) in marks.into_iter().chain([(later, &mut self.gaps.unlogged_later)]) {
@@ -204,7 +204,7 @@ impl<'a> GapSearch<'a> {
     /// Records a flush, which wrote the operations after the previous flush up to `last`.
     fn flush(&mut self, table: &TableMeta, last: SeqNo) {
         let first = self.flushed.plus(1);
-        self.wrote(table, first, last);
+        self.record_write(table, first, last);
         // Range tombstones are split and joined, so with them the entry count proves nothing.
         let count = last.0.saturating_sub(self.flushed.0);
         let is_whole = table.ranges.tombstones.is_empty() && table.entries == count;
@@ -224,11 +224,11 @@ impl<'a> GapSearch<'a> {
         self.gaps.by_table.insert(table.id, missing);
         self.gaps.shadowed_by.raise_table(table, table.max_seqno);
         for later in table.ranges.tombstones.iter().filter(|it| it.seqno > self.at) {
-            self.gaps.buried.raise(&later.from, &later.to, missing);
+            self.gaps.range_deleted.raise(&later.from, &later.to, missing);
         }
     }
 
-    fn merge(&mut self, inputs: &[&TableMeta], outputs: &[&TableMeta]) {
+    fn compaction(&mut self, inputs: &[&TableMeta], outputs: &[&TableMeta]) {
         let entries =
             |all: &[&TableMeta]| all.iter().map(|it| u128::from(it.entries)).sum::<u128>();
         let is_whole = entries(inputs) == entries(outputs);
@@ -244,7 +244,7 @@ impl<'a> GapSearch<'a> {
             }
             // If the shadowing version is dropped too, no trace of the shadowed version remains.
             if !is_whole {
-                self.bury(input, missing.max(earlier));
+                self.apply_range_deletes(input, missing.max(earlier));
             }
         }
         for input in inputs.iter().filter(|it| it.max_seqno > self.at && dropped > SeqNo::ZERO) {
@@ -254,14 +254,14 @@ impl<'a> GapSearch<'a> {
     }
 
     /// Records that the range tombstones from after the target time were applied to this SSTable.
-    fn bury(&mut self, table: &TableMeta, missing: SeqNo) {
-        let (first, end) = (&table.smallest.user, after(&table.largest.user));
-        if missing == SeqNo::ZERO || !self.range.touches(first, &table.largest.user) {
+    fn apply_range_deletes(&mut self, table: &TableMeta, missing: SeqNo) {
+        let (first, end) = (&table.smallest.user, key_successor(&table.largest.user));
+        if missing == SeqNo::ZERO || !self.range.overlaps(first, &table.largest.user) {
             return;
         }
         for later in self.tombstones.values().flat_map(|it| &**it).filter(|it| it.seqno > self.at) {
             let to = if later.to.is_empty() { &end } else { (&later.to).min(&end) };
-            self.gaps.buried.raise(first.max(&later.from), to, missing);
+            self.gaps.range_deleted.raise(first.max(&later.from), to, missing);
         }
     }
 
@@ -274,7 +274,7 @@ impl<'a> GapSearch<'a> {
             let (first, last) = (&table.smallest.user, &table.largest.user);
             let has_values = table.entries > table.ranges.tombstones.len() as u64;
             if has_values && !deleted.hide_range(first, last, table.max_seqno, SeqNo::MAX) {
-                self.gaps.void.raise_table(table, table.max_seqno);
+                self.gaps.discarded.raise_table(table, table.max_seqno);
             }
         }
     }

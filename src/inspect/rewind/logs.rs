@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use super::gaps::Outline;
+use super::gaps::TreeHistory;
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::LogRecord;
 use crate::format::ranges::RangeTombstone;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::frames::Expect;
-use crate::inspect::past::{Past, PastLog};
+use crate::inspect::frames::FileExpectation;
+use crate::inspect::past::{LogHistory, PastLog};
 use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreLog, View};
+use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::wal::{LogItem, read_log};
 use crate::types::SeqNo;
 
@@ -41,17 +41,17 @@ pub(super) struct LoggedRun {
 
 impl TrustedLogs {
     pub(super) fn read(
-        view: &View,
-        past: &Past,
-        outline: &Outline,
+        view: &StoreView,
+        log_history: &LogHistory,
+        tree_history: &TreeHistory,
         range: &KeyRange,
     ) -> Result<TrustedLogs> {
         let last = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let mut logs = TrustedLogs { last, ..TrustedLogs::default() };
         logs.damage.extend(view.findings.iter().filter(|it| it.code == Code::LogMissing).cloned());
-        for PastLog { log, seqnos, .. } in &past.logs {
+        for PastLog { log, seqnos, .. } in &log_history.logs {
             let upto = seqnos.as_ref().map_or(SeqNo::ZERO, |seqnos| *seqnos.end());
-            if !log.is_live && log.number > outline.logs_forgotten {
+            if !log.is_live && log.number > tree_history.logs_forgotten {
                 logs.add(log, upto.min(last), range)?;
             } else if log.is_live && !logs.add(log, upto, range)? {
                 break;
@@ -107,7 +107,8 @@ impl TrustedLogs {
             read => read?,
         };
         if let Some((first, last)) = run {
-            let expect = Expect { id: log.expect.id, end: Some(end), ..Expect::default() };
+            let expect =
+                FileExpectation { id: log.expect.id, end: Some(end), ..FileExpectation::default() };
             let file = Arc::clone(&log.file);
             let log = StoreLog { number: log.number, file, expect, is_live: true };
             self.runs.push(LoggedRun { log, first, last });

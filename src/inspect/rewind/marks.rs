@@ -60,11 +60,11 @@ impl KeyMarks {
 
     /// Marks the key range of an SSTable.
     pub(super) fn raise_table(&mut self, table: &TableMeta, seqno: SeqNo) {
-        self.raise(&table.smallest.user, &after(&table.largest.user), seqno);
+        self.raise(&table.smallest.user, &key_successor(&table.largest.user), seqno);
     }
 }
 
 /// Returns the smallest key that is greater than `key`.
-pub(super) fn after(key: &[u8]) -> Vec<u8> {
+pub(super) fn key_successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

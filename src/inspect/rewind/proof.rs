@@ -11,7 +11,7 @@
 
 use super::gaps::{GapSearch, Gaps};
 use super::logs::TrustedLogs;
-use super::marks::{KeyMarks, after};
+use super::marks::{KeyMarks, key_successor};
 use super::reader::SeenVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -20,7 +20,7 @@ use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::manifest::history::ManifestHistory;
 use crate::inspect::versions::KeyRange;
-use crate::inspect::view::{StoreTable, View};
+use crate::inspect::view::{StoreTable, StoreView};
 use crate::types::SeqNo;
 
 /// The SSTables of the store or of a copy. Together they give the state at one sequence number.
@@ -32,7 +32,7 @@ pub(super) struct TableSet {
     /// The sequence number of the last operation in the SSTables.
     pub(super) upto: SeqNo,
     /// Whether the set comes from the store's own history. If not, it cannot serve as proof.
-    pub(super) is_kin: bool,
+    pub(super) shares_history: bool,
     /// The number of the store's edit that led to these SSTables. `from_memory` lists the extra
     /// SSTables that a checkpoint wrote from the memtables.
     pub(super) edits: u64,
@@ -46,7 +46,7 @@ pub(super) struct TableSet {
 }
 
 impl TableSet {
-    pub(super) fn of(view: &View) -> Result<TableSet> {
+    pub(super) fn of(view: &StoreView) -> Result<TableSet> {
         let Some(state) = &view.state else {
             let detail = "without a sound manifest, nobody can tell which files count";
             return Err(Error::corruption(&view.dir, None, detail));
@@ -56,7 +56,7 @@ impl TableSet {
             tables: view.tables.clone(),
             metas: state.tables().map(|(_, table)| table.clone()).collect(),
             upto: state.last_seqno,
-            is_kin: false,
+            shares_history: false,
             edits: state.edits,
             from_memory: Vec::new(),
             shared_upto: state.last_seqno,
@@ -76,7 +76,7 @@ impl TableSet {
         found.retain(Finding::is_damage);
         for finding in &found {
             match &finding.keys {
-                Some((first, last)) => self.damaged.raise(first, &after(last), SeqNo::MAX),
+                Some((first, last)) => self.damaged.raise(first, &key_successor(last), SeqNo::MAX),
                 None => self.damaged.raise(&[], &[], SeqNo::MAX),
             }
         }
@@ -90,30 +90,35 @@ impl TableSet {
 
 /// A key's state from sequence number `seqno` until at least `until`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Held<'v> {
+pub(super) struct PastValue<'v> {
     pub(super) value: Option<(&'v [u8], Attributes)>,
     pub(super) seqno: SeqNo,
     until: SeqNo,
 }
 
-impl<'v> Held<'v> {
+impl<'v> PastValue<'v> {
     /// Returns the state given by the newest of these versions, or by the range tombstone at
     /// `deleted` if that is newer.
-    pub(super) fn newest(all: impl Iterator<Item = &'v SeenVersion>, deleted: SeqNo) -> Held<'v> {
-        let of = |it: &'v SeenVersion| Held { value: it.value(), seqno: it.seqno, until: it.seqno };
-        all.map(of).fold(Held { value: None, seqno: deleted, until: deleted }, Held::later)
+    pub(super) fn newest(
+        all: impl Iterator<Item = &'v SeenVersion>,
+        deleted: SeqNo,
+    ) -> PastValue<'v> {
+        let of =
+            |it: &'v SeenVersion| PastValue { value: it.value(), seqno: it.seqno, until: it.seqno };
+        all.map(of)
+            .fold(PastValue { value: None, seqno: deleted, until: deleted }, PastValue::later)
     }
 
     /// Returns the state that is valid until later. In a tie a value wins, because a compaction
     /// turns an expired value into a tombstone.
-    fn later(self, other: Held<'v>) -> Held<'v> {
+    fn later(self, other: PastValue<'v>) -> PastValue<'v> {
         std::cmp::max_by_key(self, other, |it| (it.until, it.value.is_some()))
     }
 }
 
 /// The facts about one target time that are collected before any key is read.
 #[derive(Debug)]
-pub(super) struct Hindsight {
+pub(super) struct RewindContext {
     /// The last operation at or before the target time.
     pub(super) at: SeqNo,
     /// For each key, the newest range tombstone in the WALs up to the target time.
@@ -122,31 +127,38 @@ pub(super) struct Hindsight {
     sets: Vec<(KeyMarks, Gaps)>,
 }
 
-impl Hindsight {
+impl RewindContext {
     pub(super) fn of(
         at: SeqNo,
         history: &ManifestHistory,
         sets: &[TableSet],
         logs: &TrustedLogs,
         range: &KeyRange,
-    ) -> Result<Hindsight> {
+    ) -> Result<RewindContext> {
         let of_set = |set: &TableSet| {
             let deleted = KeyMarks::of(set.tombstones(), at);
-            if !set.is_kin {
+            if !set.shares_history {
                 return Ok((deleted, Gaps::default()));
             }
             let mut search = GapSearch::new(at, logs, range);
-            search.follow(history, set)?;
+            search.replay(history, set)?;
             Ok((deleted, search.gaps))
         };
         let sets = sets.iter().map(of_set).collect::<Result<_>>()?;
-        Ok(Hindsight { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
+        Ok(RewindContext { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
     }
 
     /// Returns all key marks that a proof depends on, apart from the corruption marks.
     pub(super) fn marks(&self) -> impl Iterator<Item = &KeyMarks> {
         let of_sets = self.sets.iter().flat_map(|(deleted, it)| {
-            [deleted, &it.unlogged, &it.unlogged_later, &it.shadowed, &it.buried, &it.void]
+            [
+                deleted,
+                &it.unlogged,
+                &it.unlogged_later,
+                &it.shadowed,
+                &it.range_deleted,
+                &it.discarded,
+            ]
         });
         of_sets.chain([&self.deleted])
     }
@@ -157,27 +169,31 @@ impl Hindsight {
         key: &[u8],
         versions: &'v [SeenVersion],
         sets: &[TableSet],
-    ) -> Option<Held<'v>> {
-        let sound = || (0..sets.len()).filter(|it| sets[*it].is_kin && !sets[*it].is_damaged(key));
+    ) -> Option<PastValue<'v>> {
+        let usable_sets =
+            || (0..sets.len()).filter(|it| sets[*it].shares_history && !sets[*it].is_damaged(key));
         let in_tables = |set: usize| {
-            let (held, upto) = (self.read(Some(set), key, versions), sets[set].upto);
-            if upto <= self.at { Held { until: upto, ..held } } else { held }
+            let (state, upto) = (self.read(Some(set), key, versions), sets[set].upto);
+            if upto <= self.at { PastValue { until: upto, ..state } } else { state }
         };
         let logged = self.read(None, key, versions);
-        let latest = sound().map(in_tables).fold(logged, Held::later);
+        let latest = usable_sets().map(in_tables).fold(logged, PastValue::later);
         let by_tables = |set: usize| {
             let own = in_tables(set);
             // A compaction may have dropped a tombstone that hid nothing, so SSTables without a
             // value can prove only that the key was absent.
-            let fits = |held: &Held<'_>| own.value.is_some() || held.value.is_none();
-            let is_last = |held: &Held<'_>| !self.may_lack(set, (own, held.until), key, versions);
+            let fits = |state: &PastValue<'_>| own.value.is_some() || state.value.is_none();
+            let is_last =
+                |state: &PastValue<'_>| !self.may_lack(set, (own, state.until), key, versions);
             [latest, own.later(logged)].into_iter().filter(fits).find(is_last)
         };
         let gaps = &self.sets[0].1;
         let by_logs = (gaps.unlogged.at(key) <= latest.until).then_some(latest);
-        let reaching = || sound().filter(|set| sets[*set].upto > self.at).find_map(by_tables);
-        let void = gaps.void.at(key);
-        by_logs.or_else(reaching).filter(|held| void == SeqNo::ZERO || void < held.seqno)
+        let reaching = || usable_sets().filter(|set| sets[*set].upto > self.at).find_map(by_tables);
+        let discarded = gaps.discarded.at(key);
+        by_logs
+            .or_else(reaching)
+            .filter(|state| discarded == SeqNo::ZERO || discarded < state.seqno)
     }
 
     /// Returns the key's newest value up to the target time in any file, unless the key is known to
@@ -188,7 +204,7 @@ impl Hindsight {
         versions: &'v [SeenVersion],
     ) -> Option<(&'v [u8], Attributes)> {
         let in_tables = (0..self.sets.len()).map(|set| self.read(Some(set), key, versions));
-        in_tables.fold(self.read(None, key, versions), Held::later).value
+        in_tables.fold(self.read(None, key, versions), PastValue::later).value
     }
 
     /// Whether the key may have been written after `since`, up to the target time.
@@ -204,10 +220,15 @@ impl Hindsight {
 
     /// Returns the key's state at the target time according to one set of SSTables or, if `set` is
     /// `None`, the WALs.
-    fn read<'v>(&self, set: Option<usize>, key: &[u8], versions: &'v [SeenVersion]) -> Held<'v> {
+    fn read<'v>(
+        &self,
+        set: Option<usize>,
+        key: &[u8],
+        versions: &'v [SeenVersion],
+    ) -> PastValue<'v> {
         let deleted = set.map_or(&self.deleted, |set| &self.sets[set].0);
         let then = versions.iter().filter(|it| it.set == set && it.seqno <= self.at);
-        Held::newest(then, deleted.at(key))
+        PastValue::newest(then, deleted.at(key))
     }
 
     /// Whether a job may have dropped an operation between `since` and the target time from a set
@@ -215,7 +236,7 @@ impl Hindsight {
     fn may_lack(
         &self,
         set: usize,
-        (own, since): (Held<'_>, SeqNo),
+        (own, since): (PastValue<'_>, SeqNo),
         key: &[u8],
         versions: &[SeenVersion],
     ) -> bool {
@@ -231,6 +252,7 @@ impl Hindsight {
             it.set == Some(set) && it.seqno > own.seqno && dropped > since
         };
         let has_trace = || own.value.is_none() || versions.iter().any(is_trace);
-        gaps.buried.at(key) > since || gaps.shadowed.at(key) > since && had_reason() && has_trace()
+        gaps.range_deleted.at(key) > since
+            || gaps.shadowed.at(key) > since && had_reason() && has_trace()
     }
 }

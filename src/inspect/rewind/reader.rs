@@ -30,7 +30,7 @@ pub(super) struct KeyReader<'a> {
     /// version).
     sources: Vec<(Versions, Vec<u8>, Option<SeenVersion>)>,
     runs: Vec<&'a LoggedRun>,
-    moments: (SeqNo, SeqNo),
+    target_bounds: (SeqNo, SeqNo),
     pub(super) key: Vec<u8>,
     /// The current key's versions, source by source, newest first. The two bounds of the target
     /// time divide the WAL versions into three groups, and only the newest and oldest of each group
@@ -43,13 +43,13 @@ impl<'a> KeyReader<'a> {
         tables: Vec<Versions>,
         runs: impl Iterator<Item = &'a LoggedRun>,
         range: KeyRange,
-        moments: (SeqNo, SeqNo),
+        target_bounds: (SeqNo, SeqNo),
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
         let logs = Versions::of_logs(runs.iter().map(|run| run.log.clone()).collect(), range)?;
         let sources = tables.into_iter().chain([logs]).map(|it| (it, Vec::new(), None)).collect();
         let mut reader =
-            KeyReader { sources, runs, moments, key: Vec::new(), versions: Vec::new() };
+            KeyReader { sources, runs, target_bounds, key: Vec::new(), versions: Vec::new() };
         (0..reader.sources.len()).try_for_each(|source| reader.advance(source).map(drop))?;
         Ok(reader)
     }
@@ -61,7 +61,7 @@ impl<'a> KeyReader<'a> {
         let Some(key) = heads.map(|(_, key, _)| key).min() else { return Ok(false) };
         self.key.clone_from(key);
         self.versions.clear();
-        let (early, late) = self.moments;
+        let (early, late) = self.target_bounds;
         let zone = |it: &SeenVersion| (it.set, it.seqno > early, it.seqno > late);
         for source in 0..self.sources.len() {
             while self.sources[source].1 == self.key
@@ -93,9 +93,9 @@ impl<'a> KeyReader<'a> {
         let before = head.take();
         while let Some(version) = versions.next()? {
             let table = version.place.table.and_then(|(table, _)| table.meta.as_ref());
-            let counts =
-                table.map_or_else(|| is_logged(&self.runs, &version), |it| fits(it, &version));
-            if counts && version.kind != ValueKind::DeleteRange {
+            let is_valid = table
+                .map_or_else(|| is_logged(&self.runs, &version), |it| is_in_bounds(it, &version));
+            if is_valid && version.kind != ValueKind::DeleteRange {
                 let value = (!version.kind.is_tombstone())
                     .then(|| (version.value.to_vec(), version.attributes));
                 let table = table.map(|table| table.id).unwrap_or_default();
@@ -121,6 +121,6 @@ fn is_logged(runs: &[&LoggedRun], version: &KeyVersion<'_>) -> bool {
 
 /// Whether the version is within the SSTable's key bounds in the manifest. Corruption is reported
 /// only for keys within those bounds.
-fn fits(table: &TableMeta, version: &KeyVersion<'_>) -> bool {
+fn is_in_bounds(table: &TableMeta, version: &KeyVersion<'_>) -> bool {
     (&table.smallest.user[..]..=&table.largest.user[..]).contains(&version.key)
 }

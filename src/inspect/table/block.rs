@@ -23,7 +23,7 @@ pub(super) struct StoredBlock {
     pub(super) handle: Handle,
     /// The raw bytes from the file, without corrections.
     pub(super) bytes: Vec<u8>,
-    pub(super) wrong: Option<String>,
+    pub(super) error: Option<String>,
     /// The single flipped bit that explains the corruption: (offset in the file, bit).
     pub(super) flipped: Option<(u64, u8)>,
     /// The decoded content, with a flipped bit corrected; `None` if it is unrecoverable.
@@ -46,23 +46,23 @@ impl StoredBlock {
             Ok(content)
         };
         let opened: Result<Vec<u8>, String> = open(&bytes);
-        let wrong = opened.as_ref().err().cloned();
-        let stored = StoredBlock { id, kind, handle, bytes, wrong, flipped: None, content: None };
+        let error = opened.as_ref().err().cloned();
+        let stored = StoredBlock { id, kind, handle, bytes, error, flipped: None, content: None };
         if let Ok(content) = opened {
             return StoredBlock { content: Some(content), ..stored };
         }
         let flipped = flipped_bit(&stored.bytes, id, handle.offset);
-        let mended = StoredBlock { flipped, ..stored };
-        match open(&mended.sealed()) {
-            Ok(content) => StoredBlock { content: Some(content), ..mended },
-            Err(_) => StoredBlock { flipped: None, ..mended },
+        let corrected = StoredBlock { flipped, ..stored };
+        match open(&corrected.sealed()) {
+            Ok(content) => StoredBlock { content: Some(content), ..corrected },
+            Err(_) => StoredBlock { flipped: None, ..corrected },
         }
     }
 
     /// Returns the stored bytes with the flipped bit corrected.
     pub(super) fn sealed(&self) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
-        turn_back(&mut bytes, self.handle.offset, self.flipped);
+        correct_flip(&mut bytes, self.handle.offset, self.flipped);
         bytes
     }
 
@@ -80,7 +80,7 @@ impl StoredBlock {
 
     pub(super) fn finding(&self, path: &Path) -> Option<Finding> {
         let finding =
-            Finding::new(code(self.kind), path, self.wrong.clone()?).at_block(self.handle);
+            Finding::new(code(self.kind), path, self.error.clone()?).at_block(self.handle);
         Some(finding.because(self.flipped.map_or(String::new(), explain)))
     }
 }
@@ -118,7 +118,7 @@ fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
 }
 
 /// Corrects a flipped bit in `bytes`, which begin at file offset `offset`.
-pub(super) fn turn_back(bytes: &mut [u8], offset: u64, flipped: Option<(u64, u8)>) {
+pub(super) fn correct_flip(bytes: &mut [u8], offset: u64, flipped: Option<(u64, u8)>) {
     if let Some((place, bit)) = flipped
         && let Some(wrong) = bytes.get_mut((place - offset) as usize)
     {
@@ -136,17 +136,17 @@ const WINDOW_SIZE: u64 = 1 << 20;
 
 /// A buffered reader whose window follows the requested ranges of a file.
 #[derive(Debug)]
-pub(super) struct PieceReader<F> {
+pub(super) struct WindowReader<F> {
     file: F,
     bytes: Vec<u8>,
     start: u64,
     limit: u64,
 }
 
-impl<F: Deref<Target: File>> PieceReader<F> {
+impl<F: Deref<Target: File>> WindowReader<F> {
     /// Creates a reader that never reads at or beyond `limit`.
-    pub(super) fn new(file: F, limit: u64) -> PieceReader<F> {
-        PieceReader { file, bytes: Vec::new(), start: 0, limit }
+    pub(super) fn new(file: F, limit: u64) -> WindowReader<F> {
+        WindowReader { file, bytes: Vec::new(), start: 0, limit }
     }
 
     pub(super) fn file(&self) -> &F::Target {
@@ -159,8 +159,9 @@ impl<F: Deref<Target: File>> PieceReader<F> {
         let end = self.start + self.bytes.len() as u64;
         if offset < self.start || offset + wanted > end {
             // Sequential reads double the readahead.
-            let goes_on = (self.start..=end).contains(&offset);
-            let more = if goes_on { (2 * self.bytes.len() as u64).min(WINDOW_SIZE) } else { 0 };
+            let is_sequential = (self.start..=end).contains(&offset);
+            let more =
+                if is_sequential { (2 * self.bytes.len() as u64).min(WINDOW_SIZE) } else { 0 };
             let ahead = wanted.max(more).min(self.limit.saturating_sub(offset));
             self.bytes.resize(ahead as usize, 0);
             self.start = offset;

@@ -3,8 +3,8 @@
 
 use std::ops::Deref;
 
-use super::block::{PieceReader, StoredBlock, explain};
-use super::parts::doubts;
+use super::block::{StoredBlock, WindowReader, explain};
+use super::parts::check_data_block;
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind, Compression, unseal_into};
 use crate::format::key::InternalKey;
@@ -17,7 +17,7 @@ use crate::vfs::File;
 /// Reads the data blocks of a table.
 #[derive(Debug)]
 pub(super) struct DataReader<F> {
-    window: PieceReader<F>,
+    window: WindowReader<F>,
     id: FileId,
     /// A reused buffer for the next block's content.
     content: Vec<u8>,
@@ -35,7 +35,7 @@ pub(super) struct DataBlock {
 impl<F: Deref<Target: File>> DataReader<F> {
     /// A reader for the data blocks, which end at `limit`.
     pub(super) fn new(file: F, id: FileId, limit: u64) -> DataReader<F> {
-        DataReader { window: PieceReader::new(file, limit), id, content: Vec::new() }
+        DataReader { window: WindowReader::new(file, limit), id, content: Vec::new() }
     }
 
     /// Reads the block at `handle`. Its keys are checked against the index entry `place` or,
@@ -52,8 +52,8 @@ impl<F: Deref<Target: File>> DataReader<F> {
         let lost = |stored, finding| DataBlock { stored, block: None, findings: vec![finding] };
         let bytes = self.window.get(handle.offset, u64::from(handle.size))?;
         if bytes.len() < handle.size as usize {
-            let (there, size) = (bytes.len(), handle.size);
-            let what = format!("data block: the file ends after {there} of {size} bytes");
+            let (present, size) = (bytes.len(), handle.size);
+            let what = format!("data block: the file ends after {present} of {size} bytes");
             return Ok(lost(None, finding((Code::BlockDamaged, what))));
         }
         let unsealed = unseal_into(BlockKind::Data, bytes, self.id, handle.offset, &mut content);
@@ -68,7 +68,8 @@ impl<F: Deref<Target: File>> DataReader<F> {
         let stored = Some((compression, content.len() as u32));
         Ok(match Block::new(content) {
             Ok(block) => {
-                let findings = doubts(&block, place, before).into_iter().map(finding).collect();
+                let findings =
+                    check_data_block(&block, place, before).into_iter().map(finding).collect();
                 DataBlock { stored, block: Some(block), findings }
             }
             Err(reason) => {

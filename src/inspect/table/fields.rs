@@ -6,7 +6,7 @@ use crate::format::block::{Block, BlockKind, Compression, TRAILER_SIZE, compress
 use crate::format::coding::ByteReader;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, Root, leaves};
-use crate::inspect::region::{Purpose, RegionWriter, shown};
+use crate::inspect::region::{Purpose, RegionWriter, preview};
 use crate::inspect::utc;
 
 /// Names of the properties' fields, by tag.
@@ -46,7 +46,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         let sealed = block.sealed();
         let compression = block.compression();
         let (Some(content), Some(compression)) = (&block.content, compression) else {
-            let reason = block.wrong.clone().unwrap_or_default();
+            let reason = block.error.clone().unwrap_or_default();
             return self.damaged(u64::from(block.handle.size), &reason);
         };
         match compression {
@@ -115,7 +115,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.field(1, "flags", format!("{flags:#04x} ({width})"))?;
         self.reserved(1)?;
         self.field(2, "prefix size", block.prefix().len())?;
-        self.field(block.prefix().len(), "prefix", shown(block.prefix()))?;
+        self.field(block.prefix().len(), "prefix", preview(block.prefix()))?;
         for entry in 0..count {
             let name = format!("trailer of entry {}", first + entry);
             self.field(8, name, block.trailer(entry))?;
@@ -133,7 +133,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         for entry in 0..count {
             let (size, user) = (block.suffix(entry).len(), block.user_key(entry));
             let name = format!("suffix of entry {}", first + entry);
-            self.field(size, name, format!("of key {}", shown(&user)))?;
+            self.field(size, name, format!("of key {}", preview(&user)))?;
         }
         for entry in 0..count {
             let (number, value) = (first + entry, block.value(entry));
@@ -150,7 +150,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
                 self.field(4, format!("data blocks of leaf {number}"), blocks)?;
                 self.expiry(&format!("leaf {number}"), expires_ms)?;
             } else {
-                self.field(value.len(), format!("value of entry {number}"), shown(value))?;
+                self.field(value.len(), format!("value of entry {number}"), preview(value))?;
             }
         }
         Ok(())
@@ -220,7 +220,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.field(2, "format version", version)?;
         self.reserved(6)?;
         self.field(4, "checksum", format!("{checksum:08x}"))?;
-        self.field(8, "magic", shown(&bytes[FOOTER_SIZE - 8..]))
+        self.field(8, "magic", preview(&bytes[FOOTER_SIZE - 8..]))
     }
 }
 
@@ -228,23 +228,23 @@ fn property(tag: u8, bytes: &[u8]) -> String {
     match tag {
         1 | 2 => match bytes.try_into() {
             Ok(id) => format!("{:016x}", u64::from_le_bytes(id)),
-            Err(_) => shown(bytes),
+            Err(_) => preview(bytes),
         },
         16 | 17 => match bytes.split_last_chunk() {
             Some((user, number)) => {
                 let trailer = Trailer(u64::from_le_bytes(*number));
                 InternalKey { user: user.to_vec(), trailer }.to_string()
             }
-            None => shown(bytes),
+            None => preview(bytes),
         },
-        5 | 22 => shown(bytes),
+        5 | 22 => preview(bytes),
         _ => {
             let mut cursor = ByteReader::new(bytes);
             let mut numbers = Vec::new();
             while let Some(number) = cursor.varint() {
                 numbers.push(number.to_string());
             }
-            if cursor.is_empty() { numbers.join(" ") } else { shown(bytes) }
+            if cursor.is_empty() { numbers.join(" ") } else { preview(bytes) }
         }
     }
 }

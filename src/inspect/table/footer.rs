@@ -99,12 +99,12 @@ fn recover(
         let finding = Finding::new(code, file.path(), what).because(why);
         Some(finding.at(from, size - from))
     };
-    if let Some((footer, flipped)) = mended(bytes, offset, size) {
+    if let Some((footer, flipped)) = correct_flipped_bit(bytes, offset, size) {
         report.flipped = Some(flipped);
         report.damage = damage(Code::FooterDamaged, offset, reason, explain(flipped));
         return Ok(report.with(footer));
     }
-    if let Some((footer, found)) = followed(file, size)? {
+    if let Some((footer, found)) = find_before_appended_bytes(file, size)? {
         (report.offset, report.end) = (found, found + FOOTER_SIZE as u64);
         let what = format!("there are {} bytes after the footer", size - report.end);
         report.damage = damage(Code::TableCut, report.end, what, String::new());
@@ -158,7 +158,7 @@ fn recover(
 ///
 /// All 512 bits are tried by brute force, because the bits of the id affect the checksum twice: the
 /// id is also mixed in.
-fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
+fn correct_flipped_bit(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
         (footer.version <= TABLE_VERSION && footer.check_places(size).is_ok()).then_some(footer)
@@ -167,7 +167,7 @@ fn mended(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
 }
 
 /// Finds a footer that is followed by appended bytes, and returns it with its offset.
-fn followed(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
+fn find_before_appended_bytes(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     let start = size.saturating_sub(APPENDED_MAX);
     let bytes = read_part(file, Handle { offset: start, size: (size - start) as u32 })?;
     Ok(bytes.windows(FOOTER_SIZE).enumerate().rev().find_map(|(at, window)| {

@@ -78,10 +78,10 @@ pub fn get<E: From<Error>>(
         totals.damaged += 1;
         visit(GetItem::Damage(finding.clone()))?;
     }
-    let answer = answer(&parts, user);
+    let answer = check_filter(&parts, user);
     visit(GetItem::Filter(answer))?;
     for (position, handle) in candidates(&parts, user)? {
-        look(&parts, (position, handle), user, &mut totals, visit)?;
+        search_block(&parts, (position, handle), user, &mut totals, visit)?;
     }
     let passed = answer == FilterAnswer::Passes;
     totals.false_positive = passed && totals.versions == 0 && totals.damaged == 0;
@@ -94,7 +94,7 @@ pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<filte
     parts.filter.value.filter(|filter| filter.line_count() > 0)
 }
 
-fn answer(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {
+fn check_filter(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {
     match &parts.filter.value {
         None => FilterAnswer::Unknown,
         Some(filter) if filter.line_count() == 0 => FilterAnswer::None,
@@ -126,7 +126,7 @@ fn candidates(parts: &Parts<'_>, user: &[u8]) -> Result<Vec<(u64, Handle)>> {
     Ok(places)
 }
 
-fn look<E: From<Error>>(
+fn search_block<E: From<Error>>(
     parts: &Parts<'_>,
     (position, handle): (u64, Handle),
     user: &[u8],

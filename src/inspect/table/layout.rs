@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use super::block::{StoredBlock, read_part, turn_back};
+use super::block::{StoredBlock, correct_flip, read_part};
 use super::parts::{PartName, Parts};
-use super::search::Stretch;
+use super::search::ScannedRegion;
 use super::{FooterReport, lz4};
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind, Compression, TRAILER_SIZE, origin};
@@ -44,14 +44,14 @@ pub fn layout<E: From<Error>>(
     let mut position = 0;
     for found in parts.data_blocks()? {
         match found {
-            Stretch::Block(BlockKind::Data, handle) => {
+            ScannedRegion::Block(BlockKind::Data, handle) => {
                 put(Some(PartName::Data(position)), handle)?;
                 position += 1;
             }
-            Stretch::Block(kind, handle) if report.footer.is_none() => {
+            ScannedRegion::Block(kind, handle) if report.footer.is_none() => {
                 put(others.into_iter().find(|name| name.kind() == Some(kind)), handle)?;
             }
-            Stretch::Block(_, handle) | Stretch::Gap(handle) => put(None, handle)?,
+            ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => put(None, handle)?,
         }
     }
     if report.footer.is_some() {
@@ -69,7 +69,7 @@ fn footer<E: From<Error>>(
 ) -> Result<(), E> {
     let size = report.end.saturating_sub(report.offset) as u32;
     let mut bytes = read_part(file, Handle { offset: report.offset, size })?;
-    turn_back(&mut bytes, report.offset, report.flipped);
+    correct_flip(&mut bytes, report.offset, report.flipped);
     let mut regions = RegionWriter::begin("footer", report.offset, visit);
     let appended = report.size.saturating_sub(report.end);
     match &report.damage {

@@ -66,7 +66,7 @@ mod tests {
     /// For a block from lz4_flex, every byte has a role, literals stand for themselves, and
     /// together they produce the whole content.
     #[test]
-    fn every_byte_of_a_block_is_something() {
+    fn every_byte_of_a_block_has_a_role() {
         let content: Vec<u8> =
             (0..2000u32).map(|n| if n % 700 < 350 { b'a' } else { (n * n / 7) as u8 }).collect();
         let stored = lz4_flex::block::compress(&content);

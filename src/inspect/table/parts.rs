@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use super::FooterReport;
 use super::block::{StoredBlock, read_part};
-use super::search::{BlockSearch, Stretch};
+use super::search::{BlockSearch, ScannedRegion};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind};
 use crate::format::filter::Filter;
@@ -115,7 +115,7 @@ impl<'f> Parts<'f> {
 
     /// Checks that the root block matches the Bloom filter and the index. Skipped if any of the
     /// three is corrupt.
-    pub(super) fn wrong_root(&self) -> Result<Option<Finding>> {
+    pub(super) fn check_root(&self) -> Result<Option<Finding>> {
         if self.root.finding.is_some()
             || self.index.finding.is_some()
             || self.filter.finding.is_some()
@@ -126,12 +126,12 @@ impl<'f> Parts<'f> {
         let stored = self.content(PartName::Root, place)?;
         let what = "root block: it does not fit the filter and the index".to_owned();
         let finding = Finding::new(Code::IndexDisagrees, self.file.path(), what).at_block(place);
-        Ok((self.made_root()? != stored).then_some(finding))
+        Ok((self.expected_root()? != stored).then_some(finding))
     }
 
     /// Builds the expected content of the root block from the Bloom filter and the index, if both
     /// are readable.
-    pub(super) fn made_root(&self) -> Result<Option<Vec<u8>>> {
+    pub(super) fn expected_root(&self) -> Result<Option<Vec<u8>>> {
         let Some(footer) = self.report.footer else { return Ok(None) };
         let filter = self.content(PartName::Filter, footer.filter)?;
         let index = self.content(PartName::Index, footer.index)?;
@@ -175,10 +175,12 @@ impl<'f> Parts<'f> {
     }
 
     /// Lists the blocks and gaps in the data area, using the index or, without an index, a scan.
-    pub(super) fn data_blocks(&self) -> Result<Vec<Stretch>> {
+    pub(super) fn data_blocks(&self) -> Result<Vec<ScannedRegion>> {
         if let Some(index) = &self.index.value {
             let places = (0..index.count()).map(|position| index.handle(position));
-            return Ok(places.map(|handle| Stretch::Block(BlockKind::Data, handle)).collect());
+            return Ok(places
+                .map(|handle| ScannedRegion::Block(BlockKind::Data, handle))
+                .collect());
         }
         let Some(id) = self.report.id else { return Ok(Vec::new()) };
         let (mut search, mut all) =
@@ -194,9 +196,9 @@ impl<'f> Parts<'f> {
         let (mut places, mut is_whole) = (Vec::new(), true);
         for found in self.data_blocks()? {
             match found {
-                Stretch::Block(BlockKind::Data, handle) => places.push(handle),
-                Stretch::Block(..) => break,
-                Stretch::Gap(_) => is_whole = false,
+                ScannedRegion::Block(BlockKind::Data, handle) => places.push(handle),
+                ScannedRegion::Block(..) => break,
+                ScannedRegion::Gap(_) => is_whole = false,
             }
         }
         Ok((places, is_whole))
@@ -267,7 +269,7 @@ pub(super) fn open<T>(
     let mut block = StoredBlock::of(read_part(file, handle)?, id, kind, handle);
     let decoded = block.content.as_deref().map(decode).transpose();
     let value = decoded.unwrap_or_else(|reason| {
-        block.wrong.get_or_insert(format!("{kind} block: {reason}"));
+        block.error.get_or_insert(format!("{kind} block: {reason}"));
         None
     });
     Ok(Part { value, finding: block.finding(file.path()) })
@@ -287,15 +289,15 @@ pub(super) fn contradiction(properties: &Properties, id: FileId) -> Option<Strin
 
 /// Checks a data block's key order, and its consistency with the previous block and the index.
 /// Without an index, the block must start after the key `before`.
-pub(super) fn doubts(
+pub(super) fn check_data_block(
     block: &Block,
     place: Option<(&Index, usize)>,
     before: Option<&InternalKey>,
 ) -> Vec<(Code, String)> {
     let (first, last) = (block.key(0), block.key(block.count() - 1));
-    let mut doubts = Vec::new();
+    let mut problems = Vec::new();
     if let Err(reason) = block.verify_order() {
-        doubts.push((Code::KeysDescend, reason));
+        problems.push((Code::KeysDescend, reason));
     }
     if let Some((index, position)) = place
         && !may_end_with(
@@ -306,7 +308,7 @@ pub(super) fn doubts(
         )
     {
         let what = "its last key is not the one in the index";
-        doubts.push((Code::IndexDisagrees, what.to_owned()));
+        problems.push((Code::IndexDisagrees, what.to_owned()));
     }
     let follows = match (place, before) {
         (Some((_, 0)), _) | (None, None) => true,
@@ -317,11 +319,11 @@ pub(super) fn doubts(
     };
     if !follows {
         let what = "its first key does not follow the block before it";
-        doubts.push((Code::KeysDescend, what.to_owned()));
+        problems.push((Code::KeysDescend, what.to_owned()));
     }
     let mut trailers = (0..block.count()).map(|entry| block.trailer(entry));
     if let Some(trailer) = trailers.find(|trailer| trailer.kind().is_none()) {
-        doubts.push((Code::BlockMalformed, format!("an entry of kind {}", trailer.0 as u8)));
+        problems.push((Code::BlockMalformed, format!("an entry of kind {}", trailer.0 as u8)));
     }
-    doubts.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
+    problems.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
 }

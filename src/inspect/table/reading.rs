@@ -2,7 +2,7 @@
 
 use super::data::{DataBlock, DataReader};
 use super::parts::{self, Parts};
-use super::search::Stretch;
+use super::search::ScannedRegion;
 use super::{BlockReport, EntryReport, TableItem, TableTotals, TableVisitor};
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind};
@@ -40,10 +40,10 @@ pub fn read_table<E: From<Error>>(
     }
     for found in parts.data_blocks()? {
         match found {
-            Stretch::Block(BlockKind::Data, handle) => reader.block(handle)?,
+            ScannedRegion::Block(BlockKind::Data, handle) => reader.block(handle)?,
             // The end of the data blocks of a table without a footer.
-            Stretch::Block(..) if report.footer.is_none() => break,
-            Stretch::Block(_, handle) | Stretch::Gap(handle) => {
+            ScannedRegion::Block(..) if report.footer.is_none() => break,
+            ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => {
                 reader.is_partial = true;
                 let what = "data blocks: no intact block is here".to_owned();
                 reader.damage(reader.finding(Code::BlockDamaged, handle, what))?;
@@ -103,7 +103,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         if let Some(index) = &index.value {
             (self.visit)(TableItem::Index(footer.index, index.count() as u64))?;
         }
-        let wrong = root.finding.clone().or(self.parts.wrong_root()?);
+        let wrong = root.finding.clone().or(self.parts.check_root()?);
         wrong.map_or(Ok(()), |found| self.damage(found))?;
         match root.value.as_ref().zip(footer.root(self.parts.report.end)) {
             Some((root, place)) => (self.visit)(TableItem::Root(place, root.leaves.count() as u64)),
@@ -117,7 +117,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         let place = self.parts.index.value.as_ref().map(|index| (index, position));
         let DataBlock { stored, block, mut findings } =
             self.data.read(handle, place, self.last.as_ref())?;
-        if let Some((count, key)) = block.as_ref().and_then(|block| self.hidden(block)) {
+        if let Some((count, key)) = block.as_ref().and_then(|block| self.false_negatives(block)) {
             let others = match count {
                 1 => String::new(),
                 _ => format!(", and {} more of its keys", count - 1),
@@ -151,7 +151,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
 
     /// Returns how many of a block's keys the Bloom filter wrongly excludes, and the first such
     /// key.
-    fn hidden(&mut self, block: &Block) -> Option<(u64, String)> {
+    fn false_negatives(&mut self, block: &Block) -> Option<(u64, String)> {
         let filter = self.parts.filter.value.as_ref()?;
         let mut hidden: Option<(u64, String)> = None;
         for entry in 0..block.count() {
@@ -209,16 +209,17 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             ("as lowest sequence number", properties.min_seqno.0, seqnos.0.0),
             ("as highest sequence number", properties.max_seqno.0, seqnos.1.0),
         ];
-        let counts = counts.into_iter().filter(|(_, said, counted)| said != counted);
-        let counts = counts
-            .map(|(what, said, counted)| format!("it says {said} {what}, there are {counted}"));
+        let counts = counts.into_iter().filter(|(_, recorded, counted)| recorded != counted);
+        let counts = counts.map(|(what, recorded, counted)| {
+            format!("it says {recorded} {what}, there are {counted}")
+        });
         let bounds = [
             ("smallest", &properties.smallest, &self.first),
             ("largest", &properties.largest, &self.last),
         ];
-        let bounds = bounds.into_iter().filter_map(|(name, said, found)| {
-            let found = found.as_ref().filter(|found| *found != said)?;
-            Some(format!("it says that {said} is the {name} key, {found} is"))
+        let bounds = bounds.into_iter().filter_map(|(name, recorded, found)| {
+            let found = found.as_ref().filter(|found| *found != recorded)?;
+            Some(format!("it says that {recorded} is the {name} key, {found} is"))
         });
         for what in counts.chain(bounds).collect::<Vec<_>>() {
             let what = format!("properties block: {what}");

@@ -4,7 +4,7 @@
 //! whole block. So only a few offsets can be a block's end, and the checksum identifies the right
 //! one. After a corrupt region, the search resumes at the end of each plausible trailer.
 
-use super::block::PieceReader;
+use super::block::WindowReader;
 use super::data::{DataBlock, DataReader};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind, CONTENT_SIZE_MAX, TRAILER_SIZE, mix_of, unseal};
@@ -26,7 +26,7 @@ const TRIES_MAX: u32 = 4096;
 
 /// A region found by scanning an SSTable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stretch {
+pub(super) enum ScannedRegion {
     /// An intact block.
     Block(BlockKind, Handle),
     /// Bytes that are not an intact block.
@@ -41,7 +41,7 @@ pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
     let has_block = |id, start| -> Result<bool> {
         let mut search = BlockSearch::new(file, id, start, file.size()?);
         while let Some(found) = search.next()? {
-            if matches!(found, Stretch::Block(..)) {
+            if matches!(found, ScannedRegion::Block(..)) {
                 return Ok(true);
             }
         }
@@ -59,7 +59,7 @@ pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
 /// If a data block begins at `start`, returns the folded id that verifies it, and its end offset.
 fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     let size = (file.size()? - start).min(REACH_MAX);
-    let mut window = PieceReader::new(file, start + size);
+    let mut window = WindowReader::new(file, start + size);
     let bytes = window.get(start, size)?;
     let mut ends = (1..bytes.len().saturating_sub(TRAILER_SIZE - 1)).filter(|&end| {
         trailer(&bytes[end..])
@@ -81,7 +81,7 @@ pub(super) struct FoundBlocks {
     /// An index of the blocks found. Each gap between them is listed as if it were a block.
     pub(super) index: Index,
     /// The end of the last block found, if more data blocks may have followed it.
-    pub(super) cut_at: Option<u64>,
+    pub(super) truncated_at: Option<u64>,
 }
 
 /// Finds the data blocks before `limit`. Returns `None` if there are none.
@@ -92,12 +92,12 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
     let (mut end, mut last, mut is_whole) = (0, None, false);
     while let Some(found) = search.next()? {
         let handle = match found {
-            Stretch::Block(BlockKind::Data, handle) => handle,
-            Stretch::Block(_, handle) => {
+            ScannedRegion::Block(BlockKind::Data, handle) => handle,
+            ScannedRegion::Block(_, handle) => {
                 is_whole = handle.offset == end;
                 break;
             }
-            Stretch::Gap(_) => continue,
+            ScannedRegion::Gap(_) => continue,
         };
         let DataBlock { block, findings, .. } = data.read(handle, None, last.as_ref())?;
         let Some(block) = block.filter(|_| findings.is_empty()) else { continue };
@@ -121,13 +121,13 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
     let mut content = Vec::new();
     index.finish(&mut content);
     let found = Index::new(content, end).ok();
-    let cut_at = (!is_whole).then_some(end);
-    Ok(found.map(|index| FoundBlocks { id, index, cut_at }))
+    let truncated_at = (!is_whole).then_some(end);
+    Ok(found.map(|index| FoundBlocks { id, index, truncated_at }))
 }
 
 #[derive(Debug)]
 pub(super) struct BlockSearch<'f> {
-    window: PieceReader<&'f dyn File>,
+    window: WindowReader<&'f dyn File>,
     id: FileId,
     at: u64,
     /// The end of the file, or of its data.
@@ -136,18 +136,18 @@ pub(super) struct BlockSearch<'f> {
 
 impl<'f> BlockSearch<'f> {
     pub(super) fn new(file: &'f dyn File, id: FileId, start: u64, limit: u64) -> BlockSearch<'f> {
-        BlockSearch { window: PieceReader::new(file, limit), id, at: start, limit }
+        BlockSearch { window: WindowReader::new(file, limit), id, at: start, limit }
     }
 
-    pub(super) fn next(&mut self) -> Result<Option<Stretch>> {
+    pub(super) fn next(&mut self) -> Result<Option<ScannedRegion>> {
         if self.at >= self.limit {
             return Ok(None);
         }
         let found = match self.block_at(self.at, self.limit)? {
-            Some((kind, handle)) => Stretch::Block(kind, handle),
-            None => Stretch::Gap(self.gap_at(self.at)?),
+            Some((kind, handle)) => ScannedRegion::Block(kind, handle),
+            None => ScannedRegion::Gap(self.gap_at(self.at)?),
         };
-        let (Stretch::Block(_, handle) | Stretch::Gap(handle)) = found;
+        let (ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle)) = found;
         self.at = handle.end().unwrap_or(self.limit);
         Ok(Some(found))
     }

@@ -32,7 +32,7 @@ impl StoreTable {
         if self.surveyed.is_some() {
             return Ok(self.surveyed);
         }
-        findings.extend(self.wrong_size()?);
+        findings.extend(self.check_size()?);
         let report = match footer::read(&*self.file) {
             Err(Error::NotOurs { detail, .. }) => {
                 findings.push(self.finding(Code::FooterDamaged, detail));
@@ -40,10 +40,10 @@ impl StoreTable {
             }
             report => report?,
         };
-        findings.extend(report.damage.map(|found| self.described(found)));
+        findings.extend(report.damage.map(|found| self.with_level_and_keys(found)));
         match report.footer {
             Some(footer) => {
-                findings.extend(self.wrong_id(&footer));
+                findings.extend(self.check_id(&footer));
                 Ok(Some(footer))
             }
             None => self.described_footer(),
@@ -78,8 +78,9 @@ impl StoreTable {
         let found = id.map_or(Ok(None), |id| search::data_blocks(&*self.file, id, end))?;
         let data_end = footer.map(|footer| footer.filter.offset);
         Ok(found.map(|found| {
-            let cut_at = found.cut_at.filter(|cut_at| Some(*cut_at) != data_end);
-            FoundBlocks { cut_at, ..found }
+            let truncated_at =
+                found.truncated_at.filter(|truncated_at| Some(*truncated_at) != data_end);
+            FoundBlocks { truncated_at, ..found }
         }))
     }
 
@@ -92,7 +93,7 @@ impl StoreTable {
         findings: &mut Vec<Finding>,
     ) -> Result<Option<T>> {
         let part = parts::open(&*self.file, id, kind, handle, decode)?;
-        findings.extend(part.finding.map(|finding| self.described(finding)));
+        findings.extend(part.finding.map(|finding| self.with_level_and_keys(finding)));
         Ok(part.value)
     }
 
@@ -118,7 +119,7 @@ pub(in crate::inspect) struct TableWalk {
     /// The id mixed into the SSTable's checksums.
     pub(in crate::inspect) id: FileId,
     /// The offset at which the data blocks are truncated, if they are.
-    pub(in crate::inspect) cut_at: Option<u64>,
+    pub(in crate::inspect) truncated_at: Option<u64>,
     index: Index,
     data: DataReader<Arc<dyn File>>,
     /// The current block, and the position of the next.
@@ -158,8 +159,8 @@ impl TableWalk {
             let what = format!("index block: {reason}, as the manifest says");
             findings.push(table.finding(Code::TableDisagrees, what).at_block(footer.index));
         }
-        let FoundBlocks { id, index, cut_at } = match (listed, &footer) {
-            (Some(index), Some(footer)) => FoundBlocks { id: footer.id, index, cut_at: None },
+        let FoundBlocks { id, index, truncated_at } = match (listed, &footer) {
+            (Some(index), Some(footer)) => FoundBlocks { id: footer.id, index, truncated_at: None },
             _ => match table.found_blocks(footer.as_ref())? {
                 Some(found) => found,
                 None => return Ok(None),
@@ -186,7 +187,7 @@ impl TableWalk {
         Ok(Some(TableWalk {
             table,
             id,
-            cut_at,
+            truncated_at,
             index,
             data,
             block,
@@ -222,7 +223,7 @@ impl TableWalk {
             if self.next == self.index.count() {
                 return Ok(false);
             }
-            self.enter(findings)?;
+            self.load_next_block(findings)?;
         }
         if let Some(block) = &self.block {
             block.user_key_into(self.entry, &mut self.user);
@@ -232,22 +233,22 @@ impl TableWalk {
     }
 
     /// Reads the next block. A corrupt block is reported and skipped.
-    fn enter(&mut self, findings: &mut Vec<Finding>) -> Result<()> {
+    fn load_next_block(&mut self, findings: &mut Vec<Finding>) -> Result<()> {
         let position = self.next;
         self.next += 1;
         let handle = self.index.handle(position);
         self.read += u64::from(handle.size);
         let place = self.table.surveyed.is_none().then_some((&self.index, position));
-        let DataBlock { block, findings: mut wrong, .. } =
+        let DataBlock { block, findings: mut problems, .. } =
             self.data.read(handle, place, self.last.as_ref())?;
         let meta = self.table.meta.as_ref();
         if let (Some(TableMeta { smallest, .. }), Some(block), Some((_, 0))) = (meta, &block, place)
             && block.key(0) != *smallest
         {
             let what = format!("data block: its first key is not {smallest}, as the manifest says");
-            wrong.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
+            problems.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
         }
-        match (wrong.into_iter().next(), block) {
+        match (problems.into_iter().next(), block) {
             (None, Some(block)) => {
                 let stored = u64::from(handle.size).saturating_sub(TRAILER_SIZE as u64);
                 self.overhead.add(ByteUse::Trailers, u64::from(handle.size) - stored, 0);
@@ -260,7 +261,7 @@ impl TableWalk {
                 self.overhead.add(ByteUse::Damaged, u64::from(handle.size), 0);
                 let smallest = meta.map_or(&[][..], |meta| &meta.smallest.user);
                 findings.extend(found.map(|found| {
-                    let found = self.table.described(found);
+                    let found = self.table.with_level_and_keys(found);
                     parts::with_keys(found, &self.index, position, Some(smallest))
                 }));
             }

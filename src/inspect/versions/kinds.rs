@@ -44,7 +44,7 @@ impl KeyRange {
 
     /// Whether this range overlaps the keys from `smallest` to `largest`, both inclusive. The range
     /// must not be empty.
-    pub(crate) fn touches(&self, smallest: &[u8], largest: &[u8]) -> bool {
+    pub(crate) fn overlaps(&self, smallest: &[u8], largest: &[u8]) -> bool {
         self.from.as_deref().is_none_or(|from| from <= largest) && !self.is_passed(smallest)
     }
 }
@@ -52,7 +52,7 @@ impl KeyRange {
 /// Why no read sees a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Dead {
+pub enum DeadReason {
     /// The manifest does not reference the version's SSTable.
     #[strum(to_string = "the manifest does not name the table")]
     Orphan,
@@ -91,11 +91,11 @@ pub enum Dead {
     ValueLost,
 }
 
-impl Dead {
+impl DeadReason {
     /// Whether such a version is still read in another engine's store. Those stores cannot be
     /// repaired, so all intact data is read.
-    pub(crate) fn counts_if_foreign(self) -> bool {
-        matches!(self, Dead::NoManifest | Dead::BehindDamage | Dead::ValueLost)
+    pub(crate) fn is_read_if_foreign(self) -> bool {
+        matches!(self, DeadReason::NoManifest | DeadReason::BehindDamage | DeadReason::ValueLost)
     }
 }
 
@@ -120,7 +120,7 @@ pub struct KeyVersion<'a> {
     /// stored block in an SSTable.
     pub bytes: u64,
     /// Why no read sees the version; `None` if reads can reach it.
-    pub dead: Option<Dead>,
+    pub dead: Option<DeadReason>,
     /// The sequence number of the newest range tombstone that deletes the version.
     pub deleted_by: Option<SeqNo>,
     /// The version's location.
@@ -173,7 +173,7 @@ impl KeyVersion<'_> {
     /// Whether the version is a value that reads return unless a newer version hides it.
     #[must_use]
     pub fn is_value(&self) -> bool {
-        let is_gone = self.is_expired || self.dead == Some(Dead::ValueLost);
+        let is_gone = self.is_expired || self.dead == Some(DeadReason::ValueLost);
         !self.kind.is_tombstone() && self.deleted_by.is_none() && !is_gone
     }
 }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use super::run::VersionSearch;
 use super::window::SortWindow;
-use super::{Dead, KeyRange};
+use super::{DeadReason, KeyRange};
 use crate::error::{Error, Result};
 use crate::format::attributes::ATTRIBUTES_SIZE;
 use crate::format::batch::Op;
@@ -41,7 +41,7 @@ pub(super) struct Logs {
     with_values: bool,
     /// Operations up to this sequence number are in SSTables, so recovery skips them.
     in_tables: SeqNo,
-    window: SortWindow<OpKey, OpAt>,
+    window: SortWindow<OpKey, OpData>,
     /// The memory that all operations of this pass would take, in bytes.
     offered: u64,
 }
@@ -64,9 +64,9 @@ impl OpKey {
 
 /// The data of an operation that is not part of its sort key.
 #[derive(Clone, Debug)]
-pub(super) struct OpAt {
+pub(super) struct OpData {
     pub(super) frame_size: u64,
-    pub(super) dead: Option<Dead>,
+    pub(super) dead: Option<DeadReason>,
     pub(super) value_size: u64,
     /// Empty if values were not requested.
     pub(super) value: Vec<u8>,
@@ -94,7 +94,7 @@ impl Logs {
         if self.window.advance() { self.read(&mut VersionSearch::default()) } else { Ok(()) }
     }
 
-    pub(super) fn current(&self) -> Option<(&OpKey, &OpAt)> {
+    pub(super) fn current(&self) -> Option<(&OpKey, &OpData)> {
         self.window.first()
     }
 
@@ -109,17 +109,17 @@ impl Logs {
     /// Fills the window.
     pub(super) fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
         // The reason why all later live WALs are dead, if they are.
-        let mut broken_off = None;
+        let mut later_dead = None;
         let logs = std::mem::take(&mut self.logs);
         for (log, source) in logs.iter().enumerate() {
             let dead = match name_of(source.file.path()) {
-                _ if source.is_live => broken_off,
-                FileName::OldLog(_) => Some(Dead::OldLog),
-                _ => Some(Dead::DroppedLog),
+                _ if source.is_live => later_dead,
+                FileName::OldLog(_) => Some(DeadReason::OldLog),
+                _ => Some(DeadReason::DroppedLog),
             };
-            let ends_with = self.log_of(log, source, dead, search)?;
+            let ends_with = self.read_one(log, source, dead, search)?;
             if source.is_live {
-                broken_off = ends_with;
+                later_dead = ends_with;
             }
         }
         self.logs = logs;
@@ -129,13 +129,13 @@ impl Logs {
 
     /// Reads one WAL. If `dead` is set, all its operations are dead for that reason. Returns the
     /// reason why later WALs are dead, if they are.
-    fn log_of(
+    fn read_one(
         &mut self,
         log: usize,
         source: &StoreLog,
-        mut dead: Option<Dead>,
+        mut dead: Option<DeadReason>,
         search: &mut VersionSearch,
-    ) -> Result<Option<Dead>> {
+    ) -> Result<Option<DeadReason>> {
         let StoreLog { file, expect, .. } = source;
         let (mut id, mut unused, mut findings) = (None, (0, 0), Vec::new());
         let bytes = &mut search.overhead;
@@ -150,8 +150,8 @@ impl Logs {
                 }
                 LogItem::Hole(hole) => {
                     let (what, why) = match hole.is_damage() {
-                        true => (ByteUse::Damaged, Dead::BehindDamage),
-                        false => (ByteUse::LogDead, Dead::BehindTail),
+                        true => (ByteUse::Damaged, DeadReason::BehindDamage),
+                        false => (ByteUse::LogDead, DeadReason::BehindTail),
                     };
                     bytes.add(what, hole.size, 0);
                     dead.get_or_insert(why);
@@ -159,12 +159,12 @@ impl Logs {
                 LogItem::Unused { offset, size } => unused = (offset, size + unused.1),
                 LogItem::Frame(frame) => {
                     if frame.damage().is_some() || matches!(frame.content, LogRecord::Gap(_)) {
-                        dead.get_or_insert(Dead::BehindDamage);
+                        dead.get_or_insert(DeadReason::BehindDamage);
                     }
                     let records = self.ops(&frame.content, frame.extent(), (log, dead));
                     match dead {
                         None => ranges(&frame.content, self.in_tables, &mut search.ranges),
-                        Some(Dead::OldLog) => {
+                        Some(DeadReason::OldLog) => {
                             ranges(&frame.content, SeqNo::ZERO, &mut search.old_ranges);
                         }
                         Some(_) => {}
@@ -183,22 +183,23 @@ impl Logs {
                 bytes.add(ByteUse::Damaged, size, 0);
                 let found = Finding::new(Code::LogHeader, file.path(), detail);
                 findings.push(found.at(0, size.min(HEADER_SIZE as u64)));
-                dead.get_or_insert(Dead::BehindDamage);
+                dead.get_or_insert(DeadReason::BehindDamage);
                 LogTotals::default()
             }
             read => read?,
         };
-        let broken_off = dead.or((!totals.ending(expect).is_whole()).then_some(Dead::BehindTail));
+        let later_dead =
+            dead.or((!totals.ending(expect).is_whole()).then_some(DeadReason::BehindTail));
         let (offset, mut unused) = unused;
         if let (Some(id), true) = (id, expect.end == Some(offset)) {
-            let dead = if source.is_live { Dead::BehindEnd } else { Dead::DroppedLog };
-            let given_up = self.after_end(&**file, id, offset, (log, Some(dead)))?;
-            bytes.add(ByteUse::LogDead, given_up, 0);
-            unused = unused.saturating_sub(given_up);
+            let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedLog };
+            let discarded = self.after_end(&**file, id, offset, (log, Some(dead)))?;
+            bytes.add(ByteUse::LogDead, discarded, 0);
+            unused = unused.saturating_sub(discarded);
         }
         bytes.add(ByteUse::LogUnused, unused, 0);
-        search.found(findings, source.is_live);
-        Ok(broken_off)
+        search.add_findings(findings, source.is_live);
+        Ok(later_dead)
     }
 
     /// Reads the dead operations after the recovered end of a WAL. Returns the number of bytes
@@ -208,23 +209,23 @@ impl Logs {
         file: &dyn File,
         id: FileId,
         offset: u64,
-        place: (usize, Option<Dead>),
+        place: (usize, Option<DeadReason>),
     ) -> Result<u64> {
-        let mut given_up = 0;
+        let mut discarded = 0;
         let mut scanner = Scanner::new(file, id, offset, None)?;
         while let Some(item) = scanner.next()? {
             match item {
                 Item::Frame { offset, kind, payload, size, .. } => {
-                    given_up += size;
+                    discarded += size;
                     if let (FrameKind::Batch, Ok(payload)) = (kind, BatchPayload::decode(payload)) {
                         self.ops(&LogRecord::Batch(payload, 0), (offset, size), place);
                     }
                 }
-                Item::Bad { offset, data_end, .. } => given_up += data_end.saturating_sub(offset),
+                Item::Bad { offset, data_end, .. } => discarded += data_end.saturating_sub(offset),
                 Item::Zeros { .. } => {}
             }
         }
-        Ok(given_up)
+        Ok(discarded)
     }
 
     /// Offers a record's operations to the window, and returns the total size of their keys and
@@ -233,7 +234,7 @@ impl Logs {
         &mut self,
         record: &LogRecord<'_>,
         (offset, frame_size): (u64, u64),
-        (log, dead): (usize, Option<Dead>),
+        (log, dead): (usize, Option<DeadReason>),
     ) -> u64 {
         let mut bytes = 0;
         for (op, (seqno, content)) in (0..).zip(record.ops()) {
@@ -242,7 +243,7 @@ impl Logs {
             if !self.range.contains(content.key()) {
                 continue;
             }
-            let flushed = (seqno <= self.in_tables).then_some(Dead::Flushed);
+            let flushed = (seqno <= self.in_tables).then_some(DeadReason::Flushed);
             let value = match content.kind() {
                 _ if self.with_values => content.value(),
                 // The value of a range tombstone is its end key.
@@ -262,7 +263,7 @@ impl Logs {
             }
             let trailer = Reverse(Trailer::new(seqno, content.kind()));
             let key = OpKey { user: content.key().to_vec(), trailer, log, offset, op };
-            self.window.offer(key, size, || OpAt {
+            self.window.offer(key, size, || OpData {
                 frame_size,
                 dead,
                 value_size,
@@ -289,7 +290,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::inspect::view::View;
+    use crate::inspect::view::StoreView;
     use crate::runtime::inline::InlineRuntime;
     use crate::vfs::sim::SimVfs;
     use crate::{Durability, Options, WriteBatch};
@@ -305,7 +306,7 @@ mod tests {
             let mut batch = WriteBatch::new();
             (0..count).for_each(|number| _ = batch.put(format!("{:05}", number * 7 % count), "v"));
             db.write(batch, Durability::Sync)?;
-            let view = View::take(&vfs, Path::new("db"))?;
+            let view = StoreView::take(&vfs, Path::new("db"))?;
             let mut logs =
                 Logs::new(view.logs, KeyRange::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
             logs.read(&mut VersionSearch::default())?;

@@ -37,7 +37,7 @@ pub(super) struct VersionSearch {
 impl VersionSearch {
     /// Records the findings for a live file. Problems in other files lose no data, so they are
     /// ignored.
-    pub(super) fn found(&mut self, findings: Vec<Finding>, is_live: bool) {
+    pub(super) fn add_findings(&mut self, findings: Vec<Finding>, is_live: bool) {
         self.findings.extend(findings.into_iter().filter(|_| is_live));
     }
 }
@@ -60,16 +60,16 @@ impl SortedRun {
                     Some(from) => walk.seek(from, &mut found)?,
                     None => walk.advance(&mut found)?,
                 };
-                let is_there = more && !search.range.is_passed(walk.key());
+                let is_in_range = more && !search.range.is_passed(walk.key());
                 self.walk = Some(walk);
-                if !is_there {
+                if !is_in_range {
                     self.close(search);
                 }
             } else {
                 search.overhead.add(ByteUse::Damaged, size, 0);
                 search.read += size;
             }
-            search.found(found, is_live);
+            search.add_findings(found, is_live);
         }
         Ok(())
     }
@@ -78,7 +78,7 @@ impl SortedRun {
         let Some(walk) = &mut self.walk else { return Ok(()) };
         let mut found = Vec::new();
         let more = walk.advance(&mut found)? && !search.range.is_passed(walk.key());
-        search.found(found, walk.table.is_live);
+        search.add_findings(found, walk.table.is_live);
         if more { Ok(()) } else { self.open(search) }
     }
 
@@ -106,7 +106,7 @@ pub(super) fn of(tables: Vec<StoreTable>, range: &KeyRange) -> Result<Vec<Sorted
                 .properties(&mut Vec::new())?
                 .map(|properties| (properties.smallest.user, properties.largest.user)),
         };
-        if bounds.as_ref().is_none_or(|(smallest, largest)| range.touches(smallest, largest)) {
+        if bounds.as_ref().is_none_or(|(smallest, largest)| range.overlaps(smallest, largest)) {
             bounded.push((bounds, table));
         }
     }

@@ -9,7 +9,7 @@ use crate::vfs::sim::SimVfs;
 use crate::{Durability, Options, WriteBatch};
 
 /// Creates a store whose data is only in WALs, and returns a view of it.
-fn of_logs(count: u64) -> (Arc<SimVfs>, View) {
+fn store_with_only_logs(count: u64) -> (Arc<SimVfs>, StoreView) {
     let vfs = Arc::new(SimVfs::new());
     let dir = Path::new("sand");
     let db = Options::new().vfs(vfs.clone()).open(dir).unwrap();
@@ -20,12 +20,16 @@ fn of_logs(count: u64) -> (Arc<SimVfs>, View) {
         db.write(batch, Durability::Buffered).unwrap();
     }
     db.close().unwrap();
-    let view = View::take(&*vfs, dir).unwrap();
+    let view = StoreView::take(&*vfs, dir).unwrap();
     (vfs, view)
 }
 
 /// Reads all operations through a window of `budget` bytes, as (key, sequence number, value).
-fn through(view: &View, budget: u64, range: &KeyRange) -> Vec<(Vec<u8>, SeqNo, Vec<u8>)> {
+fn read_through_window(
+    view: &StoreView,
+    budget: u64,
+    range: &KeyRange,
+) -> Vec<(Vec<u8>, SeqNo, Vec<u8>)> {
     let mut logs = Logs::new(view.logs.clone(), range.clone(), true, SeqNo::ZERO, budget);
     let mut search = VersionSearch::default();
     let mut all = Vec::new();
@@ -41,25 +45,25 @@ fn through(view: &View, budget: u64, range: &KeyRange) -> Vec<(Vec<u8>, SeqNo, V
 /// The operations and their order do not depend on whether the window holds all of them, a few, or
 /// only one.
 #[test]
-fn a_small_window_shows_what_a_large_one_does() {
-    let (_vfs, view) = of_logs(120);
-    let all = through(&view, u64::MAX, &KeyRange::default());
+fn the_window_size_does_not_change_the_result() {
+    let (_vfs, view) = store_with_only_logs(120);
+    let all = read_through_window(&view, u64::MAX, &KeyRange::default());
     assert_eq!(all.len(), 240);
     let place =
         |(key, seqno, _): &(Vec<u8>, SeqNo, Vec<u8>)| (key.clone(), std::cmp::Reverse(*seqno));
     assert!(all.iter().map(place).is_sorted());
     for budget in [0, 1000, 5000, 20_000] {
-        assert!(through(&view, budget, &KeyRange::default()) == all, "{budget}");
+        assert!(read_through_window(&view, budget, &KeyRange::default()) == all, "{budget}");
     }
     let range = KeyRange { from: Some(b"key010".to_vec()), to: Some(b"key020".to_vec()) };
     let within: Vec<_> = all.into_iter().filter(|(key, ..)| range.contains(key)).collect();
     assert!(!within.is_empty());
-    assert_eq!(through(&view, 2000, &range), within);
+    assert_eq!(read_through_window(&view, 2000, &range), within);
 }
 
 /// Includes a prefix that ends in 0xff, and a prefix that consists only of 0xff bytes.
 #[test]
-fn a_prefix_is_a_range() {
+fn a_prefix_range_contains_exactly_the_keys_with_that_prefix() {
     for prefix in [&b""[..], b"a", b"a\xff", b"\xff\xff"] {
         let range = KeyRange::prefix(prefix);
         for key in [&b"a"[..], b"b", b"a\xff", b"a\xff\x01", b"\xff", b"\xff\xff", b"\xff\xff\x07"]
@@ -84,7 +88,7 @@ fn tables_that_do_not_overlap_are_one_run() {
         db.flush().unwrap();
     }
     let runs = || {
-        let view = View::take(&*vfs, dir).unwrap();
+        let view = StoreView::take(&*vfs, dir).unwrap();
         Versions::of_store(&*vfs, &view, VersionQuery::default()).unwrap().runs.len()
     };
     assert_eq!(runs(), 1);

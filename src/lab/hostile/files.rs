@@ -9,9 +9,9 @@ use crate::format::filter;
 use crate::format::header::FileKind;
 use crate::format::key::Trailer;
 use crate::inspect::follow::Follower;
-use crate::inspect::frames::{self, Expect};
+use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::manifest::history::ManifestHistory;
-use crate::inspect::manifest::{read_manifest, story::Story, summary::Summary};
+use crate::inspect::manifest::{read_manifest, story::FileHistory, summary::Summary};
 use crate::inspect::table::{self, Histogram, PartName};
 use crate::inspect::wal::{LogItem, read_log};
 use crate::inspect::{identify, salvage};
@@ -36,9 +36,9 @@ pub(super) fn log(bytes: &[u8]) {
             regions(&**file, FileKind::Wal, &expect);
             let _ = salvage::salvage(&**file, &expect, None, &mut |_| Ok::<(), Error>(()));
         }
-        let mut follower = Follower::begin(&**file, &Expect::default());
+        let mut follower = Follower::begin(&**file, &FileExpectation::default());
         let mut ignore = |_: LogItem<'_>| Ok::<(), Error>(());
-        let _ = follower.look(&mut ignore).and_then(|_| follower.finish(&mut ignore));
+        let _ = follower.poll(&mut ignore).and_then(|_| follower.finish(&mut ignore));
     });
 }
 
@@ -52,10 +52,10 @@ pub(super) fn manifest(bytes: &[u8]) {
             regions(&**file, FileKind::Manifest, &expect);
         }
         let Ok(history) = ManifestHistory::of_file(Arc::clone(file)) else { return };
-        let (mut story, mut summary) = (Story::of(FileNumber(1)), Summary::default());
+        let (mut story, mut summary) = (FileHistory::of(FileNumber(1)), Summary::default());
         let _ = history.read(&mut |moment| {
-            story.hear(&moment);
-            summary.hear(&moment);
+            story.add_event(&moment);
+            summary.add_event(&moment);
             Ok::<(), Error>(())
         });
         let _ = (summary.width_ms(), story.is_known());
@@ -83,18 +83,18 @@ fn both_ways(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
 }
 
 /// Returns the expectations to read the file with: an empty one, and one that is probably wrong.
-fn expectations(size: u64) -> [Expect; 2] {
-    let wrong = Expect {
+fn expectations(size: u64) -> [FileExpectation; 2] {
+    let wrong = FileExpectation {
         id: Some(FileId(1)),
         size: size + 1,
         promised: size / 2,
         end: Some(size * 3 / 4),
         first_seqno: Some(SeqNo(9)),
     };
-    [Expect::default(), wrong]
+    [FileExpectation::default(), wrong]
 }
 
-fn regions(file: &dyn File, kind: FileKind, expect: &Expect) {
+fn regions(file: &dyn File, kind: FileKind, expect: &FileExpectation) {
     let _ = frames::layout(file, kind, expect, &mut |_| Ok::<(), Error>(()));
     for offset in places(file) {
         let _ = frames::region_at(file, kind, expect, offset);

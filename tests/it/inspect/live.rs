@@ -13,7 +13,7 @@ use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::inspect::coverage::coverage;
 use beachdb::inspect::manifest::read_manifest;
 use beachdb::inspect::table::read_table;
-use beachdb::inspect::view::View;
+use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding, store};
 use beachdb::vfs::os::OsVfs;
@@ -111,7 +111,7 @@ fn assert_no_damage(found: &Finding) {
 
 /// Reads all WALs, the manifest and all SSTables of a view.
 fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
-    let view = View::take(vfs, dir)?;
+    let view = StoreView::take(vfs, dir)?;
     assert!(view.state.is_some() && view.manifest.is_some());
     view.findings.iter().for_each(assert_no_damage);
     let look = |found: Option<&Finding>| {
@@ -369,7 +369,7 @@ fn every_command_that_looks_is_tried() {
 #[test]
 fn what_a_view_has_opened_stays_readable() {
     let beach = Beach::busy();
-    let view = View::take(&OsVfs, &beach.store()).expect("a view");
+    let view = StoreView::take(&OsVfs, &beach.store()).expect("a view");
     for name in beach.names(".sst") {
         fs::remove_file(beach.path(&name)).expect("removed");
     }
@@ -379,7 +379,7 @@ fn what_a_view_has_opened_stays_readable() {
         assert_eq!(totals.ok().map(|totals| totals.entries), entries);
     }
     assert!(!view.tables.is_empty());
-    let found = View::take(&OsVfs, &beach.store()).expect("a view").findings;
+    let found = StoreView::take(&OsVfs, &beach.store()).expect("a view").findings;
     let missing = found.iter().filter(|found| found.code == Code::TableMissing).count();
     assert_eq!(missing, view.tables.len());
 }

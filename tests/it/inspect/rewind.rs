@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use beachdb::inspect::past::Past;
+use beachdb::inspect::past::LogHistory;
 use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
 use beachdb::inspect::versions::KeyRange;
-use beachdb::inspect::view::View;
+use beachdb::inspect::view::StoreView;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
@@ -151,9 +151,9 @@ impl Remembered {
     }
 
     fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> Told {
-        let take = |dir: &PathBuf| View::take(&self.vfs, dir).expect("a view");
+        let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
         let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
-        let past = Past::of(&self.vfs, &view).expect("the past");
+        let past = LogHistory::of(&self.vfs, &view).expect("the past");
         let query = RewindQuery { range, upto, now_ms: self.db().now_ms() };
         let mut told = Told::default();
         let totals = rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &mut |item| {

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{HistoryArgs, open};
 use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::directory::check_directory;
-use crate::inspect::manifest::history::Moment;
-use crate::inspect::view::View;
+use crate::inspect::manifest::history::HistoryEvent;
+use crate::inspect::view::StoreView;
 use crate::inspect::{Finding, store};
 
 /// Runs `beach-manifest check`.
@@ -15,14 +15,14 @@ pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
     let mut found = Vec::new();
     let mut files = 0;
     if store::is_dir(&dump.vfs, path) {
-        let view = View::take(&dump.vfs, path)?;
+        let view = StoreView::take(&dump.vfs, path)?;
         files += view.logs.len() as u64 + view.tables.len() as u64;
         found.extend(check_directory(&dump.vfs, &view)?);
         found.extend(view.findings);
     }
     let history = open(dump, target)?;
     let totals = history.read(&mut |event| {
-        if let Moment::Finding(finding) = event {
+        if let HistoryEvent::Finding(finding) = event {
             found.push(finding.clone());
         }
         Ok::<(), crate::Error>(())

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{HistoryArgs, gap_text, read_history};
 use crate::cli::{CliResult, CommandError, Dump, fields, plural};
-use crate::inspect::manifest::history::{AppliedEdit, MissingEdits, Moment};
+use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, MissingEdits};
 use crate::inspect::{Edit, State, TableMeta};
 use crate::live::KeyAxis;
 use crate::text::json;
@@ -91,11 +91,11 @@ struct AnimatedEdit {
 }
 
 impl Animation {
-    fn add_event(&mut self, event: &Moment<'_>) {
+    fn add_event(&mut self, event: &HistoryEvent<'_>) {
         match event {
-            Moment::Edit(applied) => self.edit(applied),
-            Moment::MissingEdits(gap) => self.gap = Some(*gap),
-            Moment::Manifest(_) | Moment::Finding(_) => {}
+            HistoryEvent::Edit(applied) => self.edit(applied),
+            HistoryEvent::MissingEdits(gap) => self.gap = Some(*gap),
+            HistoryEvent::Manifest(_) | HistoryEvent::Finding(_) => {}
         }
     }
 

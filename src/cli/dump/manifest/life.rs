@@ -2,21 +2,21 @@
 
 use super::{HistoryArgs, read_history};
 use crate::cli::{CliResult, Dump, Status, TextTable, fields, plural, size};
-use crate::inspect::manifest::story::{Descendant, FileEvent, Happening, Story};
+use crate::inspect::manifest::story::{Descendant, FileEvent, FileEventKind, FileHistory};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
 
 /// Runs `beach-manifest file`.
 pub(super) fn file(dump: &mut Dump<'_>, target: &HistoryArgs, number: FileNumber) -> CliResult {
-    let mut history = Story::of(number);
-    read_history(dump, target, &mut |history_event| history.hear(history_event))?;
+    let mut history = FileHistory::of(number);
+    read_history(dump, target, &mut |history_event| history.add_event(history_event))?;
     for event in &history.events {
         self::event(dump, event)?;
     }
     let level = history.events.iter().rev().find_map(|event| match event.what {
-        Happening::Made { level, .. }
-        | Happening::Moved { level, .. }
-        | Happening::Dropped { level, .. } => Some(level),
+        FileEventKind::Made { level, .. }
+        | FileEventKind::Moved { level, .. }
+        | FileEventKind::Dropped { level, .. } => Some(level),
         _ => None,
     });
     if let Some(table) = &history.table {
@@ -36,26 +36,26 @@ fn event(dump: &mut Dump<'_>, event: &FileEvent) -> CliResult<()> {
     dump.out.line(format!("edit {edit}  {time}  {text} ({reason}{job})"))
 }
 
-fn describe_event(what: &Happening) -> String {
+fn describe_event(what: &FileEventKind) -> String {
     let with = |word: &str, files: &[FileNumber]| match files {
         [] => String::new(),
         files => format!("{word}{}", list(files)),
     };
     match what {
-        Happening::Made { level, from } => format!("made in {level}{}", with(" from ", from)),
-        Happening::Known => "known: made before the remaining history begins".to_owned(),
-        Happening::Moved { level, from_level } => format!("moved from {from_level} to {level}"),
-        Happening::Dropped { level, into } => {
+        FileEventKind::Made { level, from } => format!("made in {level}{}", with(" from ", from)),
+        FileEventKind::Known => "known: made before the remaining history begins".to_owned(),
+        FileEventKind::Moved { level, from_level } => format!("moved from {from_level} to {level}"),
+        FileEventKind::Dropped { level, into } => {
             format!("dropped from {level}{}", with(", replaced by ", into))
         }
-        Happening::Gone => "gone: dropped in a missing part of the history".to_owned(),
-        Happening::LogBegun { size } => format!("log begun, {size} bytes"),
-        Happening::LogGrown { size } => format!("log grown to {size} bytes"),
-        Happening::LogEnded { end } => format!("log ends at {end:#x}"),
-        Happening::LogDropped { into } => {
+        FileEventKind::Gone => "gone: dropped in a missing part of the history".to_owned(),
+        FileEventKind::LogBegun { size } => format!("log begun, {size} bytes"),
+        FileEventKind::LogGrown { size } => format!("log grown to {size} bytes"),
+        FileEventKind::LogEnded { end } => format!("log ends at {end:#x}"),
+        FileEventKind::LogDropped { into } => {
             format!("log dropped{}", with(", its content is in ", into))
         }
-        Happening::Manifest => "manifest begun".to_owned(),
+        FileEventKind::Manifest => "manifest begun".to_owned(),
     }
 }
 
@@ -77,7 +77,7 @@ fn table(dump: &mut Dump<'_>, level: Option<Level>, table: &TableMeta) -> CliRes
     dump.out.line(format!("  {smallest} .. {largest}"))
 }
 
-fn descendants(dump: &mut Dump<'_>, history: &Story) -> CliResult<()> {
+fn descendants(dump: &mut Dump<'_>, history: &FileHistory) -> CliResult<()> {
     let mut rows = TextTable::new("descendant\tgeneration\tlevel\tsize\tedit\tdropped");
     for (number, descendant) in &history.descendants {
         dump.out.report(fields!("descendant", number, ..descendant))?;
@@ -89,9 +89,9 @@ fn descendants(dump: &mut Dump<'_>, history: &Story) -> CliResult<()> {
     if history.descendants.is_empty() { Ok(()) } else { dump.out.table(&rows) }
 }
 
-fn end(dump: &mut Dump<'_>, history: &Story) -> CliResult<()> {
+fn end(dump: &mut Dump<'_>, history: &FileHistory) -> CliResult<()> {
     let number = history.number;
-    let is_manifest = history.events.iter().any(|event| event.what == Happening::Manifest);
+    let is_manifest = history.events.iter().any(|event| event.what == FileEventKind::Manifest);
     dump.out.line(match (history.is_known(), history.is_live, is_manifest) {
         (false, ..) => format!("file {number}: no edit names it"),
         (_, true, _) => format!("file {number}: part of the store"),

@@ -10,7 +10,7 @@ use crate::inspect::utc;
 /// Runs `beach-manifest summarize`.
 pub(super) fn summarize(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
     let mut summary = Summary::default();
-    read_history(dump, target, &mut |event| summary.hear(event))?;
+    read_history(dump, target, &mut |event| summary.add_event(event))?;
     for (reason, sums) in &summary.by_reason {
         dump.out.report(fields!("reason", reason, ..sums: traffic(sums)))?;
     }

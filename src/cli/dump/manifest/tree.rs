@@ -2,7 +2,7 @@
 
 use super::{HistoryArgs, read_history};
 use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
-use crate::inspect::manifest::history::{Moment, between};
+use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
 use crate::{Level, LevelStats};
 
@@ -92,7 +92,7 @@ fn read<const N: usize>(
     let mut found = [const { None }; N];
     let mut last = None;
     let totals = read_history(dump, target, &mut |event| {
-        let Moment::Edit(applied) = event else { return };
+        let HistoryEvent::Edit(applied) = event else { return };
         let dated = |state| {
             let made = match applied.edit.job {
                 0 => applied.edit.reason.to_string(),

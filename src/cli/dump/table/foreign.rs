@@ -27,7 +27,7 @@ impl Dump<'_> {
         &mut self,
         dir: &Path,
     ) -> crate::Result<Vec<OpenedFile<Option<Level>>>> {
-        let store = waiting::retry_while_moved(|| ForeignStore::glance(&self.vfs, dir))?;
+        let store = waiting::retry_while_moved(|| ForeignStore::open_without_scan(&self.vfs, dir))?;
         for found in store.findings().iter().filter(|it| it.is_damage()) {
             self.status = self.status.combine(Status::Damage);
             self.out.error(found);

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{foreign, print};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, Dump, Status, fields, plural};
-use crate::inspect::store::{self, Live};
+use crate::inspect::store::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
@@ -35,7 +35,7 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
 }
 
 fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
-    let may_hold = |Live { tables, state, .. }| {
+    let may_hold = |LiveFiles { tables, state, .. }| {
         let Some(state) = state else { return tables };
         let around = state
             .tables()

@@ -11,7 +11,7 @@ use crate::Error;
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
-use crate::inspect::frames::Expect;
+use crate::inspect::frames::FileExpectation;
 use crate::inspect::store;
 use crate::inspect::wal::{LogItem, LogTotals};
 use crate::vfs::open_if_there;
@@ -34,7 +34,7 @@ pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output
     if store::is_dir(&following.dump.vfs, path) {
         following.store(args, path)?;
     } else {
-        following.log(path, Expect::default(), None)?;
+        following.log(path, FileExpectation::default(), None)?;
     }
     let (shown, all) = (following.filter.shown(), following.all);
     following.dump.end(fields!(..all, shown))
@@ -79,18 +79,23 @@ impl Following<'_, '_> {
             // covered. So the next sequence number is known only if this WAL ended cleanly.
             let continued = last.last_seqno.filter(|_| last.prefix.is_ended);
             let first_seqno = continued.map(|last| last.plus(1));
-            expect = Expect { first_seqno, ..Expect::default() };
+            expect = FileExpectation { first_seqno, ..FileExpectation::default() };
         }
     }
 
     /// Follows one WAL file until it is complete.
-    fn log(&mut self, path: &Path, expect: Expect, dir: Option<&Path>) -> CliResult<LogTotals> {
+    fn log(
+        &mut self,
+        path: &Path,
+        expect: FileExpectation,
+        dir: Option<&Path>,
+    ) -> CliResult<LogTotals> {
         let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
             let (dump, filter) = (&mut self.dump, &mut *self.filter);
             let skips = std::mem::take(&mut self.skips_existing);
-            let has_new_data = follower.look::<CommandError>(&mut |item| match item {
+            let has_new_data = follower.poll::<CommandError>(&mut |item| match item {
                 LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
                 item => print::item(dump, &item, filter),
             })?;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::SeqNo;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
-use crate::inspect::past::{Past, PastLog};
-use crate::inspect::view::{StoreLog, View};
+use crate::inspect::past::{LogHistory, PastLog};
+use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::{Period, utc};
 use crate::text::moment;
 use crate::vfs::os::OsVfs;
@@ -52,8 +52,8 @@ impl LogWindow {
         dump: &mut Dump<'_>,
     ) -> CliResult<(Vec<StoreLog>, Option<SeqNo>)> {
         let (view, history) = waiting::retry_while_moved(|| {
-            let view = View::take(&OsVfs, dir)?;
-            Past::of(&OsVfs, &view).map(|history| (view, history))
+            let view = StoreView::take(&OsVfs, dir)?;
+            LogHistory::of(&OsVfs, &view).map(|history| (view, history))
         })?;
         for found in view.findings.iter().filter(|found| found.is_damage()) {
             dump.status = dump.status.combine(finding::status(found));
@@ -82,8 +82,8 @@ impl LogWindow {
 
     /// Warns if the WAL files do not go back far enough, and prints hints that help to choose a
     /// time.
-    fn report_coverage(&self, history: &Past, missing: Option<SeqNo>, out: &mut Output) {
-        let Past { timeline, logs } = history;
+    fn report_coverage(&self, history: &LogHistory, missing: Option<SeqNo>, out: &mut Output) {
+        let LogHistory { timeline, logs } = history;
         if let Some(last) = missing {
             let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
             out.warn(format_args!(
@@ -116,7 +116,7 @@ impl LogWindow {
     }
 
     /// Returns the last flushed operation that may be in the window but is in no WAL file.
-    fn last_missing(&self, history: &Past, in_tables: SeqNo) -> Option<SeqNo> {
+    fn last_missing(&self, history: &LogHistory, in_tables: SeqNo) -> Option<SeqNo> {
         let since =
             self.since.map(|since| history.timeline.last_at(since.saturating_sub(1)).0.plus(1));
         let until = self.until.map(|until| history.timeline.last_at(until).1);

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
 use crate::format::foreign::table::{ForeignFormat, ForeignHandle, SIZE_MAX};
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::foreign::{ForeignNotes, known};
+use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
 /// The most bytes of neighbouring blocks that are read at once.
 const AHEAD_MAX: u64 = 128 << 10;
@@ -15,7 +15,7 @@ const AHEAD_MAX: u64 = 128 << 10;
 const EFFORT_MAX: u64 = 1 << 36;
 
 /// Creates a finding about a block from a description of the problem.
-pub(super) type BlockComplaint<'a> = &'a dyn Fn(&str) -> Finding;
+pub(super) type BlockReporter<'a> = &'a dyn Fn(&str) -> Finding;
 
 /// Reads the blocks of one SSTable.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) struct ForeignBlocks {
     format: ForeignFormat,
     pub(super) unpacker: Unpacker,
     /// Bytes are read ahead up to this offset.
-    pub(super) wanted_end: u64,
+    pub(super) readahead_end: u64,
     /// The compression of the last block.
     pub(super) compression: ForeignCompression,
     bytes: Vec<u8>,
@@ -36,7 +36,7 @@ impl ForeignBlocks {
         ForeignBlocks {
             format,
             unpacker: Unpacker::default(),
-            wanted_end: 0,
+            readahead_end: 0,
             compression: ForeignCompression::None,
             bytes: Vec::new(),
             offset: 0,
@@ -55,7 +55,7 @@ impl ForeignBlocks {
             return Ok(None);
         }
         if handle.offset < self.offset || handle.end() > self.offset + self.bytes.len() as u64 {
-            let end = self.wanted_end.min(handle.offset + AHEAD_MAX).max(handle.end());
+            let end = self.readahead_end.min(handle.offset + AHEAD_MAX).max(handle.end());
             self.bytes.resize((end - handle.offset) as usize, 0);
             self.bytes.shrink_to(AHEAD_MAX as usize);
             self.offset = handle.offset;
@@ -72,19 +72,19 @@ impl ForeignBlocks {
         &mut self,
         table: &ForeignTable,
         handle: ForeignHandle,
-        complaint: BlockComplaint<'_>,
+        report: BlockReporter<'_>,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
         let (checksum, mut effort) = (self.format.checksum, self.effort);
         let Some(sealed) = self.raw(table, handle)? else {
-            notes.findings.push(complaint("it is too large"));
+            notes.findings.push(report("it is too large"));
             return Ok(false);
         };
         notes.read += sealed.len() as u64;
         if checksum.is_intact(sealed, handle.offset) {
             return Ok(true);
         }
-        let found = complaint("checksum mismatch");
+        let found = report("checksum mismatch");
         let flip = checksum.flipped_bit(sealed, handle.offset, &mut effort);
         match flip {
             Some((byte, bit)) => {
@@ -102,16 +102,16 @@ impl ForeignBlocks {
         &mut self,
         (table, handle): (&ForeignTable, ForeignHandle),
         content: &mut Vec<u8>,
-        complaint: BlockComplaint<'_>,
+        report: BlockReporter<'_>,
         notes: &mut ForeignNotes,
     ) -> Result<bool> {
-        if !self.verify(table, handle, complaint, notes)? {
+        if !self.verify(table, handle, report, notes)? {
             return Ok(false);
         }
         let place = (handle.offset - self.offset) as usize..(handle.end() - self.offset) as usize;
         let unpacked = self.unpacker.unpack(self.format, &self.bytes[place], content);
-        let Some(compression) = known(&*table.file.file, unpacked)? else {
-            notes.findings.push(complaint("its checksum is right, but it cannot be unpacked"));
+        let Some(compression) = none_if_malformed(&*table.file.file, unpacked)? else {
+            notes.findings.push(report("its checksum is right, but it cannot be unpacked"));
             return Ok(false);
         };
         self.compression = compression;
@@ -119,19 +119,19 @@ impl ForeignBlocks {
     }
 
     /// Reads a metadata or index block, and decodes its content with `decode`.
-    pub(super) fn decoded<T>(
+    pub(super) fn read_decoded<T>(
         &mut self,
         (table, handle): (&ForeignTable, ForeignHandle),
         (code, name): (Code, &str),
         decode: impl FnOnce(Vec<u8>) -> Option<T>,
         notes: &mut ForeignNotes,
     ) -> Result<Option<T>> {
-        let (mut content, complaint) = (Vec::new(), table.part(code, name, handle));
-        if !self.read((table, handle), &mut content, &complaint, notes)? {
+        let (mut content, report) = (Vec::new(), table.block_reporter(code, name, handle));
+        if !self.read((table, handle), &mut content, &report, notes)? {
             return Ok(None);
         }
         let decoded = decode(content);
-        notes.findings.extend(decoded.is_none().then(|| complaint("its content is invalid")));
+        notes.findings.extend(decoded.is_none().then(|| report("its content is invalid")));
         Ok(decoded)
     }
 }

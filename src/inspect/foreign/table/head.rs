@@ -13,7 +13,7 @@ use crate::format::foreign::table::{
 };
 use crate::format::key::Trailer;
 use crate::inspect::finding::Code;
-use crate::inspect::foreign::{ForeignNotes, known, read};
+use crate::inspect::foreign::{ForeignNotes, none_if_malformed, read};
 
 /// Block names in the meta index. Where there are several alternatives, the first that is present
 /// is used.
@@ -115,7 +115,7 @@ impl ForeignTable {
         }
         if head.meta.0.contains_key("pebble.range_key") {
             let what = "a range key of Pebble".to_owned();
-            known::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))?;
+            none_if_malformed::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))?;
         }
         if head.format.checksum.kind == ChecksumKind::None {
             let what = "it was written without checksums: damage cannot be noticed";
@@ -135,7 +135,7 @@ impl ForeignTable {
             note_flip(found.at(offset, FOOTER_SIZE_MAX), (offset + byte as u64, bit), notes);
             return Ok(Some(footer));
         }
-        let footer = known(&*self.file.file, decoded)?;
+        let footer = none_if_malformed(&*self.file.file, decoded)?;
         let what = "it has no footer; its blocks are found by their checksums";
         notes.findings.extend(footer.is_none().then(|| self.finding(Code::FooterDamaged, what)));
         Ok(footer)
@@ -151,7 +151,7 @@ impl ForeignTable {
         let is_plain = head.format.dialect == Dialect::LevelDb;
         let part =
             (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
-        match blocks.decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
+        match blocks.read_decoded((self, footer.meta), part, ForeignProperties::decode, notes)? {
             Some(meta) => head.meta = meta,
             None => return Ok(is_plain && self.dialect == Some(Dialect::LevelDb)),
         }
@@ -172,13 +172,14 @@ impl ForeignTable {
             ForeignProperties::decode(block)
         };
         let part = (Code::PropertiesDamaged, "properties");
-        head.properties = blocks.decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+        head.properties =
+            blocks.read_decoded((self, handle), part, decode, notes)?.unwrap_or_default();
         Ok(!head.properties.0.is_empty() && head.index().is_some())
     }
 
     /// Returns the sequence number that replaces 0 in the entries. It is nonzero only in an
     /// ingested SSTable.
-    pub(super) fn zero_seqno(&self, head: &ForeignHead) -> u64 {
+    pub(super) fn global_seqno(&self, head: &ForeignHead) -> u64 {
         let own = head.properties.ingested().filter(|_| head.format.dialect == Dialect::RocksDb);
         match self.seqnos {
             Some((smallest, largest)) if smallest == largest || own.is_some() => largest,
@@ -197,14 +198,14 @@ impl ForeignTable {
         let Some(block) = head.ranges() else { return Ok(Vec::new()) };
         let time: &[u8] = if head.properties.lacks_timestamps() { &[0; 8] } else { &[] };
         let stored = |key: &[u8]| self.keyspace.key([key, time].concat()).into_stored();
-        let zero = self.zero_seqno(head);
+        let zero = self.global_seqno(head);
         let decode = |content| {
             let (mut entries, mut all, mut size) = (ForeignEntries::new(content)?, Vec::new(), 0);
             while !entries.is_done() {
                 let (key, to) = entries.advance()?;
                 size = Some(size + key.len()).filter(|it| *it <= SIZE_MAX)?;
                 let (from, trailer) = split_key(key).filter(|it| it.1.0 as u8 == 15)?;
-                let trailer = numbered(trailer, zero);
+                let trailer = with_global_seqno(trailer, zero);
                 all.push(ForeignRangeDeletion {
                     from: stored(from),
                     to: stored(to),
@@ -216,7 +217,7 @@ impl ForeignTable {
         };
         let (mut blocks, part) = (ForeignBlocks::new(head.format), "range deletions");
         Ok(blocks
-            .decoded((self, block), (Code::BlockDamaged, part), decode, notes)?
+            .read_decoded((self, block), (Code::BlockDamaged, part), decode, notes)?
             .unwrap_or_default())
     }
 
@@ -240,11 +241,17 @@ impl ForeignTable {
             let mut parts = vec![handle];
             if name.starts_with("partitionedfilter.") {
                 let (part, decode) = ((Code::FilterDamaged, "filter"), |it| handles(it, encoding));
-                parts = blocks.decoded((self, handle), part, decode, notes)?.unwrap_or_default();
+                parts =
+                    blocks.read_decoded((self, handle), part, decode, notes)?.unwrap_or_default();
             }
             let name = if name.contains("filter.") { "filter" } else { name };
             for part in parts {
-                blocks.verify(self, part, &self.part(Code::FilterDamaged, name, part), notes)?;
+                blocks.verify(
+                    self,
+                    part,
+                    &self.block_reporter(Code::FilterDamaged, name, part),
+                    notes,
+                )?;
             }
         }
         Ok(())
@@ -253,8 +260,8 @@ impl ForeignTable {
 
 /// Returns the trailer with a sequence number of 0 replaced by `global_seqno`.
 #[inline]
-pub(super) fn numbered(trailer: Trailer, zero: u64) -> Trailer {
-    if trailer.0 >> 8 == 0 { Trailer(zero << 8 | trailer.0) } else { trailer }
+pub(super) fn with_global_seqno(trailer: Trailer, global_seqno: u64) -> Trailer {
+    if trailer.0 >> 8 == 0 { Trailer(global_seqno << 8 | trailer.0) } else { trailer }
 }
 
 /// Returns the handles in an index block, or `None` if it is malformed or they are not in ascending

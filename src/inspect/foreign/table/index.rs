@@ -14,7 +14,7 @@ use crate::format::foreign::table::entries::ForeignEntries;
 use crate::format::keyspace::{Key, Keyspace};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::foreign::{ForeignNotes, known};
+use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
 /// The memory budget for an index is the larger of `KEPT_MIN` bytes and 1/`KEPT_SHARE` of the
 /// SSTable's size. The index is then read at most about 20 times.
@@ -89,7 +89,7 @@ impl ForeignIndex {
     /// Returns a finding about the current block, with the range of keys that it may contain.
     pub(super) fn finding(&self, table: &ForeignTable, code: Code, what: &str) -> Finding {
         let (handle, position) = self.block();
-        let found = table.part(code, &format!("data block {position}"), handle)(what);
+        let found = table.block_reporter(code, &format!("data block {position}"), handle)(what);
         match (self.floor().or(table.keys.as_ref().map(|it| &*it.0)), self.ceiling()) {
             (Some(first), Some(last)) => found.of_keys(first, last),
             _ => found,
@@ -143,7 +143,7 @@ impl ForeignIndex {
         self.blocks.clear();
         self.keys.clear();
         (self.first, self.next, self.has_more) = (0, 0, false);
-        let (stored, mut is_passed) = (KeyMaker::new(table, head), false);
+        let (stored, mut is_passed) = (KeyConverter::new(table, head), false);
         let mut key = Vec::new();
         let sums = visit(table, head, notes, &mut |handle, user| {
             if is_passed || self.has_more {
@@ -182,16 +182,16 @@ impl ForeignIndex {
 
 /// Converts the user keys of an SSTable to stored keys.
 #[derive(Debug)]
-pub(super) struct KeyMaker {
+pub(super) struct KeyConverter {
     /// The prefix of every key in the keyspace.
     prefix: Vec<u8>,
     lacks_timestamps: bool,
 }
 
-impl KeyMaker {
-    pub(super) fn new(table: &ForeignTable, head: &ForeignHead) -> KeyMaker {
+impl KeyConverter {
+    pub(super) fn new(table: &ForeignTable, head: &ForeignHead) -> KeyConverter {
         let prefix = table.keyspace.key([]).into_stored();
-        KeyMaker { prefix, lacks_timestamps: head.properties.lacks_timestamps() }
+        KeyConverter { prefix, lacks_timestamps: head.properties.lacks_timestamps() }
     }
 
     #[inline]
@@ -248,19 +248,22 @@ fn visit(
     notes: &mut ForeignNotes,
     visit: &mut dyn FnMut(ForeignHandle, &[u8]),
 ) -> Result<Option<IndexSums>> {
-    let encoding = known(&*table.file.file, head.properties.index_encoding())?.unwrap_or_default();
+    let encoding =
+        none_if_malformed(&*table.file.file, head.properties.index_encoding())?.unwrap_or_default();
     let (Some(index), Some(footer)) = (head.index(), head.footer) else { return Ok(None) };
     let (mut blocks, name) = (ForeignBlocks::new(head.format), (Code::IndexDamaged, "index"));
     let (mut parts, mut sums) = (vec![index], IndexSums::default());
     if encoding.has_two_levels {
-        let Some(all) = blocks.decoded((table, index), name, |it| handles(it, encoding), notes)?
+        let Some(all) =
+            blocks.read_decoded((table, index), name, |it| handles(it, encoding), notes)?
         else {
             return Ok(None);
         };
-        (parts, sums.index, blocks.wanted_end) = (all, index.size, index.offset);
+        (parts, sums.index, blocks.readahead_end) = (all, index.size, index.offset);
     }
     for part in parts {
-        let Some(mut entries) = blocks.decoded((table, part), name, ForeignEntries::new, notes)?
+        let Some(mut entries) =
+            blocks.read_decoded((table, part), name, ForeignEntries::new, notes)?
         else {
             return Ok(None);
         };
@@ -281,7 +284,7 @@ fn visit(
         while !entries.is_done() {
             if step(&mut entries).is_none() {
                 let what = "it does not describe the table";
-                notes.findings.push(table.part(name.0, name.1, part)(what));
+                notes.findings.push(table.block_reporter(name.0, name.1, part)(what));
                 return Ok(None);
             }
         }

@@ -19,7 +19,7 @@ use crate::format::foreign::table::{
     FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE,
 };
 use crate::inspect::finding::Code;
-use crate::inspect::foreign::{ForeignNotes, known, read};
+use crate::inspect::foreign::{ForeignNotes, none_if_malformed, read};
 
 /// The number of bytes of the SSTable that are held in memory. Blocks of up to half this size can
 /// be found.
@@ -71,7 +71,7 @@ impl ForeignTable {
         // The footer itself may be corrupt, unless it has led to an intact block.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
-            let found = search.checksum(&bytes, head.footer.map(|_| checksum));
+            let found = search.infer_checksum(&bytes, head.footer.map(|_| checksum));
             search.guessed = if found.is_some() { 0 } else { GUESSED_MAX };
             checksum = found.unwrap_or(checksum);
         }
@@ -95,10 +95,10 @@ impl ForeignTable {
             };
             let handle = ForeignHandle { offset: at, size: size as u64 };
             gaps.extend((done < at).then_some(done..at));
-            match known(&*self.file.file, search.unpack(&rest[..size + TRAILER]))? {
+            match none_if_malformed(&*self.file.file, search.unpack(&rest[..size + TRAILER]))? {
                 Some((format, content)) => {
                     search.formats.swap(0, format);
-                    search.sort(handle, &content, &mut head);
+                    search.classify(handle, &content, &mut head);
                 }
                 None => search.data.extend((!search.is_past_data).then_some(handle)),
             }
@@ -160,7 +160,11 @@ impl ChecksumSearch {
 
     /// Infers the checksum from an intact block. Tries the first block, then blocks of a usual size
     /// at any offset, then larger blocks.
-    fn checksum(&mut self, bytes: &[u8], likely: Option<BlockChecksum>) -> Option<BlockChecksum> {
+    fn infer_checksum(
+        &mut self,
+        bytes: &[u8],
+        likely: Option<BlockChecksum>,
+    ) -> Option<BlockChecksum> {
         let passes = [
             (1, USUAL_SIZE_MAX),
             (1, bytes.len()),
@@ -255,7 +259,7 @@ impl ChecksumSearch {
     }
 
     /// Classifies an intact block, and records it as a data block or in `head`.
-    fn sort(&mut self, handle: ForeignHandle, content: &[u8], head: &mut ForeignHead) {
+    fn classify(&mut self, handle: ForeignHandle, content: &[u8], head: &mut ForeignHead) {
         let mut name = |name: &str| {
             let mut value = Vec::new();
             [handle.offset, handle.size].iter().for_each(|it| put_varint(&mut value, *it));

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::ForeignTable;
 use super::blocks::ForeignBlocks;
-use super::head::{DICTIONARY, ForeignHead, VALUE_INDEX, numbered};
-use super::index::{ForeignIndex, KeyMaker};
+use super::head::{DICTIONARY, ForeignHead, VALUE_INDEX, with_global_seqno};
+use super::index::{ForeignIndex, KeyConverter};
 use crate::error::Result;
 use crate::format::coding::ByteReader;
 use crate::format::foreign::content::{ForeignDecodeError, split_key};
@@ -16,7 +16,7 @@ use crate::format::foreign::table::{ForeignFormat, ForeignHandle};
 use crate::format::key::{self, Trailer};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
-use crate::inspect::foreign::{ForeignNotes, known};
+use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
 /// The bit in an entry's kind with which Pebble marks a version that is shadowed by a newer
 /// version.
@@ -48,9 +48,9 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     /// Whether the value is in the current value block rather than in the entry, and its range
     /// there.
     value: (bool, Range<usize>),
-    keys: KeyMaker,
+    keys: KeyConverter,
     next_key: Vec<u8>,
-    zero_seqno: u64,
+    global_seqno: u64,
     /// The number of entries read from this block, and the block's bytes that are not yet
     /// attributed to an entry.
     count: u64,
@@ -59,10 +59,10 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
 }
 
 /// The reason why an entry is not returned.
-enum EntryFault {
+enum EntryError {
     /// The entry is invalid. The rest of its block is skipped too.
     Invalid(Code, &'static str),
-    Refused(ForeignDecodeError),
+    Unsupported(ForeignDecodeError),
 }
 
 impl ForeignWalk {
@@ -76,7 +76,7 @@ impl ForeignWalk {
         let mut blocks = ForeignBlocks::new(head.format);
         if let Some(handle) = head.meta.handle(DICTIONARY) {
             let part = (Code::BlockDamaged, "dictionary");
-            let dictionary = blocks.decoded((&table, handle), part, Some, notes)?;
+            let dictionary = blocks.read_decoded((&table, handle), part, Some, notes)?;
             blocks.unpacker = Unpacker::with_dictionary(dictionary.unwrap_or_default());
         }
         Ok(ForeignWalk {
@@ -91,9 +91,9 @@ impl ForeignWalk {
             entries: ForeignEntries::default(),
             values: ValueBlocks::open(&table, &head, notes)?,
             value: (false, 0..0),
-            keys: KeyMaker::new(&table, &head),
+            keys: KeyConverter::new(&table, &head),
             next_key: Vec::new(),
-            zero_seqno: table.zero_seqno(&head),
+            global_seqno: table.global_seqno(&head),
             count: 0,
             uncounted: 0,
             has_begun: false,
@@ -104,7 +104,7 @@ impl ForeignWalk {
 
     /// Skips the blocks that the index places before `from`, and the blocks after the first that
     /// reaches `to`. Must be called before the first advance.
-    pub(in crate::inspect::foreign) fn narrow(
+    pub(in crate::inspect::foreign) fn set_bounds(
         &mut self,
         from: Option<&Vec<u8>>,
         to: Option<&Vec<u8>>,
@@ -128,7 +128,7 @@ impl ForeignWalk {
     /// Returns the current block, the block's position in the SSTable, and the entry's position in
     /// the block.
     #[inline]
-    pub(in crate::inspect::foreign) fn place(&self) -> (ForeignHandle, u64, u64) {
+    pub(in crate::inspect::foreign) fn location(&self) -> (ForeignHandle, u64, u64) {
         let (handle, position) = self.index.block();
         (handle, position, self.count - 1)
     }
@@ -169,13 +169,13 @@ impl ForeignWalk {
         }
         let (handle, _) = self.index.block();
         (self.count, self.uncounted, self.packing) = (0, handle.size, None);
-        self.blocks.wanted_end = self.index.end();
-        let complaint = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
-        if self.blocks.read((&self.table, handle), &mut content, &complaint, notes)? {
+        self.blocks.readahead_end = self.index.end();
+        let report = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
+        if self.blocks.read((&self.table, handle), &mut content, &report, notes)? {
             let packing = (self.blocks.compression, content.len());
             match ForeignEntries::new(content) {
                 Some(entries) => (self.entries, self.packing) = (entries, Some(packing)),
-                None => notes.findings.push(complaint("its content is invalid")),
+                None => notes.findings.push(report("its content is invalid")),
             }
         }
         Ok(true)
@@ -195,10 +195,10 @@ impl ForeignWalk {
                     return Ok(true);
                 }
                 Ok(()) => {}
-                Err(EntryFault::Refused(what)) => {
-                    known::<()>(&*self.table.file.file, Err(what))?;
+                Err(EntryError::Unsupported(what)) => {
+                    none_if_malformed::<()>(&*self.table.file.file, Err(what))?;
                 }
-                Err(EntryFault::Invalid(code, what)) => {
+                Err(EntryError::Invalid(code, what)) => {
                     notes.findings.push(self.index.finding(&self.table, code, what));
                     self.entries.finish();
                 }
@@ -208,17 +208,17 @@ impl ForeignWalk {
     }
 
     #[inline]
-    fn step(&mut self) -> Result<(), EntryFault> {
-        let invalid = EntryFault::Invalid(Code::BlockMalformed, "an entry is invalid");
+    fn step(&mut self) -> Result<(), EntryError> {
+        let invalid = EntryError::Invalid(Code::BlockMalformed, "an entry is invalid");
         let version = self.entries.advance().map(|(key, _)| version_of(key, self.head.format));
         let (user, trailer, kind) = match version {
             Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(ForeignDecodeError::Malformed))
             | None => {
                 return Err(invalid);
             }
-            Some(version) => version.map_err(EntryFault::Refused)?,
+            Some(version) => version.map_err(EntryError::Unsupported)?,
         };
-        let trailer = numbered(trailer, self.zero_seqno);
+        let trailer = with_global_seqno(trailer, self.global_seqno);
         self.keys.make(user, &mut self.next_key);
         if self.is_ordered {
             self.check_order(trailer)?;
@@ -230,25 +230,25 @@ impl ForeignWalk {
     }
 
     #[inline]
-    fn check_order(&self, trailer: Trailer) -> Result<(), EntryFault> {
+    fn check_order(&self, trailer: Trailer) -> Result<(), EntryError> {
         // Keys ascend, so only the first key of a block can be below the lower bound.
         let (key, is_first) = (&*self.next_key, self.count == 0);
         if is_first && self.index.floor().is_some_and(|it| key < it)
             || self.index.ceiling().is_some_and(|it| key > it)
         {
-            return Err(EntryFault::Invalid(
+            return Err(EntryError::Invalid(
                 Code::IndexDisagrees,
                 "a key is not where the index says",
             ));
         }
         if self.table.keys.as_ref().is_some_and(|it| is_first && *key < *it.0 || *key > *it.1) {
-            return Err(EntryFault::Invalid(
+            return Err(EntryError::Invalid(
                 Code::TableDisagrees,
                 "a key is not where the manifest says",
             ));
         }
         if self.has_begun && key::compare((&self.key, self.trailer), (key, trailer)).is_gt() {
-            return Err(EntryFault::Invalid(Code::KeysDescend, "keys are out of order"));
+            return Err(EntryError::Invalid(Code::KeysDescend, "keys are out of order"));
         }
         Ok(())
     }
@@ -330,7 +330,8 @@ impl ValueBlocks {
                 Some(rows.chunks_exact(a + b + c).map(handle).collect())
             };
             let part = (Code::IndexDamaged, "index of values");
-            handles = blocks.decoded((table, handle), part, decode, notes)?.unwrap_or_default();
+            handles =
+                blocks.read_decoded((table, handle), part, decode, notes)?.unwrap_or_default();
         }
         Ok(Some(ValueBlocks { handles, blocks, current: None, content: Vec::new() }))
     }
@@ -351,8 +352,8 @@ impl ValueBlocks {
         };
         if self.current.is_none_or(|it| it.0 != number) {
             let name = format!("value block {number}");
-            let complaint = table.part(Code::BlockDamaged, &name, block);
-            let is_read = self.blocks.read((table, block), &mut self.content, &complaint, notes)?;
+            let report = table.block_reporter(Code::BlockDamaged, &name, block);
+            let is_read = self.blocks.read((table, block), &mut self.content, &report, notes)?;
             self.current = Some((number, is_read));
         }
         let end = offset.checked_add(size).filter(|end| *end <= self.content.len() as u64);

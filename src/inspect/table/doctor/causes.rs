@@ -10,7 +10,7 @@ use crate::format::coding::mix;
 use crate::format::filter::hash;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
-use crate::inspect::table::block::{PieceReader, read_part};
+use crate::inspect::table::block::{WindowReader, read_part};
 use crate::inspect::table::parts::{PartName, Parts};
 use crate::types::FileId;
 use crate::vfs::File;
@@ -50,7 +50,7 @@ pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Ve
 /// Detects data that was overwritten with zeros or ones. Reports the longest such run, in whole
 /// sectors if possible, even where it extends beyond the block.
 fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<DamageCause>> {
-    let Some((at, size, byte)) = run(bytes) else { return Ok(None) };
+    let Some((at, size, byte)) = longest_fill_run(bytes) else { return Ok(None) };
     let (mut start, mut end) = (base + at as u64, base + (at + size) as u64);
     if at == 0 {
         let from = start.saturating_sub(EXTENT_MAX);
@@ -61,13 +61,13 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
         let after = read_part(file, Handle { offset: end, size: EXTENT_MAX as u32 })?;
         end += after.iter().take_while(|&&other| other == byte).count() as u64;
     }
-    let (offset, size, sector_size) = filled(start, end).unwrap_or((start, end - start, 1));
+    let (offset, size, sector_size) = aligned_range(start, end).unwrap_or((start, end - start, 1));
     let covers = offset < base + bytes.len() as u64 && offset + size > base;
     Ok(covers.then_some(DamageCause::Overwritten { offset, size, byte, sector_size }))
 }
 
 /// The longest run of zeros or ones, if it is too long to be a coincidence.
-fn run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
+fn longest_fill_run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
     let (mut best, mut start): (Option<(usize, usize, u8)>, _) = (None, 0);
     while let Some(&byte) = bytes.get(start) {
         let size = bytes[start..].iter().take_while(|&&other| other == byte).count();
@@ -82,7 +82,7 @@ fn run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
 
 /// Returns the whole sectors between `start` and `end` as (offset, total size, unit size). The unit
 /// is a page if the sectors form whole pages.
-fn filled(start: u64, end: u64) -> Option<(u64, u64, u32)> {
+fn aligned_range(start: u64, end: u64) -> Option<(u64, u64, u32)> {
     let whole = |unit: u64| {
         let (first, last) = (start.next_multiple_of(unit), end / unit * unit);
         (last > first).then(|| (first, last - first, unit as u32))
@@ -115,8 +115,8 @@ fn displaced(
     }
     // For any bytes, some id makes the checksum match. So also require valid content in which no
     // key belongs here. A partly overwritten block would still have some of its own keys.
-    let stranger = FileId(u64::from(difference ^ mix(id, 0)));
-    let content = block::unseal(kind, bytes.to_vec(), stranger, offset).ok()?;
+    let other_id = FileId(u64::from(difference ^ mix(id, 0)));
+    let content = block::unseal(kind, bytes.to_vec(), other_id, offset).ok()?;
     let block = Block::new(content).ok().filter(|block| block.verify_order().is_ok())?;
     let PartName::Data(position) = name else { return None };
     let index = parts.index.value.as_ref()?.block();
@@ -128,10 +128,10 @@ fn displaced(
     // The keys' common prefix is stored once. If only the prefix was overwritten, the sequence
     // numbers still fit this SSTable.
     let table = parts.properties.value.as_ref()?;
-    let is_strange = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
+    let has_foreign_seqnos = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
         trailer.kind().is_some() && !(table.min_seqno..=table.max_seqno).contains(&trailer.seqno())
     });
-    (is_strange && !is_ours).then_some(DamageCause::Foreign)
+    (has_foreign_seqnos && !is_ours).then_some(DamageCause::Foreign)
 }
 
 /// Searches for the sectors of unexplained parts, in this file and in others.
@@ -140,7 +140,7 @@ pub(super) fn search_elsewhere(
     others: &[&dyn File],
     diagnoses: &mut [Diagnosis],
 ) -> Result<()> {
-    let mut wanted: HashMap<u64, (usize, u64)> = HashMap::new();
+    let mut sector_hashes: HashMap<u64, (usize, u64)> = HashMap::new();
     let mut budget = SEARCHED_MAX;
     for (number, Diagnosis { finding, causes, .. }) in diagnoses.iter().enumerate() {
         let unexplained = matches!(causes[..], [DamageCause::Unknown | DamageCause::Foreign]);
@@ -152,18 +152,18 @@ pub(super) fn search_elsewhere(
             let start = offset.next_multiple_of(SECTOR_SIZE);
             sectors(file, start, offset + size, &mut |at, sector| {
                 if sector.iter().any(|byte| *byte != sector[0]) {
-                    wanted.insert(hash(sector), (number, at));
+                    sector_hashes.insert(hash(sector), (number, at));
                 }
             })?;
         }
     }
-    if wanted.is_empty() {
+    if sector_hashes.is_empty() {
         return Ok(());
     }
     let others = others.iter().map(|other| (Some(other.path()), *other));
     for (path, source) in std::iter::once((None, file)).chain(others) {
         sectors(source, 0, source.size()?, &mut |at, sector| {
-            if let Some(&(number, place)) = wanted.get(&hash(sector))
+            if let Some(&(number, place)) = sector_hashes.get(&hash(sector))
                 && (path, place) != (None, at)
             {
                 let causes = &mut diagnoses[number].causes;
@@ -182,7 +182,7 @@ fn sectors(
     end: u64,
     visit: &mut dyn FnMut(u64, &[u8]),
 ) -> Result<()> {
-    let mut window = PieceReader::new(file, end);
+    let mut window = WindowReader::new(file, end);
     while at + SECTOR_SIZE <= end {
         let sector = window.get(at, SECTOR_SIZE)?;
         if sector.len() as u64 == SECTOR_SIZE {
@@ -214,22 +214,22 @@ mod tests {
     /// Short runs and runs of other bytes are ignored. The longest remaining run is rounded down to
     /// whole sectors or pages.
     #[test]
-    fn overwritten_sectors_are_told() {
+    fn overwritten_sectors_are_detected() {
         let mut bytes: Vec<u8> = (0..20_000u32).map(|n| (n % 200) as u8 | 1).collect();
-        assert_eq!(run(&bytes), None);
+        assert_eq!(longest_fill_run(&bytes), None);
         bytes[400..463].fill(0);
-        assert_eq!(run(&bytes), None);
+        assert_eq!(longest_fill_run(&bytes), None);
         bytes[400..900].fill(0);
         bytes[5000..9000].fill(0xff);
-        assert_eq!(run(&bytes), Some((5000, 4000, 0xff)));
-        assert_eq!(run(&[]), None);
+        assert_eq!(longest_fill_run(&bytes), Some((5000, 4000, 0xff)));
+        assert_eq!(longest_fill_run(&[]), None);
         for (start, end, expected) in [
             (500, 1030, Some((512, 512, 512))),
             (4000, 8200, Some((4096, 4096, 4096))),
             (4096, 8704, Some((4096, 4608, 512))),
             (500, 1000, None),
         ] {
-            assert_eq!(filled(start, end), expected);
+            assert_eq!(aligned_range(start, end), expected);
         }
     }
 }

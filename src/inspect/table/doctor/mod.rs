@@ -108,7 +108,7 @@ impl std::fmt::Display for DamageCause {
 
 /// Replacement bytes that fix a corrupt part.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cure {
+pub struct BytePatch {
     /// The file offset to write the bytes at.
     pub offset: u64,
     /// The replacement bytes. If empty, the file must be truncated at `offset`.
@@ -125,7 +125,7 @@ pub struct Diagnosis {
     /// The cause.
     pub causes: Vec<DamageCause>,
     /// The fix, if there is one.
-    pub cure: Option<Cure>,
+    pub cure: Option<BytePatch>,
 }
 
 /// Diagnoses all problems of an SSTable. `others` are SSTables whose blocks may have been written
@@ -151,7 +151,7 @@ pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
 }
 
 fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
-    let (report, mut cure) = (&parts.report, None);
+    let (report, mut patch) = (&parts.report, None);
     let part = part_of(&finding, parts);
     let flipped = match part {
         Some((PartName::Footer, _)) => report.flipped,
@@ -160,8 +160,8 @@ fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
     };
     let causes = match (finding.code, part) {
         _ if let Some((offset, bit)) = flipped => {
-            let bytes = inspect::flipped_back(parts.file, (offset, bit))?;
-            cure = Some(Cure { offset, bytes, from: "the checksum" });
+            let bytes = inspect::corrected_byte(parts.file, (offset, bit))?;
+            patch = Some(BytePatch { offset, bytes, from: "the checksum" });
             vec![DamageCause::FlippedBit { offset, bit }]
         }
         (Code::TableCut, _) if report.end < report.size => {
@@ -172,7 +172,7 @@ fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
         (_, Some((name, handle))) => causes::of(parts, name, handle)?,
         (_, None) => vec![DamageCause::Written],
     };
-    Ok(Diagnosis { finding, causes, cure })
+    Ok(Diagnosis { finding, causes, cure: patch })
 }
 
 /// Returns the part that a finding refers to, if that part has a checksum.
@@ -200,8 +200,8 @@ fn part_of(finding: &Finding, parts: &Parts<'_>) -> Option<(PartName, Handle)> {
 /// Returns the bytes of all patches, by offset.
 #[must_use]
 pub fn changes(diagnoses: &[Diagnosis]) -> BTreeMap<u64, Vec<u8>> {
-    let cures = diagnoses.iter().filter_map(|diagnosis| diagnosis.cure.as_ref());
-    cures.map(|cure| (cure.offset, cure.bytes.clone())).collect()
+    let patches = diagnoses.iter().filter_map(|diagnosis| diagnosis.cure.as_ref());
+    patches.map(|patch| (patch.offset, patch.bytes.clone())).collect()
 }
 
 /// Copies an SSTable to `copy` and applies `changes`, which are replacement bytes by offset. An
@@ -250,3 +250,7 @@ pub(in crate::inspect) fn copy_changed(
     }
     Ok(())
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::BytePatch as Cure;

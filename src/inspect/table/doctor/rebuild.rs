@@ -1,13 +1,13 @@
 //! Rebuilds an SSTable's footer, index or Bloom filter from its other parts.
 
-use super::{Cure, Diagnosis};
+use super::{BytePatch, Diagnosis};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind, Compression, Sealer, TRAILER_SIZE};
 use crate::format::filter;
 use crate::format::table::{BlockPlace, Footer, Handle, IndexBuilder, IndexForm, Properties, Root};
 use crate::inspect::finding::Code;
 use crate::inspect::table::parts::{PartName, Parts};
-use crate::inspect::table::search::{BlockSearch, Stretch};
+use crate::inspect::table::search::{BlockSearch, ScannedRegion};
 use crate::types::FileId;
 
 /// Adds fixes to diagnoses whose parts can be rebuilt.
@@ -17,14 +17,14 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
         diagnosis.cure = match (finding.code, parts.report.footer) {
             (Code::TableCut, Some(_)) if parts.report.end < parts.report.size => {
                 let (offset, bytes) = (parts.report.end, Vec::new());
-                Some(Cure { offset, bytes, from: "the footer" })
+                Some(BytePatch { offset, bytes, from: "the footer" })
             }
             (Code::FooterDamaged | Code::TableCut, Some(footer)) => {
                 let (mut bytes, offset) = (Vec::new(), parts.report.offset);
                 footer.encode(&mut bytes, offset);
-                Some(Cure { offset, bytes, from: "the blocks before it" })
+                Some(BytePatch { offset, bytes, from: "the blocks before it" })
             }
-            (Code::TableCut | Code::FooterDamaged, None) => the_end(parts)?,
+            (Code::TableCut | Code::FooterDamaged, None) => rebuild_tail(parts)?,
             (Code::IndexDamaged, Some(footer)) => {
                 match footer.root(parts.report.end).filter(|it| finding.offset == Some(it.offset)) {
                     Some(root) => root_at(parts, root)?,
@@ -39,16 +39,16 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
 }
 
 /// Returns a patch with the first candidate that matches the original part.
-fn proven(
+fn first_match(
     parts: &Parts<'_>,
     handle: Handle,
     candidates: impl Iterator<Item = Result<Option<Vec<u8>>>>,
-) -> Result<Option<Cure>> {
+) -> Result<Option<BytePatch>> {
     for made in candidates {
         if let Some(bytes) = made?
-            && agrees(parts, handle, &bytes)?
+            && matches_original(parts, handle, &bytes)?
         {
-            return Ok(Some(Cure { offset: handle.offset, bytes, from: "the data blocks" }));
+            return Ok(Some(BytePatch { offset: handle.offset, bytes, from: "the data blocks" }));
         }
     }
     Ok(None)
@@ -56,18 +56,21 @@ fn proven(
 
 /// Whether a rebuilt part matches the original in size and stored checksum. If the checksum was
 /// overwritten too, the counts in the properties are relied on instead.
-fn agrees(parts: &Parts<'_>, handle: Handle, made: &[u8]) -> Result<bool> {
+fn matches_original(parts: &Parts<'_>, handle: Handle, made: &[u8]) -> Result<bool> {
     let mut stored = [0; 4];
     parts.file.read_at(&mut stored, handle.end().unwrap_or(0).saturating_sub(4))?;
     let is_lost = stored == [0; 4] || stored == [0xff; 4];
-    let counts = parts.properties.value.is_some() && parts.properties.finding.is_none();
+    let has_counts = parts.properties.value.is_some() && parts.properties.finding.is_none();
     let fits = made.len() == handle.size as usize;
-    Ok(fits && (made.ends_with(&stored) || (is_lost && counts)))
+    Ok(fits && (made.ends_with(&stored) || (is_lost && has_counts)))
 }
 
 /// Visits all data blocks, with flipped bits corrected. Returns their end offset if all are
 /// readable.
-fn data(parts: &Parts<'_>, visit: &mut dyn FnMut(Handle, &Block)) -> Result<Option<u64>> {
+fn visit_data_blocks(
+    parts: &Parts<'_>,
+    visit: &mut dyn FnMut(Handle, &Block),
+) -> Result<Option<u64>> {
     let (places, is_whole) = parts.data_places()?;
     let mut end = 0;
     for handle in places {
@@ -80,31 +83,32 @@ fn data(parts: &Parts<'_>, visit: &mut dyn FnMut(Handle, &Block)) -> Result<Opti
 }
 
 /// Rebuilds the index, trying each index form of the SSTable's format version.
-fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<Cure>> {
+fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>> {
     let Footer { id, index: handle, version, .. } = footer;
     let contents = IndexForm::of_version(version).iter().map(|form| {
         let content = index(parts, *form)?;
         Ok(content.map(|content| sealed(id, BlockKind::Index, &content, handle.offset)))
     });
-    proven(parts, handle, contents)
+    first_match(parts, handle, contents)
 }
 
 /// Rebuilds the root block from the Bloom filter and the index.
-fn root_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<Cure>> {
-    let content = parts.made_root()?.zip(parts.report.id);
+fn root_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
+    let content = parts.expected_root()?.zip(parts.report.id);
     let made = content.map(|(content, id)| sealed(id, BlockKind::Root, &content, handle.offset));
-    proven(parts, handle, [Ok(made)].into_iter())
+    first_match(parts, handle, [Ok(made)].into_iter())
 }
 
 /// Builds the content of an index from the data blocks.
 fn index(parts: &Parts<'_>, form: IndexForm) -> Result<Option<Vec<u8>>> {
     let (mut builder, mut blocks) = (IndexBuilder::new(form), 0);
-    let end = data(parts, &mut |handle, block| {
+    let end = visit_data_blocks(parts, &mut |handle, block| {
         let last = block.key(block.count() - 1);
         builder.add(&block.user_key(0), last, BlockPlace::of(handle, block));
         blocks += 1;
     })?;
-    let counted = parts.properties.value.as_ref().is_none_or(|said| said.data_blocks == blocks);
+    let counted =
+        parts.properties.value.as_ref().is_none_or(|recorded| recorded.data_blocks == blocks);
     if end.is_none() || !counted || blocks == 0 {
         return Ok(None);
     }
@@ -119,12 +123,12 @@ fn sealed(id: FileId, kind: BlockKind, content: &[u8], offset: u64) -> Vec<u8> {
     out
 }
 
-fn filter_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<Cure>> {
+fn filter_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
     let mut stored = [0];
     parts.file.read_at(&mut stored, handle.offset)?;
     // The stored number of probes, if it survived, or the default for ten bits per key.
     let candidates = [stored[0], 6].into_iter().filter(|probes| (1..=16).contains(probes));
-    proven(parts, handle, candidates.map(|probes| filter_of(parts, handle, probes)))
+    first_match(parts, handle, candidates.map(|probes| filter_of(parts, handle, probes)))
 }
 
 fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec<u8>>> {
@@ -136,7 +140,7 @@ fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec
         content[0] = probes;
     }
     content[4..8].copy_from_slice(&(lines as u32).to_le_bytes());
-    let end = data(parts, &mut |_, block| {
+    let end = visit_data_blocks(parts, &mut |_, block| {
         for entry in 0..block.count() {
             filter::insert(&mut content, filter::hash(&block.user_key(entry)));
         }
@@ -145,12 +149,12 @@ fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec
 }
 
 /// Rebuilds the index and footer of an SSTable that was truncated after its properties.
-fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
+fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let Some(id) = parts.report.id else { return Ok(None) };
-    let Some(filter_at) = data(parts, &mut |_, _| ())? else { return Ok(None) };
+    let Some(filter_at) = visit_data_blocks(parts, &mut |_, _| ())? else { return Ok(None) };
     let (mut filter, mut properties) = (None, None);
     let mut others = BlockSearch::new(parts.file, id, filter_at, parts.report.size);
-    while let Some(Stretch::Block(kind, handle)) = others.next()? {
+    while let Some(ScannedRegion::Block(kind, handle)) = others.next()? {
         match kind {
             BlockKind::Filter => filter = Some(handle),
             BlockKind::Properties => properties = Some(handle),
@@ -160,9 +164,11 @@ fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     let (Some(filter), Some(properties)) = (filter, properties) else { return Ok(None) };
     let Some(offset) = properties.end() else { return Ok(None) };
     let content = parts.content(PartName::Properties, properties)?;
-    let said = content.and_then(|content| Properties::decode(&content).ok());
-    let Some(said) = said.filter(|said| said.data_bytes == filter_at) else { return Ok(None) };
-    let (id, version) = (said.id, said.format_version);
+    let recorded = content.and_then(|content| Properties::decode(&content).ok());
+    let Some(recorded) = recorded.filter(|recorded| recorded.data_bytes == filter_at) else {
+        return Ok(None);
+    };
+    let (id, version) = (recorded.id, recorded.format_version);
     let Some(form) = IndexForm::of_version(version).first() else { return Ok(None) };
     let Some(content) = self::index(parts, *form)? else { return Ok(None) };
     // Use the full id from the properties. The blocks were verified with a folded 32-bit id, which
@@ -178,5 +184,5 @@ fn the_end(parts: &Parts<'_>) -> Result<Option<Cure>> {
     let footer = Footer { id, filter, properties, index, version };
     let end = offset + bytes.len() as u64;
     footer.encode(&mut bytes, end);
-    Ok(Some(Cure { offset, bytes, from: "the data blocks and the properties" }))
+    Ok(Some(BytePatch { offset, bytes, from: "the data blocks and the properties" }))
 }

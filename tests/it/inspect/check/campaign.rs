@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use beachdb::Error;
-use beachdb::inspect::frames::Expect;
+use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::manifest::{ManifestItem, read_manifest};
 use beachdb::inspect::table::{TableItem, read_table};
 use beachdb::inspect::wal::{LogItem, read_log};
@@ -26,7 +26,7 @@ fn shown(vfs: &SimVfs, path: &Path) -> Shown {
     let file = vfs.open(path, Access::Read).expect("the file");
     let mut places = Vec::new();
     let ok = Ok::<(), Error>;
-    let expect = Expect::default();
+    let expect = FileExpectation::default();
     let count = if is_log(path) {
         let visit = &mut |item: LogItem<'_>| {
             if let LogItem::Frame(frame) = item {

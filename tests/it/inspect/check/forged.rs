@@ -6,7 +6,7 @@ use std::path::Path;
 use beachdb::format::edit::{Edit, Reason};
 use beachdb::format::frame::{self, FrameKind};
 use beachdb::format::header::FileKind;
-use beachdb::inspect::view::View;
+use beachdb::inspect::view::StoreView;
 use beachdb::inspect::{Code, Finding};
 use beachdb::record;
 use beachdb::types::{Level, SeqNo};
@@ -18,7 +18,7 @@ use crate::history::DIR;
 /// Replaces the manifest with a new one of the same name, padded to the size that the WALs promise.
 /// Its first edit has the whole state, as modified by `change`.
 fn forge(vfs: &SimVfs, change: impl FnOnce(&mut Edit)) {
-    let view = View::take(vfs, Path::new(DIR)).expect("a view");
+    let view = StoreView::take(vfs, Path::new(DIR)).expect("a view");
     let (state, manifest) = (view.state.expect("a state"), view.manifest.expect("a manifest"));
     let header = record::read_header(&*manifest, FileKind::Manifest).expect("a header");
     let mut bytes = header.encode().to_vec();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use beachdb::inspect::store;
-use beachdb::inspect::view::View;
+use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding};
 use beachdb::runtime::inline::InlineRuntime;
@@ -89,7 +89,7 @@ fn an_ingest_between_the_look_and_the_reading_is_no_gap() {
         writer.commit().expect("commit");
     };
     ingest("a");
-    let view = View::take(&sim, Path::new(DIR)).expect("a view");
+    let view = StoreView::take(&sim, Path::new(DIR)).expect("a view");
     ingest("b");
     db.put("c", "behind").expect("put");
     let log = view.logs.last().expect("a log");

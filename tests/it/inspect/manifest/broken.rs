@@ -7,7 +7,7 @@ use std::{env, fs};
 use beachdb::format::edit::{Edit, Reason, StoreInfo};
 use beachdb::format::frame::FrameKind;
 use beachdb::format::names;
-use beachdb::inspect::frames::Expect;
+use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::manifest::{ManifestItem, read_manifest};
 use beachdb::inspect::{Code, Finding};
 use beachdb::record::Writer;
@@ -54,7 +54,7 @@ fn read(bytes: &[u8]) -> (Vec<(u64, u64, Edit)>, Vec<Finding>) {
     vfs.create(path).and_then(|file| file.write_at(bytes, 0)).expect("a file");
     let file = vfs.open(path, Access::Read).expect("the file");
     let (mut edits, mut findings) = (Vec::new(), Vec::new());
-    let read = read_manifest(&*file, &Expect::default(), &mut |item| {
+    let read = read_manifest(&*file, &FileExpectation::default(), &mut |item| {
         findings.extend(item.finding().cloned());
         if let ManifestItem::Frame(report) = item {
             edits.extend(report.edit.map(|edit| (report.offset, report.size, edit)));

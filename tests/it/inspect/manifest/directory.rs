@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use beachdb::inspect::directory::check_directory;
-use beachdb::inspect::view::View;
+use beachdb::inspect::view::StoreView;
 use beachdb::inspect::{Code, Finding};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Options};
@@ -13,7 +13,7 @@ use super::super::stores::{Beach, MANIFEST};
 use super::{on_disk, sea, sea_of};
 
 fn found(dir: &Path) -> Vec<Finding> {
-    let view = View::take(&OsVfs, dir).expect("a view");
+    let view = StoreView::take(&OsVfs, dir).expect("a view");
     let mut found = check_directory(&OsVfs, &view).expect("a check");
     found.extend(view.findings);
     found

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use beachdb::inspect::follow::Follower;
-use beachdb::inspect::frames::Expect;
+use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::wal::LogItem;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
@@ -182,10 +182,10 @@ fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
         writer.write_all_at(&vec![0; to - from], from as u64).expect("a write");
     };
     let file = OsVfs.open(&path, Access::Read)?;
-    let mut follower = Follower::begin(&*file, &Expect::default());
+    let mut follower = Follower::begin(&*file, &FileExpectation::default());
     let mut look = || -> beachdb::Result<(u64, u64)> {
         let mut holes = 0;
-        follower.look(&mut |item| {
+        follower.poll(&mut |item| {
             holes += u64::from(matches!(item, LogItem::Hole(_)));
             Ok::<(), Error>(())
         })?;

@@ -9,7 +9,7 @@ use beachdb::Error;
 use beachdb::format::coding::{crc32, mix};
 use beachdb::format::frame::{self, BatchPayload, FrameKind};
 use beachdb::format::header::{FileKind, Header};
-use beachdb::inspect::frames::Expect;
+use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::wal::{LogTotals, read_log};
 use beachdb::types::{FileId, FileNumber, SeqNo, StoreId};
 use beachdb::vfs::os::OsVfs;
@@ -71,7 +71,7 @@ fn read(bytes: &[u8], what: &str) -> Result<LogTotals> {
     std::fs::write(&path, bytes).expect("the log");
     let file = Counted { file: OsVfs.open(&path, Access::Read)?, bytes: AtomicU64::new(0) };
     let began = Instant::now();
-    let totals = read_log(&file, &Expect::default(), &mut |_| Ok::<(), Error>(()))?;
+    let totals = read_log(&file, &FileExpectation::default(), &mut |_| Ok::<(), Error>(()))?;
     let took = began.elapsed();
     assert!(took < Duration::from_secs(30), "{what}: {took:?}");
     let (size, read) = (bytes.len() as u64, file.bytes.into_inner());

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use beachdb::inspect::FileKind;
-use beachdb::inspect::frames::{self, Expect};
+use beachdb::inspect::frames::{self, FileExpectation};
 use beachdb::inspect::region::{Purpose, Region};
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
@@ -15,7 +15,7 @@ use crate::support::by_tier;
 fn regions(path: &Path, kind: FileKind) -> Result<Vec<Region>> {
     let file = OsVfs.open(path, Access::Read)?;
     let mut regions: Vec<Region> = Vec::new();
-    frames::layout(&*file, kind, &Expect::default(), &mut |region| {
+    frames::layout(&*file, kind, &FileExpectation::default(), &mut |region| {
         regions.push(region);
         Ok::<(), Error>(())
     })?;
@@ -68,7 +68,7 @@ fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
         let lost = bytes_of(&damaged, Purpose::Unexplained) + bytes_of(&damaged, Purpose::Torn);
         assert!(lost > 0 && lost <= 64, "byte {at:#x}: {lost} bytes");
         let file = OsVfs.open(&beach.path(&log), Access::Read)?;
-        let there = frames::region_at(&*file, FileKind::Wal, &Expect::default(), at)?;
+        let there = frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), at)?;
         let there = there.unwrap_or_else(|| panic!("byte {at:#x} is nowhere"));
         assert!(there.purpose >= Purpose::Torn, "byte {at:#x}: {there:?}");
         beach.damage(&log, |bytes| bytes[at as usize] ^= 0x11);
@@ -85,12 +85,13 @@ fn a_byte_is_known_by_its_offset() -> Result<()> {
     let file = OsVfs.open(&path, Access::Read)?;
     for region in &all {
         for offset in [region.offset, region.offset + region.size - 1] {
-            let found = frames::region_at(&*file, FileKind::Wal, &Expect::default(), offset)?;
+            let found =
+                frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), offset)?;
             assert_eq!(found.as_ref(), Some(region));
         }
     }
     let end = file.size()?;
-    assert_eq!(frames::region_at(&*file, FileKind::Wal, &Expect::default(), end)?, None);
+    assert_eq!(frames::region_at(&*file, FileKind::Wal, &FileExpectation::default(), end)?, None);
     let value = all.iter().find(|region| region.name == "value of #2").expect("a value");
     assert_eq!((value.value.as_str(), value.size), ("\"value of 1\"", 10));
     Ok(())
