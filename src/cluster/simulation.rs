@@ -30,8 +30,8 @@ use super::node::{CommitFailure, confirm_read, propose, raft_config};
 use super::shared::RaftHandle;
 use super::tests::TestEnv;
 use super::{RaftLog, io_error};
-use crate::lab::SeededDice;
-use crate::lab::linear::{ClientAction, KeyAction, is_linear};
+use crate::lab::SeededRng;
+use crate::lab::linear::{ClientAction, KeyAction, is_linearizable};
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Clock, Db, Durability, Error, Key, Keyspace, Transaction};
@@ -57,7 +57,7 @@ struct SimNode {
 
 /// The state shared by all tasks of a simulation.
 struct World {
-    rng: Mutex<SeededDice>,
+    rng: Mutex<SeededRng>,
     nodes: Mutex<BTreeMap<u64, SimNode>>,
     incarnations: Mutex<u64>,
     /// Broken links: no message gets from the first server to the second.
@@ -423,7 +423,7 @@ fn content(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
 
 async fn start_cluster(seed: u64) -> Arc<World> {
     let world = Arc::new(World {
-        rng: Mutex::new(SeededDice::new(seed, 0)),
+        rng: Mutex::new(SeededRng::new(seed, 0)),
         nodes: Mutex::default(),
         incarnations: Mutex::default(),
         broken_links: Mutex::default(),
@@ -503,7 +503,7 @@ async fn simulate(seed: u64) {
         };
         let history = world.histories.lock().entry(key.clone()).or_default().clone();
         let history = [history, vec![last]].concat();
-        assert!(is_linear(&history), "seed {seed}: {key} was seen so: {history:#?}");
+        assert!(is_linearizable(&history), "seed {seed}: {key} was seen so: {history:#?}");
     }
     SimRuntime::sleep(CONVERGE_TIME).await;
     let nodes: Vec<SimNode> = world.nodes.lock().values().cloned().collect();

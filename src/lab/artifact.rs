@@ -9,8 +9,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::history::Setup;
-use super::oracle::Broken;
+use super::history::TestCase;
+use super::oracle::Violation;
 use super::power::Crash;
 use crate::vfs::fault::Fault;
 use crate::vfs::sim::CrashPlan;
@@ -19,20 +19,20 @@ use crate::vfs::sim::CrashPlan;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Artifact {
     /// The history.
-    pub setup: Setup,
+    pub setup: TestCase,
     /// The crash, fault or corruption that was injected.
     #[serde(flatten)]
-    pub cause: Trial,
+    pub cause: FaultScenario,
     /// What was expected and found.
     #[serde(flatten)]
-    pub broken: Broken,
+    pub broken: Violation,
 }
 
 /// The crash, fault or corruption that a campaign injects into a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
-pub enum Trial {
+pub enum FaultScenario {
     /// The power fails or the process is killed.
     Power {
         /// The first crash happens during the history, and each later crash during the recovery
@@ -64,7 +64,7 @@ pub enum Trial {
     Mixed {},
 }
 
-impl Trial {
+impl FaultScenario {
     /// The campaign's name.
     #[must_use]
     pub fn name(&self) -> &'static str {
@@ -73,17 +73,17 @@ impl Trial {
 
     /// Builds the artifact for a violation found in this scenario.
     #[must_use]
-    pub fn failed(self, setup: &Setup, broken: Broken) -> Box<Artifact> {
+    pub fn failed(self, setup: &TestCase, broken: Violation) -> Box<Artifact> {
         Box::new(Artifact { setup: setup.clone(), cause: self, broken })
     }
 }
 
 /// Formats as `power lost at operation 17 (data Prefix, names KeepAll)`.
-impl fmt::Display for Trial {
+impl fmt::Display for FaultScenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trial::Power { crashes } if crashes.is_empty() => f.write_str("no crash"),
-            Trial::Power { crashes } => {
+            FaultScenario::Power { crashes } if crashes.is_empty() => f.write_str("no crash"),
+            FaultScenario::Power { crashes } => {
                 for (index, Crash { op, plan }) in crashes.iter().enumerate() {
                     f.write_str(if index == 0 { "" } else { ", then in the opening, " })?;
                     match plan {
@@ -96,14 +96,14 @@ impl fmt::Display for Trial {
                 }
                 Ok(())
             }
-            Trial::Faults { fault: Fault { op, path_contains, after, times, error } } => {
+            FaultScenario::Faults { fault: Fault { op, path_contains, after, times, error } } => {
                 let path = if path_contains.is_empty() { "any file" } else { path_contains };
                 write!(f, "{error:?} {times:?} at {op:?} of {path}, after {after} such calls")
             }
-            Trial::Damage { case } => write!(f, "damage {case}"),
-            Trial::Repair { case } => write!(f, "repair {case}"),
-            Trial::Metamorphic { variant } => write!(f, "variant {variant}"),
-            Trial::Mixed {} => f.write_str("everything mixed"),
+            FaultScenario::Damage { case } => write!(f, "damage {case}"),
+            FaultScenario::Repair { case } => write!(f, "repair {case}"),
+            FaultScenario::Metamorphic { variant } => write!(f, "variant {variant}"),
+            FaultScenario::Mixed {} => f.write_str("everything mixed"),
         }
     }
 }
@@ -112,7 +112,7 @@ impl Artifact {
     /// The artifact as JSON.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let Broken { expected, found } = &self.broken;
+        let Violation { expected, found } = &self.broken;
         let mut json = json!({
             "t": "artifact",
             "version": 1,
@@ -121,8 +121,8 @@ impl Artifact {
             "expected": expected,
             "found": found,
         });
-        if let (Value::Object(fields), Value::Object(trial)) = (&mut json, json!(self.cause)) {
-            fields.extend(trial);
+        if let (Value::Object(fields), Value::Object(scenario)) = (&mut json, json!(self.cause)) {
+            fields.extend(scenario);
         }
         json
     }
@@ -155,32 +155,36 @@ impl Artifact {
     }
 }
 
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::FaultScenario as Trial;
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::lab::faults;
 
-    fn artifact(cause: Trial) -> Artifact {
-        Artifact { setup: Setup::seeded(3), cause, broken: Broken::new("this", "that") }
+    fn artifact(cause: FaultScenario) -> Artifact {
+        Artifact { setup: TestCase::seeded(3), cause, broken: Violation::new("this", "that") }
     }
 
     /// Every crash plan and every kind of fault survives a round trip through JSON.
     #[test]
-    fn an_artifact_goes_through_json() {
+    fn an_artifact_round_trips_through_json() {
         let crashes = CrashPlan::all(9).map(|plan| Crash { op: 4, plan: Some(plan) });
         let crashes = crashes.chain([Crash { op: 7, plan: None }]).collect();
         let mut causes = vec![
-            Trial::Power { crashes },
-            Trial::Damage { case: 8 },
-            Trial::Repair { case: 9 },
-            Trial::Metamorphic { variant: 3 },
-            Trial::Mixed {},
+            FaultScenario::Power { crashes },
+            FaultScenario::Damage { case: 8 },
+            FaultScenario::Repair { case: 9 },
+            FaultScenario::Metamorphic { variant: 3 },
+            FaultScenario::Mixed {},
         ];
         for (op, path) in faults::PLACES {
             for (times, error) in faults::WAYS {
                 let path_contains = (*path).to_owned();
                 let fault = Fault { op: *op, path_contains, after: 2, times, error };
-                causes.push(Trial::Faults { fault });
+                causes.push(FaultScenario::Faults { fault });
             }
         }
         for cause in causes {
@@ -193,10 +197,10 @@ mod tests {
 
     /// Replaying a scenario on a correct engine succeeds.
     #[test]
-    fn a_replay_of_a_promise_that_holds_is_silent() {
+    fn a_replay_without_a_violation_succeeds() {
         let plan = Some(CrashPlan::LOSE_ALL);
         let crashes = vec![Crash { op: 12, plan }, Crash { op: 3, plan }];
-        assert_eq!(artifact(Trial::Power { crashes }).replay(), Ok(()));
-        assert_eq!(artifact(Trial::Metamorphic { variant: 5 }).replay(), Ok(()));
+        assert_eq!(artifact(FaultScenario::Power { crashes }).replay(), Ok(()));
+        assert_eq!(artifact(FaultScenario::Metamorphic { variant: 5 }).replay(), Ok(()));
     }
 }

@@ -5,9 +5,9 @@
 //! same in every snapshot. Transfers commute, so the counters alone determine every balance,
 //! however the writers interleave.
 
-use super::dice::SeededDice;
-use super::oracle::{Broken, Pairs, ensure, failing};
-use super::player::transacted;
+use super::dice::SeededRng;
+use super::oracle::{Pairs, Violation, ensure, expect_ok};
+use super::player::apply_in_transaction;
 use super::workload::{NewValue, StreamOp, Task, WriteVia};
 use crate::{Db, Durability, Result, SeqNo, Transaction, WriteBatch};
 
@@ -29,17 +29,17 @@ fn balance(value: &[u8]) -> Option<i64> {
 }
 
 /// Encodes a balance. The value is padded, so that flushes are frequent.
-fn written(balance: i64) -> Vec<u8> {
+fn encode_balance(balance: i64) -> Vec<u8> {
     format!("{balance:<150}").into_bytes()
 }
 
 /// The initial balances.
 pub(super) fn deposits() -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-    (0..ACCOUNTS).map(|number| (account(number), written(DEPOSIT)))
+    (0..ACCOUNTS).map(|number| (account(number), encode_balance(DEPOSIT)))
 }
 
 /// Creates the accounts in one batch, if there are none.
-pub(super) fn found(db: &Db) -> Result<()> {
+pub(super) fn create_accounts(db: &Db) -> Result<()> {
     if db.get(account(0))?.is_some() {
         return Ok(());
     }
@@ -51,11 +51,11 @@ pub(super) fn found(db: &Db) -> Result<()> {
 }
 
 /// Generates a random transfer.
-pub(super) fn transfer(dice: &mut SeededDice) -> (WriteVia, Task) {
-    let from = dice.below(ACCOUNTS);
-    let to = (from + 1 + dice.below(ACCOUNTS - 1)) % ACCOUNTS;
-    let via = if dice.below(10) == 0 { WriteVia::Synced } else { WriteVia::Buffered };
-    (via, Task::Transfer { from, to, amount: 1 + dice.below(50) })
+pub(super) fn transfer(rng: &mut SeededRng) -> (WriteVia, Task) {
+    let from = rng.below(ACCOUNTS);
+    let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
+    let via = if rng.below(10) == 0 { WriteVia::Synced } else { WriteVia::Buffered };
+    (via, Task::Transfer { from, to, amount: 1 + rng.below(50) })
 }
 
 /// Reads two accounts, writes their new balances and the writer's counter, and returns the last
@@ -71,26 +71,31 @@ pub(super) fn perform(tx: &mut Transaction, op: &StreamOp, from: u64, to: u64) -
             before.insert(account, value.to_vec());
         }
     }
-    Ok(transacted(tx, &op.batch(&before)))
+    Ok(apply_in_transaction(tx, &op.batch(&before)))
 }
 
 /// Returns the balances of two accounts after a transfer. A missing account is treated as 0, and
 /// the next check of the total detects it.
-pub(super) fn moved(before: &Pairs, from: u64, to: u64, amount: u64) -> Vec<NewValue> {
+pub(super) fn balances_after_transfer(
+    before: &Pairs,
+    from: u64,
+    to: u64,
+    amount: u64,
+) -> Vec<NewValue> {
     let change = |(number, more): (u64, i64)| {
         let account = account(number);
         let balance = before.get(&account).and_then(|value| balance(value)).unwrap_or(0);
-        (account, Some(written(balance + more)))
+        (account, Some(encode_balance(balance + more)))
     };
     [(from, -(amount as i64)), (to, amount as i64)].map(change).to_vec()
 }
 
 /// Checks the total of all balances in a new snapshot, both with a scan and with gets.
-pub(super) fn look(db: &Db) -> Result<(), Broken> {
+pub(super) fn check_total(db: &Db) -> Result<(), Violation> {
     let snapshot = db.snapshot();
-    let values = failing("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
+    let values = expect_ok("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
     let scanned = snapshot.prefix("account").map(|pair| pair.map(|(_, value)| Some(value)));
-    for (way, values) in [("scan", failing("a scan", scanned.collect())?), ("get", values)] {
+    for (way, values) in [("scan", expect_ok("a scan", scanned.collect())?), ("get", values)] {
         let balances: Vec<i64> = values.iter().flatten().filter_map(|it| balance(it)).collect();
         let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
         let expected = format_args!("{TOTAL} on {ACCOUNTS} accounts");
@@ -114,9 +119,9 @@ mod tests {
         assert_eq!(balances.filter_map(|value| balance(value)).sum::<i64>(), TOTAL);
         let home = tempfile::tempdir().unwrap();
         let db = Db::open(home.path()).unwrap();
-        found(&db).unwrap();
-        assert_eq!(look(&db), Ok(()));
-        db.put(account(3), written(999)).unwrap();
-        assert!(look(&db).is_err());
+        create_accounts(&db).unwrap();
+        assert_eq!(check_total(&db), Ok(()));
+        db.put(account(3), encode_balance(999)).unwrap();
+        assert!(check_total(&db).is_err());
     }
 }

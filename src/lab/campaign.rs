@@ -5,49 +5,60 @@
 //! operations that the writers' counters record add up to the last sequence number, no operation is
 //! missing. The content must be exactly the result of these operations.
 
-use super::oracle::{Broken, Pairs, content_of, ensure, failing, first_difference};
+use super::oracle::{Pairs, Violation, content_of, ensure, expect_ok, first_difference};
 use super::protocol::AckedOp;
-use super::workload::{StreamModel, Streams, WRITERS, counted, counter_key};
+use super::workload::{StreamModel, Streams, WRITERS, counter_key, parse_counter};
 use crate::Db;
 
 /// The state that a store is expected to hold.
 #[derive(Clone, Debug)]
-pub(super) struct Books {
+pub(super) struct ExpectedState {
     streams: Streams,
     /// The content at the last check of the store.
     pub(super) model: StreamModel,
     pub(super) seqno: u64,
     /// The sequence numbers skipped by ingests, and (next field) the number of ingests.
-    slack: u64,
+    skipped_seqnos: u64,
     ingests: u64,
 }
 
-impl Books {
+impl ExpectedState {
     /// Creates the expected state of an empty store.
-    pub(super) fn new(streams: Streams) -> Books {
-        Books { streams, model: StreamModel::new(streams), seqno: 0, slack: 0, ingests: 0 }
+    pub(super) fn new(streams: Streams) -> ExpectedState {
+        ExpectedState {
+            streams,
+            model: StreamModel::new(streams),
+            seqno: 0,
+            skipped_seqnos: 0,
+            ingests: 0,
+        }
     }
 
     /// Rebuilds the state of an earlier check from each writer's last operation and the last
     /// sequence number.
-    pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> Books {
-        let mut books = Books::new(streams);
+    pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> ExpectedState {
+        let mut state = ExpectedState::new(streams);
         let mut upto = [0; WRITERS as usize];
         upto.iter_mut().zip(done).for_each(|(upto, done)| *upto = *done);
-        books.model.advance(&upto);
-        books.seen(seqno);
-        books
+        state.model.advance(&upto);
+        state.set_last_seqno(seqno);
+        state
     }
 
     /// The sequence number up to which everything is durable, according to the acknowledged operations.
     pub(super) fn durable(&self, acked: &[AckedOp]) -> u64 {
-        let promises = acked.iter().filter(|ack| self.streams.op(ack.stream, ack.n).is_promise());
-        promises.map(|ack| ack.seqno).max().unwrap_or(0)
+        let synced = acked.iter().filter(|ack| self.streams.op(ack.stream, ack.n).is_durable());
+        synced.map(|ack| ack.seqno).max().unwrap_or(0)
     }
 
     /// Checks a store recovered after a crash. It must hold every acknowledged operation up to
     /// sequence number `kept`. Returns how many unacknowledged operations it holds.
-    pub(super) fn judge(&mut self, db: &Db, acked: &[AckedOp], kept: u64) -> Result<u64, Broken> {
+    pub(super) fn check_recovered(
+        &mut self,
+        db: &Db,
+        acked: &[AckedOp],
+        kept: u64,
+    ) -> Result<u64, Violation> {
         let found = counters(db)?;
         let mut in_flight = 0;
         for (writer, (found, done)) in (0..).zip(found.iter().zip(self.model.done)) {
@@ -67,31 +78,31 @@ impl Books {
         let last = db.stats().last_seqno.0;
         if let Some(ack) = acked.iter().find(|ack| ack.seqno <= kept && ack.seqno > last) {
             let expected = format!("operation {} of writer {} at {}", ack.n, ack.stream, ack.seqno);
-            return Err(Broken::new(expected, format!("a store that ends at {last}")));
+            return Err(Violation::new(expected, format!("a store that ends at {last}")));
         }
         let expected = format_args!("sequence number {} at least, as before", self.seqno);
         ensure(last >= self.seqno, expected, last)?;
         self.model.advance(&found);
-        self.judge_content(db)?;
-        self.seen(last);
+        self.check_content(db)?;
+        self.set_last_seqno(last);
         Ok(in_flight)
     }
 
     /// Records that the store ends at this sequence number.
-    fn seen(&mut self, last: u64) {
+    fn set_last_seqno(&mut self, last: u64) {
         (self.seqno, self.ingests) = (last, self.model.ingests);
-        self.slack = last.saturating_sub(self.model.seqnos);
+        self.skipped_seqnos = last.saturating_sub(self.model.seqnos);
     }
 
     /// Checks the store's content and last sequence number against the model.
-    pub(super) fn judge_content(&self, db: &Db) -> Result<(), Broken> {
+    pub(super) fn check_content(&self, db: &Db) -> Result<(), Violation> {
         let last = db.stats().last_seqno.0;
         let found = content_of(&db.snapshot())?;
         if last == 0 && self.model.done == [0; WRITERS as usize] {
             // Killed before the bank was created.
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
         }
-        let due = self.model.seqnos + self.slack;
+        let due = self.model.seqnos + self.skipped_seqnos;
         let expected = format_args!("{due} as the last sequence number: what the counters say");
         ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
@@ -99,36 +110,36 @@ impl Books {
 
     /// Checks a checkpoint made since the store was last checked. It must hold every write before
     /// its creation, and no later write.
-    pub(super) fn judge_checkpoint(
+    pub(super) fn check_checkpoint(
         &self,
         db: &Db,
         slot: u64,
         acked: &[AckedOp],
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let last = db.stats().last_seqno.0;
         let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
         let made = made.unwrap_or(last);
         ensure(made == last, format_args!("checkpoint {slot} ends at {made}"), last)?;
         let found = counters(db)?;
         for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
-            let is_there = n <= found[stream as usize];
+            let is_present = n <= found[stream as usize];
             let expected = format_args!("checkpoint {slot} of {last} holds what came until then");
-            let there = if is_there { "there" } else { "missing" };
+            let there = if is_present { "there" } else { "missing" };
             let found = format_args!("operation {n} of writer {stream}, at {seqno}, is {there}");
-            ensure(is_there == (seqno <= last), expected, found)?;
+            ensure(is_present == (seqno <= last), expected, found)?;
         }
         let mut then = self.clone();
         then.model.advance(&found);
-        then.judge_content(db)
+        then.check_content(db)
     }
 }
 
 /// The values of the writers' counters.
-fn counters(db: &Db) -> Result<[u64; WRITERS as usize], Broken> {
+fn counters(db: &Db) -> Result<[u64; WRITERS as usize], Violation> {
     let mut found = [0; WRITERS as usize];
     for (writer, found) in (0..).zip(&mut found) {
-        let value = failing("a get of a counter", db.get(counter_key(writer)))?;
-        *found = value.and_then(|value| counted(&value)).unwrap_or(0);
+        let value = expect_ok("a get of a counter", db.get(counter_key(writer)))?;
+        *found = value.and_then(|value| parse_counter(&value)).unwrap_or(0);
     }
     Ok(found)
 }

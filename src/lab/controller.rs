@@ -8,21 +8,21 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::campaign::Books;
-use super::dice::SeededDice;
+use super::campaign::ExpectedState;
+use super::dice::SeededRng;
 use super::failpoints::FAILPOINTS;
-use super::oracle::{Broken, ensure, failing};
-use super::protocol::{AckedOp, Heard, WorkOrder};
-use super::site::{SLOTS, Site, tiny_options};
+use super::oracle::{Violation, ensure, expect_ok};
+use super::protocol::{AckedOp, WorkOrder, WorkerReport};
+use super::site::{CHECKPOINT_SLOTS, TestDir, tiny_options};
 use super::tools;
-use super::victim::Victim;
-use super::workload::{KEEPER, StreamKind, Streams, WRITERS};
+use super::victim::WorkerProcess;
+use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
 use crate::runtime::Runtime;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};
 
 /// How long a worker may take to open the store and acknowledge something, or to close it.
-const PATIENCE_US: u64 = 60_000_000;
+const WORKER_TIMEOUT_US: u64 = 60_000_000;
 
 /// How long to wait for an armed failpoint.
 const FAILPOINT_US: u64 = 250_000;
@@ -110,7 +110,7 @@ pub struct Report {
 #[derive(Debug)]
 pub enum EarlyEnd {
     /// A guarantee was violated in the given cycle.
-    Violation(u64, Broken),
+    Violation(u64, Violation),
     /// The directory is unsuitable, or an operation on it failed.
     Engine(Error),
     /// The worker could not be started, or its output could not be read.
@@ -134,19 +134,30 @@ pub fn run(
     config: &Config,
     runtime: &dyn Runtime,
     stopping: &dyn Fn() -> bool,
-    seen: &mut dyn FnMut(&Cycle),
+    on_cycle: &mut dyn FnMut(&Cycle),
 ) -> (Report, Result<(), EarlyEnd>) {
-    let books = Books::new(Streams::new(config.kind, config.seed, 0));
-    let site = Site::new(&config.dir);
-    let (report, times, armed) = (Report { stores: 1, ..Report::default() }, Vec::new(), 0);
-    let mut run = KillRun { config, runtime, site, books, report, times, armed, kept: 0 };
-    let mut ended = run.all(stopping, seen);
+    let expected = ExpectedState::new(Streams::new(config.kind, config.seed, 0));
+    let test_dir = TestDir::new(&config.dir);
+    let (report, reopen_times_us, armed) =
+        (Report { stores: 1, ..Report::default() }, Vec::new(), 0);
+    let mut run = KillRun {
+        config,
+        runtime,
+        test_dir,
+        expected,
+        report,
+        reopen_times_us,
+        armed,
+        maintenance_ops: 0,
+    };
+    let mut ended = run.run_cycles(stopping, on_cycle);
     if ended.is_ok() {
         ended = run.count_edits().map_err(EarlyEnd::Engine);
     }
-    run.times.sort_unstable();
-    run.report.reopen_p50_us = run.times.get(run.times.len() / 2).copied().unwrap_or(0);
-    run.report.reopen_max_us = run.times.last().copied().unwrap_or(0);
+    run.reopen_times_us.sort_unstable();
+    run.report.reopen_p50_us =
+        run.reopen_times_us.get(run.reopen_times_us.len() / 2).copied().unwrap_or(0);
+    run.report.reopen_max_us = run.reopen_times_us.last().copied().unwrap_or(0);
     (run.report, ended)
 }
 
@@ -172,22 +183,22 @@ pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Resul
             .map_err(|_| wrong("acknowledged"))?;
     let op = |(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint };
     let acked: Vec<AckedOp> = acked.into_iter().map(op).collect();
-    let (site, cycle) = (&Site::new(dir), number("cycle")?);
-    let (books, report) = (Books::as_of(streams, &done, seqno), &mut Report::default());
-    Look { site, runtime, cycle, books, report }.all(&acked).map(drop)
+    let (test_dir, cycle) = (&TestDir::new(dir), number("cycle")?);
+    let (expected, report) = (ExpectedState::as_of(streams, &done, seqno), &mut Report::default());
+    RecoveryCheck { test_dir, runtime, cycle, expected, report }.run(&acked).map(drop)
 }
 
 struct KillRun<'c> {
     config: &'c Config,
     runtime: &'c dyn Runtime,
-    site: Site,
-    books: Books,
+    test_dir: TestDir,
+    expected: ExpectedState,
     report: Report,
-    times: Vec<u64>,
+    reopen_times_us: Vec<u64>,
     /// Failpoints armed so far.
     armed: u64,
     /// The number of the last completed operation of the maintenance stream.
-    kept: u64,
+    maintenance_ops: u64,
 }
 
 /// How and when a cycle's worker is stopped.
@@ -202,12 +213,12 @@ struct KillPlan {
 }
 
 impl KillRun<'_> {
-    fn all(
+    fn run_cycles(
         &mut self,
         stopping: &dyn Fn() -> bool,
-        seen: &mut dyn FnMut(&Cycle),
+        on_cycle: &mut dyn FnMut(&Cycle),
     ) -> Result<(), EarlyEnd> {
-        self.site.begin()?;
+        self.test_dir.begin()?;
         let began = self.runtime.monotonic_us();
         let config = self.config;
         let enough = |report: &Report| config.cycles.is_some_and(|n| report.cycles >= n);
@@ -217,15 +228,16 @@ impl KillRun<'_> {
             let plan = self.plan(number);
             if plan.fresh {
                 self.count_edits()?;
-                self.site.wipe_all()?;
-                self.site.remove_store(self.config.remove_dir)?.map_err(EarlyEnd::Process)?;
+                self.test_dir.wipe_all()?;
+                self.test_dir.remove_store(self.config.remove_dir)?.map_err(EarlyEnd::Process)?;
                 self.report.stores += 1;
-                self.books = Books::new(Streams::new(config.kind, config.seed, self.epoch()));
+                self.expected =
+                    ExpectedState::new(Streams::new(config.kind, config.seed, self.epoch()));
             }
             let Some(cycle) = self.cycle(number, &plan, stopping)? else { break };
             self.report.cycles = number;
-            self.times.push(cycle.reopen_us);
-            seen(&cycle);
+            self.reopen_times_us.push(cycle.reopen_us);
+            on_cycle(&cycle);
         }
         Ok(())
     }
@@ -236,30 +248,30 @@ impl KillRun<'_> {
     }
 
     fn plan(&mut self, number: u64) -> KillPlan {
-        let mut dice = SeededDice::new(self.config.seed, u64::MAX - number);
-        let armed = self.config.failpoints && dice.below(3) > 0;
-        let failpoint = armed.then(|| self.arm(&mut dice));
+        let mut rng = SeededRng::new(self.config.seed, u64::MAX - number);
+        let armed = self.config.failpoints && rng.below(3) > 0;
+        let failpoint = armed.then(|| self.arm(&mut rng));
         let begins = |start: &str| failpoint.is_some_and(|(name, _)| name.starts_with(start));
-        let fresh = number > 1 && (dice.below(20) == 0 || begins("open_create"));
-        let orderly = dice.below(8) == 0 || begins("close");
+        let fresh = number > 1 && (rng.below(20) == 0 || begins("open_create"));
+        let orderly = rng.below(8) == 0 || begins("close");
         // Kill some workers during recovery, while they open the store.
-        let early = !orderly && failpoint.is_none() && dice.below(5) == 0;
-        let early_us = dice.below(6_000);
-        let delay_us = if early { dice.below(1 + early_us) } else { dice.below(50_000) };
-        let grace_us = (failpoint.is_none() && dice.below(2) == 0).then(|| dice.below(4_000));
+        let early = !orderly && failpoint.is_none() && rng.below(5) == 0;
+        let early_us = rng.below(6_000);
+        let delay_us = if early { rng.below(1 + early_us) } else { rng.below(50_000) };
+        let grace_us = (failpoint.is_none() && rng.below(2) == 0).then(|| rng.below(4_000));
         KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
     }
 
     /// Returns the next failpoint in round-robin order, and the visit at which it fires. This is
     /// the first visit until the failpoint has fired once, and a random visit afterwards.
-    fn arm(&mut self, dice: &mut SeededDice) -> (&'static str, u64) {
+    fn arm(&mut self, rng: &mut SeededRng) -> (&'static str, u64) {
         let count = FAILPOINTS.len() as u64;
         let name = FAILPOINTS[(self.armed % count) as usize];
         let round = self.armed / count;
         self.armed += 1;
         let fired = *self.report.fired.entry(name).or_default();
-        let range = 1 << dice.below(7);
-        let visit = if round == 0 || fired == 0 { 1 } else { 1 + dice.below(range) };
+        let range = 1 << rng.below(7);
+        let visit = if round == 0 || fired == 0 { 1 } else { 1 + rng.below(range) };
         (name, visit)
     }
 
@@ -271,24 +283,26 @@ impl KillRun<'_> {
         stopping: &dyn Fn() -> bool,
     ) -> Result<Option<Cycle>, EarlyEnd> {
         let failpoint = plan.failpoint.map(|(name, visit)| format!("{name}:{visit}"));
-        let mut done = self.books.model.done.to_vec();
-        done.push(self.kept);
+        let mut done = self.expected.model.done.to_vec();
+        done.push(self.maintenance_ops);
         let order = WorkOrder { seed: self.config.seed, epoch: self.epoch(), done };
         let words = &self.config.worker;
-        let victim = Victim::start(words, failpoint.as_deref(), self.runtime, &order);
-        let mut victim = victim.map_err(EarlyEnd::Process)?;
-        let over = |heard: &Heard| heard.ended || heard.complaint().is_some();
+        let worker = WorkerProcess::start(words, failpoint.as_deref(), self.runtime, &order);
+        let mut worker = worker.map_err(EarlyEnd::Process)?;
+        let over = |output: &WorkerReport| output.ended || output.failure().is_some();
         if !plan.early {
-            victim.wait(PATIENCE_US, stopping, |heard| !heard.acked.is_empty() || over(heard));
+            worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
+                !output.acked.is_empty() || over(output)
+            });
         }
         let more_us = if failpoint.is_some() && !plan.orderly { FAILPOINT_US } else { 0 };
-        victim.wait(plan.delay_us + more_us, stopping, over);
+        worker.wait(plan.delay_us + more_us, stopping, over);
         if plan.orderly {
-            victim.finish();
-            victim.wait(plan.grace_us.unwrap_or(PATIENCE_US), stopping, over);
+            worker.finish();
+            worker.wait(plan.grace_us.unwrap_or(WORKER_TIMEOUT_US), stopping, over);
         }
-        let ended = victim.has_ended();
-        let (status, heard) = victim.kill().map_err(EarlyEnd::Process)?;
+        let ended = worker.has_ended();
+        let (status, output) = worker.kill().map_err(EarlyEnd::Process)?;
         if stopping() {
             return Ok(None);
         }
@@ -296,47 +310,54 @@ impl KillRun<'_> {
         let closed = plan.orderly && status.success();
         let is_gone = !closed && status.signal() != Some(9);
         let gone = || format!("the worker ended by itself with {status}; it says why above");
-        if let Some(found) = heard.complaint().or_else(|| is_gone.then(gone)) {
-            let broken = Broken::new("a worker that is told nothing but yes", found);
-            return Err(self.violation(number, broken, &heard));
+        if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {
+            let broken = Violation::new("a worker that is told nothing but yes", found);
+            return Err(self.violation(number, broken, &output));
         }
-        self.count_end(plan, &heard, fired, closed);
-        let cycle = self.look(number, &heard)?;
+        self.count_end(plan, &output, fired, closed);
+        let cycle = self.check_store(number, &output)?;
         Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
     }
 
-    fn count_end(&mut self, plan: &KillPlan, heard: &Heard, fired: Option<&str>, closed: bool) {
+    fn count_end(
+        &mut self,
+        plan: &KillPlan,
+        output: &WorkerReport,
+        fired: Option<&str>,
+        closed: bool,
+    ) {
         if let Some(count) = fired.and_then(|name| self.report.fired.get_mut(name)) {
             *count += 1;
         }
-        let kept = heard.acked.iter().filter(|ack| ack.stream == KEEPER);
-        self.kept = kept.map(|ack| ack.n).max().unwrap_or(self.kept);
+        let kept = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
+        self.maintenance_ops = kept.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
         let report = &mut self.report;
         report.kills += u64::from(!closed);
         report.closed += u64::from(closed);
-        report.kills_while_opening += u64::from(!closed && !heard.is_open);
+        report.kills_while_opening += u64::from(!closed && !output.is_open);
         report.kills_while_closing += u64::from(!closed && plan.orderly);
-        report.snapshots += heard.looked;
+        report.snapshots += output.snapshots_checked;
     }
 
     /// Checks the store that the worker left.
-    fn look(&mut self, number: u64, heard: &Heard) -> Result<Cycle, EarlyEnd> {
-        let (site, runtime, books) = (&self.site, self.runtime, self.books.clone());
-        let look = Look { site, runtime, cycle: number, books, report: &mut self.report };
-        let (cycle, books) = look.all(&heard.acked).map_err(|end| match end {
-            EarlyEnd::Violation(_, broken) => self.violation(number, broken, heard),
+    fn check_store(&mut self, number: u64, output: &WorkerReport) -> Result<Cycle, EarlyEnd> {
+        let (test_dir, runtime, expected) = (&self.test_dir, self.runtime, self.expected.clone());
+        let check =
+            RecoveryCheck { test_dir, runtime, cycle: number, expected, report: &mut self.report };
+        let (cycle, expected) = check.run(&output.acked).map_err(|end| match end {
+            EarlyEnd::Violation(_, broken) => self.violation(number, broken, output),
             other => other,
         })?;
-        self.books = books;
+        self.expected = expected;
         self.report.operations += cycle.acknowledged;
         self.report.kills_in_flight += u64::from(cycle.in_flight > 0);
         Ok(cycle)
     }
 
     /// Writes the artifact.
-    fn violation(&self, cycle: u64, mut broken: Broken, heard: &Heard) -> EarlyEnd {
+    fn violation(&self, cycle: u64, mut broken: Violation, output: &WorkerReport) -> EarlyEnd {
         let acked =
-            heard.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
+            output.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
         let dir = std::path::absolute(&self.config.dir).unwrap_or_else(|_| self.config.dir.clone());
         let artifact = json!({
             "t": "artifact",
@@ -346,13 +367,13 @@ impl KillRun<'_> {
             "epoch": self.epoch(),
             "cycle": cycle,
             "dir": dir.to_string_lossy(),
-            "before": {"done": self.books.model.done, "seqno": self.books.seqno},
+            "before": {"done": self.expected.model.done, "seqno": self.expected.seqno},
             "acknowledged": acked.collect::<Vec<Value>>(),
             "expected": broken.expected,
             "found": broken.found,
         });
         let text = format!("{artifact:#}\n");
-        if let Err(error) = self.site.write(&self.site.artifact(), text.as_bytes()) {
+        if let Err(error) = self.test_dir.write(&self.test_dir.artifact(), text.as_bytes()) {
             broken.found += &format!("; the artifact could not be written: {error}");
         }
         EarlyEnd::Violation(cycle, broken)
@@ -360,84 +381,84 @@ impl KillRun<'_> {
 
     fn count_edits(&mut self) -> Result<()> {
         let edits = &mut self.report.edits;
-        self.site.edits(&mut |reason| *edits.entry(reason).or_default() += 1)
+        self.test_dir.edits(&mut |reason| *edits.entry(reason).or_default() += 1)
     }
 }
 
 /// A check of the store after a kill. It runs on a copy, so that the original stays unchanged.
-struct Look<'l> {
-    site: &'l Site,
+struct RecoveryCheck<'l> {
+    test_dir: &'l TestDir,
     runtime: &'l dyn Runtime,
     cycle: u64,
-    books: Books,
+    expected: ExpectedState,
     report: &'l mut Report,
 }
 
-impl Look<'_> {
+impl RecoveryCheck<'_> {
     /// Runs the whole check. Returns the cycle's result, and the expected state for the next cycle.
-    fn all(mut self, acked: &[AckedOp]) -> Result<(Cycle, Books), EarlyEnd> {
-        self.site.copy_store()?;
+    fn run(mut self, acked: &[AckedOp]) -> Result<(Cycle, ExpectedState), EarlyEnd> {
+        self.test_dir.copy_store()?;
         let number = self.cycle;
         let violated = |broken| EarlyEnd::Violation(number, broken);
         let began = self.runtime.monotonic_us();
-        let db = tiny_options().open(self.site.copy());
-        let db = failing("opening the store", db).map_err(violated)?;
+        let db = tiny_options().open(self.test_dir.copy());
+        let db = expect_ok("opening the store", db).map_err(violated)?;
         let reopen_us = self.runtime.monotonic_us() - began;
         self.report.recoveries += u64::from(!db.recovery().clean);
-        self.checkpoints(&db, acked)?;
-        let in_flight = self.books.judge(&db, acked, u64::MAX).map_err(violated)?;
+        self.check_checkpoints(&db, acked)?;
+        let in_flight = self.expected.check_recovered(&db, acked, u64::MAX).map_err(violated)?;
         let replayed_bytes = db.recovery().replayed_bytes;
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
-        self.go_on(db).map_err(violated)?;
-        if let Some(what) = tools::damage_in(&OsVfs, &self.site.copy())? {
-            return Err(violated(Broken::new("a store without findings", what)));
+        self.check_reopen(db).map_err(violated)?;
+        if let Some(what) = tools::damage_in(&OsVfs, &self.test_dir.copy())? {
+            return Err(violated(Violation::new("a store without findings", what)));
         }
-        self.site.wipe_checkpoints()?;
+        self.test_dir.wipe_checkpoints()?;
         // The store does not show how or where the worker was killed. The caller fills that in.
         let unknown = Cycle { cycle: number, ..Cycle::default() };
-        Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.books))
+        Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.expected))
     }
 
     /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
     /// store must accept a write.
-    fn go_on(&self, db: Db) -> Result<(), Broken> {
-        let open = || failing("another opening", tiny_options().open(self.site.copy()));
+    fn check_reopen(&self, db: Db) -> Result<(), Violation> {
+        let open = || expect_ok("another opening", tiny_options().open(self.test_dir.copy()));
         let last = db.stats().last_seqno.0;
         match self.cycle.is_multiple_of(2) {
-            true => failing("a close", db.close())?,
+            true => expect_ok("a close", db.close())?,
             false => drop(db),
         }
         let db = open()?;
-        self.books.judge_content(&db).map_err(|broken| {
+        self.expected.check_content(&db).map_err(|broken| {
             let found = format!("the second time: {}", broken.found);
-            Broken { found, ..broken }
+            Violation { found, ..broken }
         })?;
-        let written = failing("a write", db.put("~~", "again"))?.0;
-        failing("a close", db.close())?;
+        let written = expect_ok("a write", db.put("~~", "again"))?.0;
+        expect_ok("a close", db.close())?;
         let db = open()?;
-        let found = (db.stats().last_seqno.0, failing("a get", db.get("~~"))?.is_some());
+        let found = (db.stats().last_seqno.0, expect_ok("a get", db.get("~~"))?.is_some());
         let expected = format_args!("a write at {} and nothing after it", last + 1);
         let is_last = (written, found) == (last + 1, (last + 1, true));
         ensure(is_last, expected, format_args!("{written}, {found:?}"))?;
-        failing("a close", db.close())
+        expect_ok("a close", db.close())
     }
 
-    fn checkpoints(&mut self, db: &Db, acked: &[AckedOp]) -> Result<(), EarlyEnd> {
+    fn check_checkpoints(&mut self, db: &Db, acked: &[AckedOp]) -> Result<(), EarlyEnd> {
         let violated = |broken| EarlyEnd::Violation(self.cycle, broken);
-        for slot in 0..SLOTS {
-            let dir = self.site.checkpoint(slot);
+        for slot in 0..CHECKPOINT_SLOTS {
+            let dir = self.test_dir.checkpoint(slot);
             let is_made = acked.iter().any(|ack| ack.checkpoint == Some(slot));
-            if !is_made && self.site.is_empty(&dir)? {
+            if !is_made && self.test_dir.is_empty(&dir)? {
                 continue;
             }
-            if !is_made && !self.site.has_current(&dir)? {
-                let again = failing("an unfinished checkpoint made again", db.checkpoint(&dir));
+            if !is_made && !self.test_dir.has_current(&dir)? {
+                let again = expect_ok("an unfinished checkpoint made again", db.checkpoint(&dir));
                 again.map_err(violated)?;
                 self.report.checkpoints_again += 1;
                 continue;
             }
-            let made = failing("a checkpoint", tiny_options().open_read_only(&dir));
-            made.and_then(|made| self.books.judge_checkpoint(&made, slot, acked))
+            let made = expect_ok("a checkpoint", tiny_options().open_read_only(&dir));
+            made.and_then(|made| self.expected.check_checkpoint(&made, slot, acked))
                 .map_err(violated)?;
             self.report.checkpoints += u64::from(is_made);
         }

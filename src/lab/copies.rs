@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::oracle::Broken;
+use super::oracle::Violation;
 use crate::runtime::inline::{InlineRuntime, SplitMix64};
 use crate::runtime::{Priority, Runtime, StepFn, Worker};
 use crate::vfs::Vfs;
@@ -86,7 +86,7 @@ struct World {
 }
 
 /// Runs a history of `steps` steps, which depends only on the seed.
-pub(super) fn play(seed: u64, steps: usize) -> Result<(), Broken> {
+pub(super) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
     let mut random = SplitMix64::new(seed);
     let mut world = World {
         vfs: Arc::new(SimVfs::new()),
@@ -103,28 +103,28 @@ pub(super) fn play(seed: u64, steps: usize) -> Result<(), Broken> {
         made: 0,
     };
     let mut db =
-        world.open(STORE).map_err(|error| Broken::new("a new store", error.to_string()))?;
+        world.open(STORE).map_err(|error| Violation::new("a new store", error.to_string()))?;
     for step in 1..=steps {
-        db = world.step(db).map_err(|fault| {
-            let (expected, found) = match fault {
-                Fault::Wrong(expected, found) => (expected, found),
-                Fault::Failed(error) => ("no error", error.to_string()),
+        db = world.step(db).map_err(|failure| {
+            let (expected, found) = match failure {
+                StepError::Violation(expected, found) => (expected, found),
+                StepError::Engine(error) => ("no error", error.to_string()),
             };
-            Broken::new(expected, format!("{found} (step {step} of the history of copies)"))
+            Violation::new(expected, format!("{found} (step {step} of the history of copies)"))
         })?;
     }
     Ok(())
 }
 
-enum Fault {
+enum StepError {
     /// What was expected, and what was found.
-    Wrong(&'static str, String),
-    Failed(Error),
+    Violation(&'static str, String),
+    Engine(Error),
 }
 
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
-        Fault::Failed(error)
+impl From<Error> for StepError {
+    fn from(error: Error) -> StepError {
+        StepError::Engine(error)
     }
 }
 
@@ -143,7 +143,7 @@ impl World {
         format!("{start}{:04}", self.made)
     }
 
-    fn step(&mut self, mut db: Db) -> Result<Db, Fault> {
+    fn step(&mut self, mut db: Db) -> Result<Db, StepError> {
         let mut is_compacted = false;
         match self.random.below(32) {
             0..=9 => self.write(&db)?,
@@ -221,14 +221,14 @@ impl World {
     }
 
     /// Makes and checks a checkpoint, and returns its files.
-    fn checkpoint(&mut self, db: &Db) -> Result<Files, Fault> {
+    fn checkpoint(&mut self, db: &Db) -> Result<Files, StepError> {
         let dir = self.new_name("checkpoint");
         db.checkpoint(&dir)?;
         let copy = self.options().open_read_only(&dir)?;
         compare("a checkpoint that equals the store", &copy, db)?;
         for token in &self.expired {
             if copy.get(token)?.is_some() {
-                return Err(Fault::Wrong(
+                return Err(StepError::Violation(
                     "an expired key that stays expired",
                     format!("{token} in a checkpoint"),
                 ));
@@ -267,16 +267,16 @@ impl World {
     }
 
     /// Brings a consumer's copy up to date, and checks it.
-    fn poll(&mut self, db: &Db, index: usize) -> Result<(), Fault> {
+    fn poll(&mut self, db: &Db, index: usize) -> Result<(), StepError> {
         db.sync()?;
         let mut consumer = std::mem::take(&mut self.consumers[index]);
         let Consumer { was_replaced, has_lost_wals, has_own_keyspace, .. } = consumer;
         let result = self.catch_up(&mut consumer, db);
         let must_resync = match &result {
-            Err(Fault::Failed(Error::BeginAgain(_))) => was_replaced || has_lost_wals,
-            Err(Fault::Failed(Error::InvalidArgument(_))) => has_own_keyspace,
+            Err(StepError::Engine(Error::BeginAgain(_))) => was_replaced || has_lost_wals,
+            Err(StepError::Engine(Error::InvalidArgument(_))) => has_own_keyspace,
             // S75 allows a wrong copy only if the directory was replaced and WALs were also lost.
-            Err(Fault::Wrong(..)) => was_replaced && has_lost_wals,
+            Err(StepError::Violation(..)) => was_replaced && has_lost_wals,
             _ => false,
         };
         if must_resync {
@@ -291,7 +291,7 @@ impl World {
         Ok(())
     }
 
-    fn catch_up(&mut self, consumer: &mut Consumer, db: &Db) -> Result<(), Fault> {
+    fn catch_up(&mut self, consumer: &mut Consumer, db: &Db) -> Result<(), StepError> {
         let mut feed = match (consumer.feed.take(), consumer.position) {
             (Some(feed), _) => feed,
             (None, Some(position)) => self
@@ -317,12 +317,12 @@ impl World {
     }
 }
 
-fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), Fault> {
-    let (found, wanted) = (contents(copy)?, contents(store)?);
-    if found == wanted {
+fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), StepError> {
+    let (found, original) = (contents(copy)?, contents(store)?);
+    if found == original {
         Ok(())
     } else {
-        Err(Fault::Wrong(expected, format!("{found:?} in place of {wanted:?}")))
+        Err(StepError::Violation(expected, format!("{found:?} in place of {original:?}")))
     }
 }
 
@@ -344,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_copy_is_exact_or_its_consumer_is_told_to_resync() {
-        let failed = |seed| super::play(seed, 120).err().map(|broken| (seed, broken));
+        let failed = |seed| super::run(seed, 120).err().map(|broken| (seed, broken));
         // The four extra seeds each restore a directory in a way that the other seeds miss.
         let seeds = (0..by_tier(10, 300)).chain([376, 594, 736, 1388]);
         assert_eq!(seeds.filter_map(failed).take(5).collect::<Vec<_>>(), []);

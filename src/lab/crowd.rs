@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::campaign::Books;
+use super::campaign::ExpectedState;
 use super::counts::counts;
-use super::oracle::{Broken, failing};
+use super::oracle::{Violation, expect_ok};
 use super::player::DIR;
-use super::protocol::{AckedOp, Heard};
-use super::worker::{WorkPlace, WriterThreads};
-use super::workload::{KEEPER, StreamKind, Streams, WRITERS};
+use super::protocol::{AckedOp, WorkerReport};
+use super::worker::{WorkerContext, WriterThreads};
+use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
 use crate::Options;
 use crate::runtime::Runtime;
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
@@ -36,7 +36,7 @@ const OPERATION_US: u64 = 40;
 const HANG_US: u64 = 30_000_000;
 
 /// Simulate a crash at one in this many disk operations.
-const MOMENTS: u64 = 20;
+const CRASH_INTERVAL: u64 = 20;
 
 counts! {
     /// The totals of all runs.
@@ -56,7 +56,7 @@ counts! {
 }
 
 /// The disk after a crash, and the writes that had returned by then.
-struct LeftByCrash {
+struct CrashImage {
     disk: SimVfs,
     is_kill: bool,
     acked: Vec<AckedOp>,
@@ -65,15 +65,15 @@ struct LeftByCrash {
 /// The messages from the threads, and the simulated crashes.
 #[derive(Default)]
 struct CrowdReport {
-    heard: Heard,
-    crashes: Vec<LeftByCrash>,
+    messages: WorkerReport,
+    crashes: Vec<CrashImage>,
 }
 
 impl CrowdReport {
     /// Simulates a kill and a power failure on copies of the disk. The original disk is unaffected.
     fn crash(&mut self, disk: &SimVfs, plan: &CrashPlan) {
         for (disk, is_kill) in [(disk.crash(plan), false), (disk.kill(), true)] {
-            self.crashes.push(LeftByCrash { disk, is_kill, acked: self.heard.acked.clone() });
+            self.crashes.push(CrashImage { disk, is_kill, acked: self.messages.acked.clone() });
         }
     }
 }
@@ -82,12 +82,12 @@ impl CrowdReport {
 ///
 /// # Errors
 /// The guarantee that was violated.
-pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCounts, Broken> {
+pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCounts, Violation> {
     let sim = SimVfs::new();
     let vfs = FaultVfs::over_sim(sim.clone());
     let options = Options::new().memtable_size(4000).log_size(4096).manifest_size(1000);
     let options = options.vfs(Arc::new(vfs.clone())).runtime(Arc::clone(runtime));
-    let db = failing("opening the store", options.clone().open(DIR))?;
+    let db = expect_ok("opening the store", options.clone().open(DIR))?;
     if !number.is_multiple_of(6) {
         let op = if number.is_multiple_of(2) { OpKind::Write } else { OpKind::Sync };
         let (path_contains, after) = (".wal".to_owned(), number / 2 % 17);
@@ -98,29 +98,31 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let plans: Vec<CrashPlan> = CrashPlan::all(seed ^ number).collect();
     sim.set_observer(Box::new(move |op, disk| {
         slow.sleep_us(OPERATION_US);
-        if op.is_multiple_of(MOMENTS) {
+        if op.is_multiple_of(CRASH_INTERVAL) {
             watching.lock().crash(disk, &plans[op as usize % plans.len()]);
         }
     }));
     let streams = Streams::new(StreamKind::Crowd, seed, number);
-    let hearing = Arc::clone(&report);
-    let place = WorkPlace {
+    let receiver = Arc::clone(&report);
+    let context = WorkerContext {
         db,
         streams,
         runtime: Arc::clone(runtime),
         checkpoints: Vec::new(),
-        say: Box::new(move |said| hearing.lock().heard.hear(said)),
+        send: Box::new(move |message| receiver.lock().messages.record(message)),
     };
     // With the maintenance stream active, fewer writes share an fsync.
-    let hands = 0..if number.is_multiple_of(3) { KEEPER + 1 } else { WRITERS };
-    let threads =
-        failing("a look at the start", WriterThreads::start(place, hands, &[], WRITES, 1))?;
+    let stream_ids = 0..if number.is_multiple_of(3) { MAINTENANCE_STREAM + 1 } else { WRITERS };
+    let threads = expect_ok(
+        "a look at the start",
+        WriterThreads::start(context, stream_ids, &[], WRITES, 1),
+    )?;
     let began = runtime.monotonic_us();
-    while threads.are_at_work() {
+    while threads.are_running() {
         if runtime.monotonic_us() - began > HANG_US {
             // Hanging threads cannot be stopped.
             std::mem::forget(threads);
-            return Err(Broken::new("writers that come to an end", "they wait for ever"));
+            return Err(Violation::new("writers that come to an end", "they wait for ever"));
         }
         runtime.sleep_us(200);
     }
@@ -130,24 +132,24 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     let mut report = std::mem::take(&mut *report.lock());
     report.crash(&sim, &CrashPlan::LOSE_ALL);
     drop(db);
-    let CrowdReport { heard, crashes } = report;
-    if let Some(broken) = heard.broken {
-        return Err(Broken::new("a crowd without complaints", broken));
+    let CrowdReport { messages, crashes } = report;
+    if let Some(broken) = messages.violation {
+        return Err(Violation::new("a crowd without complaints", broken));
     }
-    for LeftByCrash { disk, is_kill, acked } in &crashes {
+    for CrashImage { disk, is_kill, acked } in &crashes {
         let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
-        let mut books = Books::new(streams);
-        let kept = if *is_kill { u64::MAX } else { books.durable(acked) };
-        books.judge(&failing("opening the store afterwards", db)?, acked, kept)?;
+        let mut expected = ExpectedState::new(streams);
+        let kept = if *is_kill { u64::MAX } else { expected.durable(acked) };
+        expected.check_recovered(&expect_ok("opening the store afterwards", db)?, acked, kept)?;
     }
-    let written = heard.acked.iter().filter(|ack| ack.stream < WRITERS);
-    let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_promise());
+    let written = messages.acked.iter().filter(|ack| ack.stream < WRITERS);
+    let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_durable());
     Ok(CrowdCounts {
         runs: 1,
         acknowledged: written.count() as u64,
-        failed: heard.errors.len() as u64,
+        failed: messages.errors.len() as u64,
         shared: (synced.count() as u64).saturating_sub(syncs),
-        snapshots: heard.looked,
+        snapshots: messages.snapshots_checked,
     })
 }
 
@@ -159,7 +161,7 @@ mod tests {
     /// Over a few runs, writers share fsyncs, some writes fail, and all guarantees hold.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-    fn a_crowd_is_promised_what_one_is() {
+    fn concurrent_writers_get_the_same_guarantees_as_one() {
         let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
         let mut all = CrowdCounts::default();
         for number in 0..12 {

@@ -4,15 +4,15 @@ use crate::runtime::inline::SplitMix64;
 
 /// A deterministic random number generator.
 #[derive(Clone, Debug)]
-pub struct SeededDice(pub(super) SplitMix64);
+pub struct SeededRng(pub(super) SplitMix64);
 
-impl SeededDice {
+impl SeededRng {
     /// The `stream`th independent stream for this seed.
     #[must_use]
-    pub fn new(seed: u64, stream: u64) -> SeededDice {
+    pub fn new(seed: u64, stream: u64) -> SeededRng {
         let mut numbers = SplitMix64::new(seed ^ stream.wrapping_mul(0xd134_2543_de82_ef95));
         numbers.next_u64();
-        SeededDice(numbers)
+        SeededRng(numbers)
     }
 
     /// A number below `bound`, which must not be 0.

@@ -100,7 +100,11 @@ pub const FAILPOINTS: &[&str] = &[
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] for an unknown failpoint, which would otherwise silently never fire.
-pub fn armed(text: &str, vfs: Arc<dyn Vfs>, closing: &Arc<AtomicBool>) -> Result<Arc<dyn Vfs>> {
+pub fn with_failpoint(
+    text: &str,
+    vfs: Arc<dyn Vfs>,
+    closing: &Arc<AtomicBool>,
+) -> Result<Arc<dyn Vfs>> {
     let (name, visit) = text.split_once(':').unwrap_or((text, "1"));
     let (true, Ok(visit)) = (FAILPOINTS.contains(&name), visit.parse::<u64>()) else {
         return Err(Error::InvalidArgument(format!("there is no failpoint \"{text}\"")));
@@ -175,7 +179,7 @@ mod tests {
 
     use parking_lot::Mutex;
 
-    use super::super::worker::{Duty, tests::said_by};
+    use super::super::worker::{WorkerConfig, tests::collect_messages};
     use super::*;
     use crate::vfs::os::OsVfs;
 
@@ -191,8 +195,8 @@ mod tests {
             seen_too.lock().extend(name_of(op, path, &closing_too));
             Ok(())
         }));
-        let duty = Duty { vfs, closing, ..Duty::new(home.path()) };
-        said_by(&duty, 300_000);
+        let config = WorkerConfig { vfs, closing, ..WorkerConfig::new(home.path()) };
+        collect_messages(&config, 300_000);
         let seen = seen.lock();
         let unknown = seen.iter().filter(|name| !FAILPOINTS.contains(&name.as_str()));
         assert_eq!(unknown.collect::<Vec<_>>(), [] as [&String; 0]);

@@ -6,12 +6,12 @@
 //! - a failed append or fsync poisons the handle, and only that batch has an unknown outcome;
 //! - after a subsequent kill or power failure, the store opens and holds all guaranteed data.
 
-use super::artifact::{Artifact, Trial};
+use super::artifact::{Artifact, FaultScenario};
 use super::counts::counts;
-use super::damage::{is_log, used};
-use super::dice::SeededDice;
-use super::history::{HistoryStep, KeyChange, Setup};
-use super::oracle::{Broken, Oracle, ensure, get_past_errors, guarded, scan_to_error};
+use super::damage::{is_log, used_len};
+use super::dice::SeededRng;
+use super::history::{HistoryStep, KeyChange, TestCase};
+use super::oracle::{Oracle, Violation, catch_panic, ensure, get_past_errors, scan_to_error};
 use super::player::{DIR, StoreFiles, compact, durability, store_files, write_batch};
 use super::power::{self, PowerCounts};
 use crate::format::header::HEADER_SIZE;
@@ -84,17 +84,17 @@ counts! {
 /// # Errors
 /// The first violation.
 pub fn sweep(
-    setup: &Setup,
+    setup: &TestCase,
     (op, path): (OpKind, &str),
     (times, error): (Times, FaultError),
 ) -> Result<FaultCounts, Box<Artifact>> {
     let mut all = FaultCounts::default();
     for after in 0.. {
         let fault = Fault { op, path_contains: path.to_owned(), after, times, error };
-        match guarded(|| run(setup, &fault), |broken| broken) {
+        match catch_panic(|| run(setup, &fault), |broken| broken) {
             Ok(counts) if counts.injected == 0 => break,
             Ok(counts) => all += counts,
-            Err(broken) => return Err(Trial::Faults { fault }.failed(setup, broken)),
+            Err(broken) => return Err(FaultScenario::Faults { fault }.failed(setup, broken)),
         }
     }
     Ok(all)
@@ -104,10 +104,10 @@ pub fn sweep(
 ///
 /// # Errors
 /// The first violation.
-pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
-    let mut run = FaultyRun { hears_everything: true, ..FaultyRun::new(setup) };
+pub fn run(setup: &TestCase, fault: &Fault) -> Result<FaultCounts, Violation> {
+    let mut run = FaultyRun { disables_wal_retention: true, ..FaultyRun::new(setup) };
     run.vfs.add(fault.clone());
-    run.play()?;
+    run.run_history()?;
     let mut counts = run.counts;
     counts.injected = run.vfs.injected();
     if counts.injected > 0 {
@@ -116,10 +116,10 @@ pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
         counts.silent = u64::from(counts.told == 0);
         counts.unnoticed = u64::from(counts.told == 0 && !run.was_unclean);
         counts.poisoned = counts.poisoned.min(1);
-        let is_hidden = counts.unnoticed > 0 && must_be_told(fault);
+        let is_hidden = counts.unnoticed > 0 && must_be_reported(fault);
         ensure(!is_hidden, "an error", "silence about a fault in the log")?;
     }
-    run.check_what_is_left([CrashPlan::LOSE_ALL])?;
+    run.check_after_crashes([CrashPlan::LOSE_ALL])?;
     Ok(counts)
 }
 
@@ -127,17 +127,17 @@ pub fn run(setup: &Setup, fault: &Fault) -> Result<FaultCounts, Broken> {
 ///
 /// # Errors
 /// The first violation.
-pub fn run_at_random(setup: &Setup) -> Result<u64, Broken> {
-    let (mut run, mut dice) = (FaultyRun::new(setup), SeededDice::new(setup.seed, 0xabcd));
+pub fn run_at_random(setup: &TestCase) -> Result<u64, Violation> {
+    let (mut run, mut rng) = (FaultyRun::new(setup), SeededRng::new(setup.seed, 0xabcd));
     run.open()?;
     for step in &setup.steps {
-        if dice.below(8) == 0 {
-            let (op, path) = dice.one_of(PLACES);
-            let (times, error) = dice.one_of(&WAYS);
-            let after = dice.below(4);
+        if rng.below(8) == 0 {
+            let (op, path) = rng.one_of(PLACES);
+            let (times, error) = rng.one_of(&WAYS);
+            let after = rng.below(4);
             run.vfs.add(Fault { op, path_contains: path.to_owned(), after, times, error });
         }
-        if dice.below(6) == 0 {
+        if rng.below(6) == 0 {
             run.vfs.clear();
         }
         if run.db.is_none() && !run.open()? {
@@ -146,21 +146,21 @@ pub fn run_at_random(setup: &Setup) -> Result<u64, Broken> {
         }
         run.step(step)?;
     }
-    run.check_what_is_left(CrashPlan::all(setup.seed).step_by(5))?;
+    run.check_after_crashes(CrashPlan::all(setup.seed).step_by(5))?;
     Ok(run.counts.told)
 }
 
 /// Whether the store must report a fault. Failed writes and fsyncs of the WAL must be reported. The
 /// exception is a write to a full disk, because it may be only a sync mark, and then no data is
 /// lost.
-fn must_be_told(fault: &Fault) -> bool {
+fn must_be_reported(fault: &Fault) -> bool {
     let is_refusal = (fault.op, fault.error) == (OpKind::Write, FaultError::Enospc);
     let is_lost = matches!(fault.op, OpKind::Write | OpKind::Sync) && !is_refusal;
     fault.path_contains == ".wal" && is_lost
 }
 
 struct FaultyRun<'s> {
-    setup: &'s Setup,
+    setup: &'s TestCase,
     sim: SimVfs,
     vfs: FaultVfs,
     runtime: InlineRuntime,
@@ -173,15 +173,15 @@ struct FaultyRun<'s> {
     logs: StoreFiles,
     /// Whether the next open must report an unclean shutdown, because the previous handle had a
     /// failure.
-    unclean_due: bool,
+    expects_unclean: bool,
     was_unclean: bool,
     /// Disables WAL retention. Otherwise the store could silently recover from a full disk by
     /// deleting retained WALs.
-    hears_everything: bool,
+    disables_wal_retention: bool,
 }
 
 impl<'s> FaultyRun<'s> {
-    fn new(setup: &'s Setup) -> FaultyRun<'s> {
+    fn new(setup: &'s TestCase) -> FaultyRun<'s> {
         let sim = SimVfs::new();
         let vfs = FaultVfs::over_sim(sim.clone());
         FaultyRun {
@@ -195,14 +195,14 @@ impl<'s> FaultyRun<'s> {
             checkpoints: 0,
             counts: FaultCounts::default(),
             logs: StoreFiles::new(),
-            unclean_due: false,
+            expects_unclean: false,
             was_unclean: false,
-            hears_everything: false,
+            disables_wal_retention: false,
         }
     }
 
     /// Runs the history. Stops early if the store cannot be opened.
-    fn play(&mut self) -> Result<(), Broken> {
+    fn run_history(&mut self) -> Result<(), Violation> {
         for step in self.setup.steps.iter().chain([&HistoryStep::Reopen]) {
             if self.db.is_none() && !self.open()? {
                 return Ok(());
@@ -215,20 +215,20 @@ impl<'s> FaultyRun<'s> {
     }
 
     /// Opens the store and records its state; false if it cannot be opened.
-    fn open(&mut self) -> Result<bool, Broken> {
+    fn open(&mut self) -> Result<bool, Violation> {
         let mut options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
-        if self.hears_everything {
+        if self.disables_wal_retention {
             options = options.old_logs_size(0);
         }
         let db = match options.open(DIR) {
             Ok(db) => db,
-            Err(error) => return self.io(&error).map(|()| false),
+            Err(error) => return self.expect_io_error(&error).map(|()| false),
         };
         let is_clean = db.recovery().clean;
         self.was_unclean |= !is_clean;
         let found = "the mark of a close after a failure";
-        ensure(!(self.unclean_due && is_clean), "an unclean end", found)?;
-        self.unclean_due = false;
+        ensure(!(self.expects_unclean && is_clean), "an unclean end", found)?;
+        self.expects_unclean = false;
         self.logs = self.logs();
         let kept = db.recovery().last_seqno.0;
         let oracle = &mut self.oracle;
@@ -236,7 +236,7 @@ impl<'s> FaultyRun<'s> {
         let Some(batches) = (acknowledged..=oracle.issued()).find(|&it| oracle.ops(it) == kept)
         else {
             let due = oracle.ops(acknowledged);
-            return Err(Broken::new(format!("{due} operations at least"), format!("{kept}")));
+            return Err(Violation::new(format!("{due} operations at least"), format!("{kept}")));
         };
         oracle.keep_first(batches);
         if !is_clean {
@@ -246,11 +246,11 @@ impl<'s> FaultyRun<'s> {
         Ok(true)
     }
 
-    fn db(&self) -> Result<&Db, Broken> {
-        self.db.as_ref().ok_or_else(|| Broken::new("an open store", "none"))
+    fn db(&self) -> Result<&Db, Violation> {
+        self.db.as_ref().ok_or_else(|| Violation::new("an open store", "none"))
     }
 
-    fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
+    fn step(&mut self, step: &HistoryStep) -> Result<(), Violation> {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             // Ingests have a separate fault test, so write a plain batch here.
@@ -278,7 +278,7 @@ impl<'s> FaultyRun<'s> {
                 self.read()?;
                 self.snapshots.clear();
                 let failed = self.is_poisoned()? || self.has_failed_job()?;
-                self.unclean_due = failed && self.has_written();
+                self.expects_unclean = failed && self.has_written();
                 self.db = None;
             }
             HistoryStep::Checkpoint => {
@@ -291,7 +291,7 @@ impl<'s> FaultyRun<'s> {
     }
 
     /// An empty write touches no file, and reveals a poisoned handle.
-    fn is_poisoned(&self) -> Result<bool, Broken> {
+    fn is_poisoned(&self) -> Result<bool, Violation> {
         let nothing = self.db()?.write(WriteBatch::new(), Durability::Buffered);
         Ok(matches!(nothing, Err(Error::Poisoned(_))))
     }
@@ -307,17 +307,17 @@ impl<'s> FaultyRun<'s> {
     fn logs(&self) -> StoreFiles {
         let mut files = store_files(&self.sim);
         files.retain(|path, _| path.starts_with(DIR) && is_log(path));
-        files.values_mut().for_each(|bytes| bytes.truncate(used(bytes)));
+        files.values_mut().for_each(|bytes| bytes.truncate(used_len(bytes)));
         files.retain(|_, bytes| bytes.len() > HEADER_SIZE);
         files
     }
 
     /// Whether a background job has failed. That also makes the next open run a full recovery.
-    fn has_failed_job(&self) -> Result<bool, Broken> {
+    fn has_failed_job(&self) -> Result<bool, Violation> {
         Ok(self.db()?.stats().background_errors > 0)
     }
 
-    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
+    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -334,12 +334,12 @@ impl<'s> FaultyRun<'s> {
         };
         match self.db()?.write(batch, durability(sync)) {
             Ok(_) if was_poisoned => {
-                Err(Broken::new("a refusal", "a write that was acknowledged after a failure"))
+                Err(Violation::new("a refusal", "a write that was acknowledged after a failure"))
             }
             Ok(seqno) => self.oracle.acknowledge_at(seqno, sync),
             Err(error) if was_poisoned => self.may_fail(Err(error)),
             Err(error) => {
-                self.io(&error)?;
+                self.expect_io_error(&error)?;
                 if self.is_poisoned()? {
                     self.counts.poisoned += 1;
                 } else {
@@ -351,14 +351,14 @@ impl<'s> FaultyRun<'s> {
     }
 
     /// Checks the result of a call that, on success, makes all acknowledged writes durable.
-    fn durable_if(&mut self, result: Result<()>) -> Result<(), Broken> {
+    fn durable_if(&mut self, result: Result<()>) -> Result<(), Violation> {
         if result.is_ok() {
             self.oracle.all_durable();
         }
         self.may_fail(result)
     }
 
-    fn close(&mut self) -> Result<(), Broken> {
+    fn close(&mut self) -> Result<(), Violation> {
         self.read()?;
         for (snapshot, batches) in std::mem::take(&mut self.snapshots) {
             self.read_snapshot(&snapshot, batches)?;
@@ -366,44 +366,44 @@ impl<'s> FaultyRun<'s> {
         let has_failed_job = self.has_failed_job()?;
         let Some(db) = self.db.take() else { return Ok(()) };
         let result = db.close();
-        self.unclean_due = (result.is_err() || has_failed_job) && self.has_written();
+        self.expects_unclean = (result.is_err() || has_failed_job) && self.has_written();
         self.durable_if(result)
     }
 
-    fn read(&mut self) -> Result<(), Broken> {
+    fn read(&mut self) -> Result<(), Violation> {
         self.read_snapshot(&self.db()?.snapshot(), self.oracle.acknowledged())
     }
 
     /// Reads a snapshot with gets and a scan. Each read must be correct or return an I/O error.
-    fn read_snapshot(&mut self, snapshot: &Snapshot, batches: usize) -> Result<(), Broken> {
-        let due = self.oracle.content(batches);
-        let mut failures = get_past_errors(snapshot, due.keys(), &due)?;
-        failures.extend(scan_to_error(snapshot.everything(), due.iter(), "a scan")?);
-        failures.iter().try_for_each(|error| self.io(error))
+    fn read_snapshot(&mut self, snapshot: &Snapshot, batches: usize) -> Result<(), Violation> {
+        let expected = self.oracle.content(batches);
+        let mut failures = get_past_errors(snapshot, expected.keys(), &expected)?;
+        failures.extend(scan_to_error(snapshot.everything(), expected.iter(), "a scan")?);
+        failures.iter().try_for_each(|error| self.expect_io_error(error))
     }
 
     /// Counts a reported error, and checks that it is an I/O error.
-    fn io(&mut self, error: &Error) -> Result<(), Broken> {
+    fn expect_io_error(&mut self, error: &Error) -> Result<(), Violation> {
         self.counts.told += 1;
         ensure(matches!(error, Error::Io { .. }), "the system's error", error)
     }
 
     /// Checks that the result is success, an I/O error, or `Poisoned` after an injected fault.
-    fn may_fail(&mut self, result: Result<()>) -> Result<(), Broken> {
+    fn may_fail(&mut self, result: Result<()>) -> Result<(), Violation> {
         match result {
             Ok(()) => {}
             Err(Error::Poisoned(_)) if self.vfs.injected() > 0 => self.counts.told += 1,
-            Err(error) => self.io(&error)?,
+            Err(error) => self.expect_io_error(&error)?,
         }
         Ok(())
     }
 
     /// Simulates a kill and each power failure in `plans`. Checks that the store then opens and
     /// holds all guaranteed data.
-    fn check_what_is_left(
+    fn check_after_crashes(
         &mut self,
         plans: impl IntoIterator<Item = CrashPlan>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let killed = self.sim.kill();
         let lost: Vec<SimVfs> = plans.into_iter().map(|plan| self.sim.crash(&plan)).collect();
         self.snapshots.clear();
@@ -426,10 +426,10 @@ mod tests {
     /// Injects every kind of fault at every location in a few histories. Errors, poisoned handles
     /// and unknown outcomes must all occur.
     #[test]
-    fn the_answers_to_faults_are_right() {
+    fn injected_faults_are_handled_correctly() {
         let mut all = FaultCounts::default();
         for seed in 0..by_tier(1, 2) {
-            let setup = Setup::seeded(seed);
+            let setup = TestCase::seeded(seed);
             for place in PLACES {
                 for way in WAYS.into_iter().take(by_tier(1, WAYS.len())) {
                     match sweep(&setup, *place, way) {
@@ -458,8 +458,8 @@ mod tests {
         let (count, mut errors) = (seeds.unwrap_or(by_tier(6, 400)), 0);
         for seed in 0..count {
             // Two histories in one, to leave time for several faults.
-            let mut setup = Setup::seeded(seed);
-            setup.steps.extend(Setup::seeded(seed + count).steps);
+            let mut setup = TestCase::seeded(seed);
+            setup.steps.extend(TestCase::seeded(seed + count).steps);
             errors += run_at_random(&setup).unwrap_or_else(|broken| panic!("{seed}: {broken:?}"));
         }
         assert!(errors > count / 2, "{errors} errors");

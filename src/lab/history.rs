@@ -5,24 +5,24 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::dice::SeededDice;
+use super::dice::SeededRng;
 use crate::{Clock, Compression, Keyspace, Options, Strategy};
 
 /// A store's thresholds, and the steps performed on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Setup {
+pub struct TestCase {
     /// Determines the ids of files, the order of background work, and the crash plans.
     pub seed: u64,
     /// The thresholds.
     #[serde(flatten)]
-    pub shape: Shape,
+    pub shape: Thresholds,
     /// The steps, in order. The store is opened before and closed afterwards.
     pub steps: Vec<HistoryStep>,
 }
 
 /// Thresholds, all small enough for every kind of background work to happen within a few steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shape {
+pub struct Thresholds {
     /// 0 hybrid, 1 leveled, 2 size-tiered, 3 FIFO with a limit of one kilobyte.
     pub strategy: u8,
     /// [`Options::memtable_size`].
@@ -37,9 +37,9 @@ pub struct Shape {
     pub compressed: bool,
 }
 
-impl Default for Shape {
-    fn default() -> Shape {
-        Shape {
+impl Default for Thresholds {
+    fn default() -> Thresholds {
+        Thresholds {
             strategy: 0,
             memtable_size: 1500,
             table_size: 600,
@@ -53,20 +53,27 @@ impl Default for Shape {
 /// A threshold that no history reaches.
 pub(super) const LARGE: u64 = 1 << 20;
 
-impl Shape {
+impl Thresholds {
     /// Draws a random strategy other than FIFO, one size from each list, and whether to compress.
-    pub(super) fn drawn(
-        dice: &mut SeededDice,
+    pub(super) fn random(
+        rng: &mut SeededRng,
         memtable: &[u64],
         table: &[u64],
         manifest: &[u64],
-    ) -> Shape {
-        let strategy = dice.below(3) as u8;
+    ) -> Thresholds {
+        let strategy = rng.below(3) as u8;
         // A list with only one size consumes no random number.
-        let size = |all: &[u64]| if let [only] = all { *only } else { dice.one_of(all) };
+        let size = |all: &[u64]| if let [only] = all { *only } else { rng.one_of(all) };
         let [memtable_size, table_size, manifest_size] = [memtable, table, manifest].map(size);
-        let compressed = dice.below(2) == 0;
-        Shape { strategy, memtable_size, table_size, manifest_size, compressed, ..Shape::default() }
+        let compressed = rng.below(2) == 0;
+        Thresholds {
+            strategy,
+            memtable_size,
+            table_size,
+            manifest_size,
+            compressed,
+            ..Thresholds::default()
+        }
     }
 
     /// Options with these thresholds.
@@ -287,52 +294,57 @@ impl HistoryStep {
     }
 }
 
-impl Setup {
+impl TestCase {
     /// Generates a general-purpose history of 6 to 25 steps: writes, syncs, background work,
     /// snapshots, checkpoints and restarts.
     #[must_use]
-    pub fn seeded(seed: u64) -> Setup {
-        let mut dice = SeededDice::new(seed, 0x1157);
-        let shape =
-            Shape::drawn(&mut dice, &[1000, 1500, 4000], &[1, 600, 32 << 20], &[500, 700, 4000]);
-        let length = 6 + dice.below(20);
-        Setup { seed, shape, steps: (0..length).map(|_| seeded_step(&mut dice)).collect() }
+    pub fn seeded(seed: u64) -> TestCase {
+        let mut rng = SeededRng::new(seed, 0x1157);
+        let shape = Thresholds::random(
+            &mut rng,
+            &[1000, 1500, 4000],
+            &[1, 600, 32 << 20],
+            &[500, 700, 4000],
+        );
+        let length = 6 + rng.below(20);
+        TestCase { seed, shape, steps: (0..length).map(|_| seeded_step(&mut rng)).collect() }
     }
 
     /// Generates a history of 20 to 59 steps that tests which versions a compaction may drop. It
     /// has few keys, many versions with snapshots between them, many SSTables, and partial
     /// compactions.
     #[must_use]
-    pub fn layered(seed: u64) -> Setup {
-        let mut dice = SeededDice::new(seed, 0x1a7e);
-        let shape = Shape::drawn(&mut dice, &[LARGE], &[1, 600], &[LARGE]);
-        let length = 20 + dice.below(40);
-        Setup { seed, shape, steps: (0..length).map(|_| layered_step(&mut dice)).collect() }
+    pub fn layered(seed: u64) -> TestCase {
+        let mut rng = SeededRng::new(seed, 0x1a7e);
+        let shape = Thresholds::random(&mut rng, &[LARGE], &[1, 600], &[LARGE]);
+        let length = 20 + rng.below(40);
+        TestCase { seed, shape, steps: (0..length).map(|_| layered_step(&mut rng)).collect() }
     }
 
     /// A seeded history of 10 to 39 steps in which keys are deleted, rewritten, compacted and
     /// ingested, while snapshots and iterators hold on to obsolete versions.
     #[must_use]
-    pub fn churning(seed: u64) -> Setup {
-        let mut dice = SeededDice::new(seed, 0xc4a2);
+    pub fn churning(seed: u64) -> TestCase {
+        let mut rng = SeededRng::new(seed, 0xc4a2);
         let shape =
-            Shape::drawn(&mut dice, &[700, 1500, LARGE], &[1, 200, 600], &[500, 2000, LARGE]);
-        let length = 10 + dice.below(30);
-        Setup { seed, shape, steps: (0..length).map(|_| churning_step(&mut dice)).collect() }
+            Thresholds::random(&mut rng, &[700, 1500, LARGE], &[1, 200, 600], &[500, 2000, LARGE]);
+        let length = 10 + rng.below(30);
+        TestCase { seed, shape, steps: (0..length).map(|_| churning_step(&mut rng)).collect() }
     }
 
     /// Generates a history of 30 to 89 steps that mixes all store operations with the inspection
     /// tools. With an odd seed, some steps run on several threads. With an even seed, the run is
     /// deterministic.
     #[must_use]
-    pub fn mixed(seed: u64) -> Setup {
-        let mut dice = SeededDice::new(seed, 0x313d);
+    pub fn mixed(seed: u64) -> TestCase {
+        let mut rng = SeededRng::new(seed, 0x313d);
         let memtable = [700, 1500, 4000, LARGE];
-        let shape = Shape::drawn(&mut dice, &memtable, &[1, 600, 32 << 20], &[500, 4000, LARGE]);
-        let length = 30 + dice.below(60);
-        let mut steps: Vec<_> = (0..length).map(|_| mixed_step(&mut dice, seed % 2 == 1)).collect();
+        let shape =
+            Thresholds::random(&mut rng, &memtable, &[1, 600, 32 << 20], &[500, 4000, LARGE]);
+        let length = 30 + rng.below(60);
+        let mut steps: Vec<_> = (0..length).map(|_| mixed_step(&mut rng, seed % 2 == 1)).collect();
         steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
-        Setup { seed, shape, steps }
+        TestCase { seed, shape, steps }
     }
 
     /// The number of histories with exactly `length` steps of [`ALPHABET`].
@@ -343,13 +355,13 @@ impl Setup {
 
     /// The `index`th history with exactly `length` steps.
     #[must_use]
-    pub fn exhaustive(length: u32, mut index: u64, sync: bool) -> Setup {
+    pub fn exhaustive(length: u32, mut index: u64, sync: bool) -> TestCase {
         let mut steps = Vec::new();
         for _ in 0..length {
-            steps.push(letter((index % ALPHABET as u64) as usize, sync));
+            steps.push(exhaustive_step((index % ALPHABET as u64) as usize, sync));
             index /= ALPHABET as u64;
         }
-        Setup { seed: 1, shape: Shape::default(), steps }
+        TestCase { seed: 1, shape: Thresholds::default(), steps }
     }
 }
 
@@ -357,7 +369,7 @@ impl Setup {
 /// compact, snapshot and reopen.
 pub const ALPHABET: usize = 8;
 
-fn letter(index: usize, sync: bool) -> HistoryStep {
+fn exhaustive_step(index: usize, sync: bool) -> HistoryStep {
     let batch = [("b", Some(900)), ("a", None), ("c", Some(20))];
     match index {
         0 => HistoryStep::put("a", 700, sync),
@@ -376,135 +388,138 @@ fn letter(index: usize, sync: bool) -> HistoryStep {
 
 /// Picks a random keyspace, and returns a function that maps numbers to keys in it. Number 0 is the
 /// empty key.
-fn drawn_names(dice: &mut SeededDice) -> impl Fn(u64) -> String + use<> {
-    let keyspace = dice.one_of(&["", "", "", "\u{100}"]);
+fn random_key_namer(rng: &mut SeededRng) -> impl Fn(u64) -> String + use<> {
+    let keyspace = rng.one_of(&["", "", "", "\u{100}"]);
     move |key| if key == 0 { keyspace.to_owned() } else { format!("{keyspace}k{key}") }
 }
 
 /// Generates a change to one of `keys` keys. With probability `values / all` it is a put of one of
 /// the `sizes`, sometimes with a TTL. Otherwise it is a delete, or advances the store's time.
-pub(super) fn drawn_change(
-    dice: &mut SeededDice,
+pub(super) fn random_change(
+    rng: &mut SeededRng,
     keys: u64,
     (values, all): (u64, u64),
     sizes: &[u64],
 ) -> KeyChange {
-    let (name, key) = (drawn_names(dice), dice.below(keys));
-    if dice.below(all) >= all - values {
-        let change = KeyChange::new(name(key), Some(dice.one_of(sizes)));
-        let ms = (dice.below(5) == 0).then(|| dice.below(6));
+    let (name, key) = (random_key_namer(rng), rng.below(keys));
+    if rng.below(all) >= all - values {
+        let change = KeyChange::new(name(key), Some(rng.one_of(sizes)));
+        let ms = (rng.below(5) == 0).then(|| rng.below(6));
         return KeyChange { ms, ..change };
     }
-    if dice.below(4) == 0 {
-        return KeyChange::time(1 + dice.below(3));
+    if rng.below(4) == 0 {
+        return KeyChange::time(1 + rng.below(3));
     }
     // A delete of the key, or with equal chance of a range that starts there.
-    match dice.below(2) {
+    match rng.below(2) {
         0 => KeyChange::new(name(key), None),
-        _ => KeyChange::delete_range(name(key), name(key + 1 + dice.below(keys - key))),
+        _ => KeyChange::delete_range(name(key), name(key + 1 + rng.below(keys - key))),
     }
 }
 
-fn seeded_step(dice: &mut SeededDice) -> HistoryStep {
-    match dice.below(24) {
+fn seeded_step(rng: &mut SeededRng) -> HistoryStep {
+    match rng.below(24) {
         0 => HistoryStep::Sync,
         1 => HistoryStep::Flush,
         2 => HistoryStep::Background,
         3 => HistoryStep::Reopen,
         4 => HistoryStep::Drop,
         5 => HistoryStep::Kill,
-        6 | 7 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        6 | 7 => HistoryStep::BackgroundStep { worker: rng.below(2) as u8 },
         8 => HistoryStep::COMPACT_ALL,
         9 => HistoryStep::Snapshot,
         10 => HistoryStep::Release,
         11 => HistoryStep::Checkpoint,
         _ => {
-            let count = 1 + dice.below(3);
-            let change = |_| drawn_change(dice, 6, (3, 4), &[3, 40, 400, 1600, 6000]);
+            let count = 1 + rng.below(3);
+            let change = |_| random_change(rng, 6, (3, 4), &[3, 40, 400, 1600, 6000]);
             let changes = (0..count).map(change).collect();
-            HistoryStep::Write { changes, sync: dice.below(3) == 0 }
+            HistoryStep::Write { changes, sync: rng.below(3) == 0 }
         }
     }
 }
 
-fn churning_step(dice: &mut SeededDice) -> HistoryStep {
-    let some = |dice: &mut SeededDice, most: u64| -> Vec<KeyChange> {
-        (0..1 + most).map(|_| drawn_change(dice, 8, (3, 5), &[3, 40, 300])).collect()
+fn churning_step(rng: &mut SeededRng) -> HistoryStep {
+    let some = |rng: &mut SeededRng, most: u64| -> Vec<KeyChange> {
+        (0..1 + most).map(|_| random_change(rng, 8, (3, 5), &[3, 40, 300])).collect()
     };
-    match dice.below(28) {
+    match rng.below(28) {
         0..=3 => HistoryStep::Flush,
         4 | 5 => HistoryStep::COMPACT_ALL,
         6 | 7 => HistoryStep::Background,
-        8..=10 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        8..=10 => HistoryStep::BackgroundStep { worker: rng.below(2) as u8 },
         11 | 12 => HistoryStep::Snapshot,
         13 => HistoryStep::Release,
-        14 => dice.one_of(&[HistoryStep::Reopen, HistoryStep::Drop]),
+        14 => rng.one_of(&[HistoryStep::Reopen, HistoryStep::Drop]),
         15 => HistoryStep::Kill,
         16 | 17 => {
-            let most = dice.below(5);
-            let changes = some(dice, most);
-            let meanwhile = if dice.below(2) == 0 { some(dice, 1) } else { Vec::new() };
+            let most = rng.below(5);
+            let changes = some(rng, most);
+            let meanwhile = if rng.below(2) == 0 { some(rng, 1) } else { Vec::new() };
             HistoryStep::Ingest { changes, meanwhile }
         }
         _ => {
-            let most = dice.below(3);
-            HistoryStep::Write { changes: some(dice, most), sync: dice.below(2) == 0 }
+            let most = rng.below(3);
+            HistoryStep::Write { changes: some(rng, most), sync: rng.below(2) == 0 }
         }
     }
 }
 
-fn mixed_step(dice: &mut SeededDice, in_threads: bool) -> HistoryStep {
-    match dice.below(60) {
+fn mixed_step(rng: &mut SeededRng, in_threads: bool) -> HistoryStep {
+    match rng.below(60) {
         0 | 1 => HistoryStep::Checkpoint,
         2 | 3 => HistoryStep::Refresh,
-        4 => HistoryStep::Settle { held: dice.below(2) == 0 },
+        4 => HistoryStep::Settle { held: rng.below(2) == 0 },
         5..=7 => HistoryStep::Inspect,
         8..=12 => HistoryStep::Iterate,
         13 => HistoryStep::Sync,
         14..=16 => {
-            let key = dice.below(9);
-            let [from, to] =
-                [key, key + 1 + dice.below(9 - key)].map(|key| Some(format!("k{key}")));
+            let key = rng.below(9);
+            let [from, to] = [key, key + 1 + rng.below(9 - key)].map(|key| Some(format!("k{key}")));
             HistoryStep::Compact { from, to }
         }
         17 | 18 if in_threads => {
-            let length = 5 + dice.below(30);
+            let length = 5 + rng.below(30);
             let mut threads: Vec<Vec<_>> =
-                (0..3).map(|_| (0..length).map(|_| mixed_step(dice, false)).collect()).collect();
-            if dice.below(2) == 0 {
+                (0..3).map(|_| (0..length).map(|_| mixed_step(rng, false)).collect()).collect();
+            if rng.below(2) == 0 {
                 // Add a thread that repeats the same range deletes throughout.
-                threads.push(vec![drawn_range_deletes(dice); 2 * length as usize]);
+                threads.push(vec![random_range_deletes(rng); 2 * length as usize]);
             }
             HistoryStep::Together { threads }
         }
-        19..=22 => drawn_range_deletes(dice),
-        _ => churning_step(dice),
+        19..=22 => random_range_deletes(rng),
+        _ => churning_step(rng),
     }
 }
 
-fn drawn_range_deletes(dice: &mut SeededDice) -> HistoryStep {
-    let (name, count) = (drawn_names(dice), 1 + dice.below(2));
+fn random_range_deletes(rng: &mut SeededRng) -> HistoryStep {
+    let (name, count) = (random_key_namer(rng), 1 + rng.below(2));
     let range = |_| {
-        let key = dice.below(8);
-        KeyChange::delete_range(name(key), name(key + 1 + dice.below(9 - key)))
+        let key = rng.below(8);
+        KeyChange::delete_range(name(key), name(key + 1 + rng.below(9 - key)))
     };
     HistoryStep::Write { changes: (0..count).map(range).collect(), sync: false }
 }
 
-fn layered_step(dice: &mut SeededDice) -> HistoryStep {
-    match dice.below(24) {
+fn layered_step(rng: &mut SeededRng) -> HistoryStep {
+    match rng.below(24) {
         0..=6 => HistoryStep::Flush,
         7..=9 => HistoryStep::Snapshot,
         10 => HistoryStep::Release,
         11 => HistoryStep::COMPACT_ALL,
         12 | 13 => HistoryStep::Background,
-        14 => HistoryStep::BackgroundStep { worker: dice.below(2) as u8 },
+        14 => HistoryStep::BackgroundStep { worker: rng.below(2) as u8 },
         _ => {
-            let change = drawn_change(dice, 3, (2, 3), &[3, 40]);
-            HistoryStep::Write { changes: vec![change], sync: dice.below(8) == 0 }
+            let change = random_change(rng, 3, (2, 3), &[3, 40]);
+            HistoryStep::Write { changes: vec![change], sync: rng.below(8) == 0 }
         }
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{TestCase as Setup, Thresholds as Shape};
 
 #[cfg(test)]
 mod tests {
@@ -512,14 +527,14 @@ mod tests {
 
     /// Every kind of step that campaigns generate, and keys with any bytes, survive a round trip through JSON.
     #[test]
-    fn a_setup_goes_through_json() {
+    fn a_test_case_round_trips_through_json() {
         let mut kinds = std::collections::HashSet::new();
-        let draw = [Setup::seeded, Setup::churning, Setup::layered, Setup::mixed];
+        let draw = [TestCase::seeded, TestCase::churning, TestCase::layered, TestCase::mixed];
         for (seed, draw) in (0..300).flat_map(|seed| draw.map(|draw| (seed, draw))) {
             let setup = draw(seed);
             let json = serde_json::json!(setup);
             kinds.extend(setup.steps.iter().map(std::mem::discriminant));
-            assert_eq!(serde_json::from_value::<Setup>(json).unwrap(), setup);
+            assert_eq!(serde_json::from_value::<TestCase>(json).unwrap(), setup);
         }
         assert_eq!(kinds.len(), 18, "{kinds:?}");
         let any: String = (0..=255u8).map(char::from).collect();
@@ -535,9 +550,9 @@ mod tests {
 
     /// There are as many distinct histories as expected.
     #[test]
-    fn the_short_histories_are_all_there() {
-        let all: std::collections::HashSet<String> = (0..Setup::exhaustive_count(3))
-            .map(|index| format!("{:?}", Setup::exhaustive(3, index, false)))
+    fn the_exhaustive_histories_are_distinct() {
+        let all: std::collections::HashSet<String> = (0..TestCase::exhaustive_count(3))
+            .map(|index| format!("{:?}", TestCase::exhaustive(3, index, false)))
             .collect();
         assert_eq!(all.len(), 512);
     }

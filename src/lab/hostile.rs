@@ -110,22 +110,22 @@ fn request(bytes: &[u8]) {
     let limits = RequestLimits { arguments: 1000, argument_size: 1 << 16, is_unknown: false };
     let whole = read_all(bytes, bytes.len().max(1), limits);
     for parts in [2, 3, 7, 50] {
-        let pieces = read_all(bytes, bytes.len() / parts + 1, limits);
-        assert_eq!(pieces, whole, "in {parts} pieces");
+        let chunked = read_all(bytes, bytes.len() / parts + 1, limits);
+        assert_eq!(chunked, whole, "in {parts} pieces");
     }
 }
 
 /// Fuzzes an intact store after applying the corruptions encoded in the bytes.
 fn store(bytes: &[u8]) {
-    everything(&plan::damaged(bytes));
+    exercise_store(&plan::damaged(bytes));
 }
 
 /// Fuzzes a store whose files are unpacked from the bytes.
 fn archive(bytes: &[u8]) {
-    everything(&plan::unpacked(bytes));
+    exercise_store(&plan::unpacked(bytes));
 }
 
-fn installed(files: &plan::HostileFiles) -> SimVfs {
+fn install_files(files: &plan::FuzzFiles) -> SimVfs {
     let vfs = SimVfs::new();
     for (name, bytes) in files {
         let installed = vfs.install(Path::new(DIR).join(name), bytes);
@@ -134,8 +134,8 @@ fn installed(files: &plan::HostileFiles) -> SimVfs {
     vfs
 }
 
-fn everything(files: &plan::HostileFiles) {
-    let vfs = installed(files);
+fn exercise_store(files: &plan::FuzzFiles) {
+    let vfs = install_files(files);
     let before = contents(&vfs);
     let _ = inspect(&vfs);
     for name in files.keys() {
@@ -146,7 +146,7 @@ fn everything(files: &plan::HostileFiles) {
         let _ = read(&db);
     }
     assert!(contents(&vfs) == before, "a reader changed a file");
-    let _ = repaired(&vfs);
+    let _ = check_repair(&vfs);
     assert!(contents(&vfs) == before, "a repair changed a file of the store");
     match options(&vfs).open(DIR) {
         Ok(db) => {
@@ -239,7 +239,7 @@ fn write(db: &Db) -> Result<()> {
 }
 
 /// Plans a repair and, if there is a plan, builds the new store, which must open and be readable.
-fn repaired(vfs: &SimVfs) -> Result<()> {
+fn check_repair(vfs: &SimVfs) -> Result<()> {
     let plan = repair::plan(vfs, Path::new(DIR), &mut |_| {})?;
     plan.apply(vfs, Path::new(OUT), &InlineRuntime::new(2))?;
     if let Err(error) = options(vfs).create(false).open_read_only(OUT) {

@@ -46,9 +46,9 @@ impl KeyAction {
                 let is_new = before.is_none();
                 (done.is_none_or(|done| done == is_new), if is_new { Some(value) } else { before })
             }
-            KeyAction::Increment(told) => {
+            KeyAction::Increment(returned) => {
                 let sum = before.unwrap_or(0) + 1;
-                (told.is_none_or(|told| told == sum), Some(sum))
+                (returned.is_none_or(|returned| returned == sum), Some(sum))
             }
         };
         is_possible.then_some(after)
@@ -57,7 +57,7 @@ impl KeyAction {
 
 /// Whether these operations are linearizable, for a key that did not exist before.
 #[must_use]
-pub fn is_linear(actions: &[ClientAction]) -> bool {
+pub fn is_linearizable(actions: &[ClientAction]) -> bool {
     let mut seen = HashSet::new();
     let mut open = vec![(vec![false; actions.len()], None)];
     while let Some((done, value)) = open.pop() {
@@ -76,6 +76,10 @@ pub fn is_linear(actions: &[ClientAction]) -> bool {
     false
 }
 
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::is_linearizable as is_linear;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -85,22 +89,29 @@ mod tests {
     }
 
     #[test]
-    fn what_can_have_happened_is_told_from_what_cannot() {
+    fn only_linearizable_histories_are_accepted() {
         use KeyAction::*;
         let write = action(1, 4, Write(Some(7)));
         // During the write both results are possible, but not a value that appears and disappears again.
         let [early, late] = [action(2, 3, Read(None)), action(5, 6, Read(None))];
         let found = action(2, 2, Read(Some(7)));
-        assert!(is_linear(&[write, early]) && is_linear(&[write, found]));
+        assert!(is_linearizable(&[write, early]) && is_linearizable(&[write, found]));
         assert!(
-            !is_linear(&[write, late]) && !is_linear(&[write, found, action(3, 3, Read(None))])
+            !is_linearizable(&[write, late])
+                && !is_linearizable(&[write, found, action(3, 3, Read(None))])
         );
         // An operation without a reply may take effect late, but only once.
         let lost = action(1, 0, Increment(None));
         let sums = [action(2, 3, Increment(Some(1))), action(4, 5, Increment(Some(3)))];
-        assert!(is_linear(&[lost, sums[0], sums[1]]));
-        assert!(!is_linear(&sums) && !is_linear(&[lost, sums[0], action(4, 5, Read(Some(3)))]));
-        let race = |told| action(1, 9, WriteNew(5, Some(told)));
-        assert!(is_linear(&[race(true), race(false)]) && !is_linear(&[race(true), race(true)]));
+        assert!(is_linearizable(&[lost, sums[0], sums[1]]));
+        assert!(
+            !is_linearizable(&sums)
+                && !is_linearizable(&[lost, sums[0], action(4, 5, Read(Some(3)))])
+        );
+        let race = |wrote| action(1, 9, WriteNew(5, Some(wrote)));
+        assert!(
+            is_linearizable(&[race(true), race(false)])
+                && !is_linearizable(&[race(true), race(true)])
+        );
     }
 }

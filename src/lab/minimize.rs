@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::artifact::{Artifact, Trial};
-use super::history::{HistoryStep, KeyChange, Setup, Shape};
-use super::oracle::Broken;
+use super::artifact::{Artifact, FaultScenario};
+use super::history::{HistoryStep, KeyChange, TestCase, Thresholds};
+use super::oracle::Violation;
 use super::power::{self, Crash};
 use super::{damage, faults, metamorphic, mixed, repair};
 use crate::vfs::sim::{CrashPlan, DataPlan, DirPlan};
@@ -22,21 +22,22 @@ pub struct Minimized {
 }
 
 /// Runs a test case, and returns its failure, if any.
-pub type Fails<'f> = dyn FnMut(&Setup) -> Option<Artifact> + 'f;
+pub type Fails<'f> = dyn FnMut(&TestCase) -> Option<Artifact> + 'f;
 
 /// Minimizes a failure.
 ///
 /// Returns `None` if the failure does not reproduce.
 pub fn minimize(artifact: &Artifact) -> Option<Minimized> {
     let mut small = minimize_with(artifact, &mut |setup| fails(&artifact.cause, setup))?;
-    if let Trial::Power { crashes } = &small.artifact.cause {
+    if let FaultScenario::Power { crashes } = &small.artifact.cause {
         let mut tried = 0;
         let again = |crashes: &[Crash]| {
             tried += 1;
             Some(power::crash_once(&small.artifact.setup, crashes).err()?.broken)
         };
         if let Some((crashes, broken)) = fewer_crashes(crashes, again) {
-            small.artifact = Artifact { cause: Trial::Power { crashes }, broken, ..small.artifact };
+            small.artifact =
+                Artifact { cause: FaultScenario::Power { crashes }, broken, ..small.artifact };
         }
         small.tried += tried;
     }
@@ -44,7 +45,7 @@ pub fn minimize(artifact: &Artifact) -> Option<Minimized> {
 }
 
 /// Power failures that are easy to understand, the simplest first.
-const PLAIN: [CrashPlan; 4] = [
+const SIMPLE_PLANS: [CrashPlan; 4] = [
     CrashPlan::LOSE_ALL,
     CrashPlan::KEEP_ALL,
     CrashPlan { data: DataPlan::LoseAll, dir: DirPlan::KeepAll, seed: 0 },
@@ -53,18 +54,18 @@ const PLAIN: [CrashPlan; 4] = [
 
 /// When searching for a single crash, how many disk operations to try past the original crash
 /// point.
-const LATER: u64 = 64;
+const EXTRA_OPS: u64 = 64;
 
 /// Returns simpler crashes that still cause a violation, or `None` if `crashes` cannot be
 /// simplified. Tries a single crash with a simple plan first. Otherwise drops trailing crashes, and
 /// gives the rest simple plans where possible.
 fn fewer_crashes(
     crashes: &[Crash],
-    mut fails: impl FnMut(&[Crash]) -> Option<Broken>,
-) -> Option<(Vec<Crash>, Broken)> {
+    mut fails: impl FnMut(&[Crash]) -> Option<Violation>,
+) -> Option<(Vec<Crash>, Violation)> {
     let first = crashes.first()?;
-    for plan in PLAIN {
-        for op in 0..=first.op + LATER {
+    for plan in SIMPLE_PLANS {
+        for op in 0..=first.op + EXTRA_OPS {
             let single = vec![Crash { op, plan: Some(plan) }];
             if let Some(broken) = fails(&single) {
                 return (single != crashes).then_some((single, broken));
@@ -75,7 +76,7 @@ fn fewer_crashes(
     let (count, mut best) = shorter.unzip();
     let mut left = crashes[..count.unwrap_or(crashes.len())].to_vec();
     for index in 0..left.len() {
-        for plan in PLAIN {
+        for plan in SIMPLE_PLANS {
             let mut plainer = left.clone();
             plainer[index].plan = Some(plan);
             if plainer == left {
@@ -92,48 +93,48 @@ fn fewer_crashes(
 }
 
 /// Searches a test case for a failure of the same kind as `cause`.
-fn fails(cause: &Trial, setup: &Setup) -> Option<Artifact> {
+fn fails(cause: &FaultScenario, setup: &TestCase) -> Option<Artifact> {
     let failure = match cause {
-        Trial::Power { .. } => power::crash_everywhere(setup, 0, &Arc::default()).err(),
-        Trial::Faults { fault } => {
+        FaultScenario::Power { .. } => power::crash_everywhere(setup, 0, &Arc::default()).err(),
+        FaultScenario::Faults { fault } => {
             let place = (fault.op, fault.path_contains.as_str());
             faults::sweep(setup, place, (fault.times, fault.error)).err()
         }
         // Flipping every bit takes seconds, so it comes second.
-        Trial::Damage { .. } => {
+        FaultScenario::Damage { .. } => {
             damage::sweep(setup, false).and_then(|_| damage::sweep(setup, true)).err()
         }
-        Trial::Repair { .. } => repair::sweep(setup).err(),
-        Trial::Metamorphic { .. } => metamorphic::compare(setup).err(),
-        Trial::Mixed {} => mixed::again(setup).err(),
+        FaultScenario::Repair { .. } => repair::sweep(setup).err(),
+        FaultScenario::Metamorphic { .. } => metamorphic::compare(setup).err(),
+        FaultScenario::Mixed {} => mixed::again(setup).err(),
     };
     failure.map(|failure| *failure)
 }
 
 /// Minimizes the test case of a failure, using `fails` to test each candidate.
 pub fn minimize_with(artifact: &Artifact, fails: &mut Fails<'_>) -> Option<Minimized> {
-    let mut shrinking = Shrinking { best: fails(&artifact.setup)?, tried: 1, fails };
+    let mut shrinker = Shrinker { best: fails(&artifact.setup)?, tried: 1, fails };
     loop {
-        let before = shrinking.best.setup.clone();
-        shrinking.steps();
-        shrinking.contents();
-        shrinking.attempt(|setup| setup.shape = Shape::default());
-        if shrinking.best.setup == before {
-            let Shrinking { best, tried, .. } = shrinking;
+        let before = shrinker.best.setup.clone();
+        shrinker.shrink_steps();
+        shrinker.shrink_batches();
+        shrinker.attempt(|setup| setup.shape = Thresholds::default());
+        if shrinker.best.setup == before {
+            let Shrinker { best, tried, .. } = shrinker;
             return Some(Minimized { artifact: best, tried });
         }
     }
 }
 
-struct Shrinking<'s, 'f> {
+struct Shrinker<'s, 'f> {
     best: Artifact,
     tried: u64,
     fails: &'s mut Fails<'f>,
 }
 
-impl Shrinking<'_, '_> {
+impl Shrinker<'_, '_> {
     /// Applies `change` to the best test case, and keeps the result if it differs and still fails.
-    fn attempt(&mut self, change: impl FnOnce(&mut Setup)) -> bool {
+    fn attempt(&mut self, change: impl FnOnce(&mut TestCase)) -> bool {
         let mut setup = self.best.setup.clone();
         change(&mut setup);
         if setup == self.best.setup {
@@ -145,7 +146,7 @@ impl Shrinking<'_, '_> {
 
     /// Removes steps from the history. Then serializes each concurrent step if the failure allows
     /// that, and otherwise shortens its threads.
-    fn steps(&mut self) {
+    fn shrink_steps(&mut self) {
         self.shorten(None);
         for index in (0..self.best.setup.steps.len()).rev() {
             let step = self.best.setup.steps.get(index);
@@ -179,7 +180,7 @@ impl Shrinking<'_, '_> {
     }
 
     /// Makes batches and values smaller.
-    fn contents(&mut self) {
+    fn shrink_batches(&mut self) {
         for index in 0..self.best.setup.steps.len() {
             while self.drop_a_change(index) {}
             for size in [1, 20, 100, 700] {
@@ -193,7 +194,7 @@ impl Shrinking<'_, '_> {
     fn drop_a_change(&mut self, index: usize) -> bool {
         let count = batch(&mut self.best.setup, index).map_or(0, |changes| changes.len());
         let without =
-            |at| move |setup: &mut Setup| drop(batch(setup, index).map(|it| it.remove(at)));
+            |at| move |setup: &mut TestCase| drop(batch(setup, index).map(|it| it.remove(at)));
         count > 1 && (0..count).any(|at| self.attempt(without(at)))
     }
 
@@ -207,13 +208,13 @@ impl Shrinking<'_, '_> {
 }
 
 /// The changes of a step, if it is a write.
-fn batch(setup: &mut Setup, index: usize) -> Option<&mut Vec<KeyChange>> {
+fn batch(setup: &mut TestCase, index: usize) -> Option<&mut Vec<KeyChange>> {
     let HistoryStep::Write { changes, .. } = &mut setup.steps[index] else { return None };
     Some(changes)
 }
 
 /// The steps of a history, or of a thread in one of its steps.
-fn list(setup: &mut Setup, thread: Option<(usize, usize)>) -> &mut Vec<HistoryStep> {
+fn list(setup: &mut TestCase, thread: Option<(usize, usize)>) -> &mut Vec<HistoryStep> {
     let Some((index, thread)) = thread else { return &mut setup.steps };
     match &mut setup.steps[index] {
         HistoryStep::Together { threads } => &mut threads[thread],
@@ -225,13 +226,17 @@ fn list(setup: &mut Setup, thread: Option<(usize, usize)>) -> &mut Vec<HistorySt
 mod tests {
     use super::*;
 
-    fn artifact(setup: &Setup) -> Artifact {
-        let broken = Broken::new("this", "that");
-        Artifact { setup: setup.clone(), cause: Trial::Power { crashes: Vec::new() }, broken }
+    fn artifact(setup: &TestCase) -> Artifact {
+        let broken = Violation::new("this", "that");
+        Artifact {
+            setup: setup.clone(),
+            cause: FaultScenario::Power { crashes: Vec::new() },
+            broken,
+        }
     }
 
     /// The position of a put of this key.
-    fn put_of(setup: &Setup, key: &str) -> Option<usize> {
+    fn put_of(setup: &TestCase, key: &str) -> Option<usize> {
         let is_put = |step: &HistoryStep| match step {
             HistoryStep::Write { changes, .. } => {
                 changes.iter().any(|change| change.key == key && change.size.is_some())
@@ -244,8 +249,8 @@ mod tests {
     /// A failure that needs three steps in order, hidden in a long history, is reduced to those
     /// three, with one small change in the batch.
     #[test]
-    fn a_failure_becomes_as_small_as_it_can() {
-        let mut fails = |setup: &Setup| {
+    fn a_failure_is_reduced_to_the_steps_it_needs() {
+        let mut fails = |setup: &TestCase| {
             let put = put_of(setup, "k1")?;
             let flush = setup.steps[put..].iter().position(|step| *step == HistoryStep::Flush)?;
             let after = &setup.steps[put + flush..];
@@ -253,7 +258,7 @@ mod tests {
         };
         let mut seen = 0;
         for seed in 0..200 {
-            let setup = Setup::seeded(seed);
+            let setup = TestCase::seeded(seed);
             let Some(small) = minimize_with(&artifact(&setup), &mut fails) else {
                 continue;
             };
@@ -262,7 +267,7 @@ mod tests {
             assert_eq!(steps[1..], [HistoryStep::Flush, HistoryStep::Reopen], "seed {seed}");
             let HistoryStep::Write { changes, .. } = &steps[0] else { panic!("not a write") };
             assert_eq!((changes.len(), changes[0].size), (1, Some(1)));
-            assert_eq!(small.artifact.setup.shape, Shape::default());
+            assert_eq!(small.artifact.setup.shape, Thresholds::default());
         }
         assert!(seen > 3, "{seen} of the histories fail so");
     }
@@ -271,11 +276,11 @@ mod tests {
     /// fewer and simpler crashes. In the second case, the second crash only has to lose directory
     /// entries, and the third is irrelevant.
     #[test]
-    fn crashes_become_few_and_plain() {
+    fn crashes_are_reduced_and_simplified() {
         let odd = CrashPlan { data: DataPlan::ALL[5], dir: DirPlan::LoseAll, seed: 9 };
         let crash = |op, plan| Crash { op, plan: Some(plan) };
         let crashes = [crash(30, odd), crash(18, odd), crash(10, odd)];
-        let broken = || Some(Broken::new("this", "that"));
+        let broken = || Some(Violation::new("this", "that"));
         let one = fewer_crashes(&crashes, |tried| {
             let enough = |crash: &Crash| crash.op >= 33 && crash.plan == Some(CrashPlan::KEEP_ALL);
             tried.first().is_some_and(enough).then(broken)?
@@ -292,7 +297,7 @@ mod tests {
 
     /// A correct engine passes the test case, so there is no failure to minimize.
     #[test]
-    fn nothing_becomes_of_what_does_not_fail() {
-        assert_eq!(minimize(&artifact(&Setup::exhaustive(2, 9, true))), None);
+    fn a_passing_test_case_is_not_minimized() {
+        assert_eq!(minimize(&artifact(&TestCase::exhaustive(2, 9, true))), None);
     }
 }

@@ -8,14 +8,14 @@
 //! Each history is followed by a run of the `copies` test, with the same seed and half as many
 //! steps.
 
-use super::artifact::{Artifact, Trial};
+use super::artifact::{Artifact, FaultScenario};
 use super::counts::counts;
-use super::history::{HistoryStep, Setup};
-use super::oracle::Broken;
-use super::player::{Happened, Player};
+use super::history::{HistoryStep, TestCase};
+use super::oracle::Violation;
+use super::player::{Happened, HistoryRunner};
 
 /// The number of steps between full comparisons of the store with the model.
-const LOOKS: usize = 6;
+const CHECK_INTERVAL: usize = 6;
 
 /// How often to rerun a multi-threaded history to reproduce its failure.
 const TRIES: usize = 12;
@@ -36,36 +36,39 @@ counts! {
 ///
 /// # Errors
 /// The first difference from the model.
-pub fn run(setup: &Setup) -> Result<MixedCounts, Box<Artifact>> {
-    played(setup).map_err(|broken| Trial::Mixed {}.failed(setup, broken))
+pub fn run(setup: &TestCase) -> Result<MixedCounts, Box<Artifact>> {
+    run_history(setup).map_err(|broken| FaultScenario::Mixed {}.failed(setup, broken))
 }
 
-fn played(setup: &Setup) -> Result<MixedCounts, Broken> {
-    let mut player = Player::opened(setup)?;
+fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
+    let mut runner = HistoryRunner::opened(setup)?;
     for (index, step) in setup.steps.iter().enumerate() {
-        let at = |broken: Broken| {
+        let at = |broken: Violation| {
             let step = serde_json::json!(step)["do"].to_string();
-            Broken::new(broken.expected, format!("{} (step {}, {step})", broken.found, index + 1))
+            Violation::new(
+                broken.expected,
+                format!("{} (step {}, {step})", broken.found, index + 1),
+            )
         };
-        player.step(step).map_err(at)?;
-        if index % LOOKS == 0 {
-            player.check(&mut |_, _| ()).map_err(at)?;
+        runner.step(step).map_err(at)?;
+        if index % CHECK_INTERVAL == 0 {
+            runner.check(&mut |_, _| ()).map_err(at)?;
         }
     }
-    super::copies::play(setup.seed, setup.steps.len() / 2)?;
+    super::copies::run(setup.seed, setup.steps.len() / 2)?;
     let steps = setup.steps.iter().map(|step| match step {
         HistoryStep::Together { threads } => threads.iter().map(Vec::len).sum(),
         _ => 1,
     });
     let steps = steps.sum::<usize>() as u64;
-    Ok(MixedCounts { histories: 1, steps, happened: player.finish()? })
+    Ok(MixedCounts { histories: 1, steps, happened: runner.finish()? })
 }
 
 /// Tries to reproduce the failure of a history. A multi-threaded history is run several times.
 ///
 /// # Errors
 /// As [`run`].
-pub fn again(setup: &Setup) -> Result<(), Box<Artifact>> {
+pub fn again(setup: &TestCase) -> Result<(), Box<Artifact>> {
     let has_threads = setup.steps.iter().any(|it| matches!(it, HistoryStep::Together { .. }));
     let tries = if has_threads { TRIES } else { 1 };
     (0..tries).try_for_each(|_| run(setup).map(drop))
@@ -78,9 +81,9 @@ mod tests {
 
     /// Single-threaded and multi-threaded histories both match the model.
     #[test]
-    fn everything_mixed_is_as_the_model_says() {
+    fn mixed_histories_match_the_model() {
         for seed in 1..=by_tier(1, 20) {
-            if let Err(found) = run(&Setup::mixed(seed)) {
+            if let Err(found) = run(&TestCase::mixed(seed)) {
                 panic!("seed {seed}: {:?}\n{}", found.broken, found.to_json());
             }
         }

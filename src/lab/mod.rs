@@ -50,8 +50,12 @@ mod worker;
 mod workload;
 
 pub use controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};
-pub use dice::SeededDice;
-pub use failpoints::{FAILPOINTS, armed};
+pub use dice::SeededRng;
+pub use failpoints::{FAILPOINTS, with_failpoint};
 pub use site::tiny_options;
-pub use worker::{Duty, work};
+pub use worker::{WorkerConfig, work};
 pub use workload::StreamKind;
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{SeededRng as SeededDice, WorkerConfig as Duty, with_failpoint as armed};

@@ -32,7 +32,7 @@ struct SourceChange {
     /// The original code, which occurs once in the file; if only a part is replaced, that part is between `«` and `»`.
     code: String,
     /// The replacement.
-    instead: String,
+    replacement: String,
 }
 
 impl Mutant {
@@ -150,7 +150,7 @@ fn parse(text: &'static str) -> Vec<Mutant> {
                 mutant.changes.push(SourceChange { file: rest, ..SourceChange::default() })
             }
             ("-", Some(change)) => change.code += &format!("{rest}\n"),
-            ("+", Some(change)) => change.instead += &format!("{rest}\n"),
+            ("+", Some(change)) => change.replacement += &format!("{rest}\n"),
             _ => {}
         }
     }
@@ -163,15 +163,16 @@ fn parse(text: &'static str) -> Vec<Mutant> {
 /// # Errors
 /// When a mutant's original code is missing or occurs more than once. The engine has changed, and
 /// the mutant must be updated.
-pub fn infect(file: &str, source: &str) -> Result<String, String> {
+pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
     let mut inserts = Vec::new();
     for mutant in &*MUTANTS {
-        for SourceChange { code, instead, .. } in mutant.changes.iter().filter(|it| it.file == file)
+        for SourceChange { code, replacement, .. } in
+            mutant.changes.iter().filter(|it| it.file == file)
         {
             let Some((from, to)) = find(source, code) else {
                 return Err(format!("{}: src/{file} does not have, once:\n{code}", mutant.name));
             };
-            let begin = format!("{{ if crate::mutant({:?}) {{ {instead} }}", mutant.name);
+            let begin = format!("{{ if crate::mutant({:?}) {{ {replacement} }}", mutant.name);
             if from == to {
                 inserts.push((from, 1, 0, format!("{begin} }} ")));
             } else {
@@ -183,13 +184,13 @@ pub fn infect(file: &str, source: &str) -> Result<String, String> {
         }
     }
     inserts.sort();
-    let (mut infected, mut done) = (String::new(), 0);
+    let (mut mutated, mut done) = (String::new(), 0);
     for (at, _, _, text) in inserts {
-        infected += &source[done..at];
-        infected += &text;
+        mutated += &source[done..at];
+        mutated += &text;
         done = at;
     }
-    Ok(infected + &source[done..])
+    Ok(mutated + &source[done..])
 }
 
 /// Returns the byte range in `source` of the marked part of `code`, ignoring whitespace. Returns
@@ -203,14 +204,18 @@ fn find(source: &str, code: &str) -> Option<(usize, usize)> {
         .filter(|(_, char)| !char.is_whitespace())
         .flat_map(|(at, char)| at..at + char.len_utf8())
         .collect();
-    let wanted = before.clone() + &marked + &after;
+    let needle = before.clone() + &marked + &after;
     let source = dense(source);
-    let mut found = source.match_indices(&wanted);
+    let mut found = source.match_indices(&needle);
     let (Some((at, _)), None) = (found.next(), found.next()) else { return None };
     let from = at + before.len();
     let to = from + marked.len();
     Some((places[from], if from == to { places[from] } else { places[to - 1] + 1 }))
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::insert_mutants as infect;
 
 #[cfg(test)]
 mod tests {

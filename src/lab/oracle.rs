@@ -34,7 +34,7 @@ pub enum OpEffect {
 /// A violated guarantee: what was expected, and what was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("expected {expected}, found {found}")]
-pub struct Broken {
+pub struct Violation {
     /// The expected state.
     #[serde(default)]
     pub expected: String,
@@ -43,11 +43,11 @@ pub struct Broken {
     pub found: String,
 }
 
-impl Broken {
+impl Violation {
     /// Creates a violation from descriptions of the expected and the actual state.
     #[must_use]
-    pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Broken {
-        Broken { expected: expected.into(), found: found.into() }
+    pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Violation {
+        Violation { expected: expected.into(), found: found.into() }
     }
 }
 
@@ -56,19 +56,19 @@ pub(super) fn ensure(
     holds: bool,
     expected: impl Display,
     found: impl Display,
-) -> Result<(), Broken> {
-    if holds { Ok(()) } else { Err(Broken::new(expected.to_string(), found.to_string())) }
+) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation::new(expected.to_string(), found.to_string())) }
 }
 
 /// Runs a task, and converts a panic into a violation.
-pub(super) fn guarded<T, F>(
+pub(super) fn catch_panic<T, F>(
     task: impl FnOnce() -> Result<T, F>,
-    failure: impl FnOnce(Broken) -> F,
+    failure: impl FnOnce(Violation) -> F,
 ) -> Result<T, F> {
     catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
-        Err(failure(Broken::new("no panic", text)))
+        Err(failure(Violation::new("no panic", text)))
     })
 }
 
@@ -121,12 +121,12 @@ impl Oracle {
     ///
     /// # Errors
     /// When the batch does not directly follow the previous batch.
-    pub(super) fn written(
+    pub(super) fn record_concurrent(
         &mut self,
         batch: Batch,
         last: u64,
         is_ingest: bool,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let before = self.ops(self.batches.len());
         let due = before + if is_ingest { 1 } else { batch.len() as u64 };
         let expected = format_args!("sequence number {due} for what was written after {before}");
@@ -180,7 +180,7 @@ impl Oracle {
     ///
     /// # Errors
     /// When `seqno` is not the sequence number of the batch's last operation.
-    pub fn acknowledge_at(&mut self, seqno: SeqNo, durable: bool) -> Result<(), Broken> {
+    pub fn acknowledge_at(&mut self, seqno: SeqNo, durable: bool) -> Result<(), Violation> {
         self.acknowledge(durable);
         let due = self.ops(self.acknowledged);
         ensure(seqno.0 == due, format_args!("sequence number {due}"), seqno)
@@ -248,7 +248,7 @@ impl Oracle {
     }
 
     /// The content after all acknowledged batches, and the store's time then.
-    pub(super) fn present(&self) -> (Pairs, u64) {
+    pub(super) fn current_state(&self) -> (Pairs, u64) {
         (self.content(self.acknowledged), self.now_ms(self.acknowledged))
     }
 
@@ -298,11 +298,11 @@ impl Oracle {
     ///
     /// # Errors
     /// The guarantee that is violated.
-    pub fn check(&self, db: &Db, floor: usize) -> Result<usize, Broken> {
+    pub fn check(&self, db: &Db, floor: usize) -> Result<usize, Violation> {
         let last = db.stats().last_seqno.0;
         let Some(kept) = self.batches_of(last) else {
             let expected = "a sequence number at the end of a batch";
-            return Err(Broken::new(expected, format!("last sequence number {last}")));
+            return Err(Violation::new(expected, format!("last sequence number {last}")));
         };
         let expected = format_args!("the first {floor} batches at least");
         ensure(kept >= floor, expected, format_args!("{kept} batches"))?;
@@ -315,14 +315,14 @@ impl Oracle {
     ///
     /// # Errors
     /// When the contents differ.
-    pub fn due(&self, batches: usize, found: &Pairs) -> Result<Pairs, Broken> {
+    pub fn due(&self, batches: usize, found: &Pairs) -> Result<Pairs, Violation> {
         let mut due = self.content(batches);
         if self.forgets {
             due.retain(|key, _| found.contains_key(key));
         }
         if *found != due {
-            let expected = format!("after {batches} batches {}", shown(&due));
-            return Err(Broken::new(expected, shown(found)));
+            let expected = format!("after {batches} batches {}", format_content(&due));
+            return Err(Violation::new(expected, format_content(found)));
         }
         Ok(due)
     }
@@ -332,11 +332,11 @@ impl Oracle {
     ///
     /// # Errors
     /// The first difference.
-    pub fn check_shown(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Broken> {
+    pub fn check_shown(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Violation> {
         let found = content_of(snapshot)?;
         let due = self.due(batches, &found)?;
         for (key, _) in self.batches.iter().flatten().filter(|(key, _)| !due.contains_key(key)) {
-            let value = failing("a get", get_stored(snapshot, key))?;
+            let value = expect_ok("a get", get_stored(snapshot, key))?;
             let expected = format_args!("no value under {}", key.escape_ascii());
             ensure(value.is_none(), expected, "one that only a get sees")?;
         }
@@ -357,21 +357,21 @@ pub(super) fn owned(pair: crate::Result<(Vec<u8>, Value)>) -> crate::Result<(Vec
 ///
 /// # Errors
 /// When the scans and gets disagree, or a read fails.
-pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Broken> {
+pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
     let read = |what, pairs: &mut dyn Iterator<Item = crate::Result<(Vec<u8>, Value)>>| {
-        failing(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
+        expect_ok(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
     };
     let forwards = read("a scan", &mut snapshot.everything())?;
     let mut backwards = read("a reverse scan", &mut snapshot.everything().rev())?;
     backwards.reverse();
     if let Some(two) = forwards.windows(2).find(|two| two[0].0 >= two[1].0) {
         let found = format!("{} before {}", two[0].0.escape_ascii(), two[1].0.escape_ascii());
-        return Err(Broken::new("each key once, in order", found));
+        return Err(Violation::new("each key once, in order", found));
     }
     ensure(forwards == backwards, "a reverse scan like the scan", "other pairs")?;
     let content: Pairs = forwards.into_iter().collect();
     for (key, value) in &content {
-        let gotten = failing("a get", get_stored(snapshot, key))?;
+        let gotten = expect_ok("a get", get_stored(snapshot, key))?;
         let found = format_args!("another under {}", key.escape_ascii());
         ensure(gotten.as_deref() == Some(&value[..]), "a get with the value of the scan", found)?;
     }
@@ -395,18 +395,20 @@ pub fn scan_to_error<'d>(
     mut pairs: impl DoubleEndedIterator<Item = crate::Result<(Vec<u8>, Value)>>,
     mut due: impl Iterator<Item = (&'d Vec<u8>, &'d Vec<u8>)>,
     what: &str,
-) -> Result<Option<Error>, Broken> {
+) -> Result<Option<Error>, Violation> {
     while let Some(pair) = pairs.next() {
         match pair {
             Ok((key, value)) if due.next() == Some((&key, &value.to_vec())) => {}
             Ok((key, _)) => {
                 let found = format!("{} in {what}", key.escape_ascii());
-                return Err(Broken::new("the next pair that was written", found));
+                return Err(Violation::new("the next pair that was written", found));
             }
             Err(error) if pairs.next().is_none() && pairs.next_back().is_none() => {
                 return Ok(Some(error));
             }
-            Err(_) => return Err(Broken::new("nothing after an error", format!("more of {what}"))),
+            Err(_) => {
+                return Err(Violation::new("nothing after an error", format!("more of {what}")));
+            }
         }
     }
     ensure(due.next().is_none(), "all pairs or an error", format_args!("{what} that ended early"))?;
@@ -422,14 +424,14 @@ pub fn get_past_errors<'k>(
     snapshot: &Snapshot,
     keys: impl Iterator<Item = &'k Vec<u8>>,
     due: &Pairs,
-) -> Result<Vec<Error>, Broken> {
+) -> Result<Vec<Error>, Violation> {
     let mut errors = Vec::new();
     for key in keys {
         match get_stored(snapshot, key) {
             Ok(value) if value.as_deref() == due.get(key).map(Vec::as_slice) => {}
             Ok(_) => {
                 let expected = format!("what was written under {}", key.escape_ascii());
-                return Err(Broken::new(expected, "something else, by a get"));
+                return Err(Violation::new(expected, "something else, by a get"));
             }
             Err(error) => errors.push(error),
         }
@@ -439,7 +441,7 @@ pub fn get_past_errors<'k>(
 
 /// The first key where two contents differ.
 #[must_use]
-pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Broken> {
+pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Violation> {
     let mut keys = expected.keys().chain(found.keys());
     let key = keys.find(|key| expected.get(*key) != found.get(*key))?;
     let shown = |pairs: &Pairs| {
@@ -448,15 +450,15 @@ pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Broken> {
             pairs.get(key).map(|value| format!("\"{}\", {} bytes", start(value), value.len()));
         format!("\"{}\": {}", key.escape_ascii(), value.unwrap_or_else(|| "nothing".to_owned()))
     };
-    Some(Broken::new(shown(expected), shown(found)))
+    Some(Violation::new(shown(expected), shown(found)))
 }
 
 /// Converts the error of a call that must succeed into a violation. `what` describes the call.
 ///
 /// # Errors
 /// When `result` is an error.
-pub fn failing<T>(what: &str, result: crate::Result<T>) -> Result<T, Broken> {
-    result.map_err(|error| Broken::new(format!("{what} to succeed"), error.to_string()))
+pub fn expect_ok<T>(what: &str, result: crate::Result<T>) -> Result<T, Violation> {
+    result.map_err(|error| Violation::new(format!("{what} to succeed"), error.to_string()))
 }
 
 /// Converts changes to the operations of batch `number`, at store time `now_ms`. Each value
@@ -486,7 +488,7 @@ fn value(batch: usize, index: usize, size: usize) -> Vec<u8> {
 }
 
 /// The content, shortened for a message.
-fn shown(content: &Pairs) -> String {
+fn format_content(content: &Pairs) -> String {
     let pair = |(key, value): (&Vec<u8>, &Vec<u8>)| {
         let start = &value[..value.len().min(14)];
         format!("{} = \"{}\" ({} bytes)", key.escape_ascii(), start.escape_ascii(), value.len())
@@ -494,3 +496,7 @@ fn shown(content: &Pairs) -> String {
     let pairs: Vec<String> = content.iter().map(pair).collect();
     if pairs.is_empty() { "nothing".to_owned() } else { pairs.join(", ") }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{Violation as Broken, expect_ok as failing};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::counts::counts;
-use super::history::{HistoryStep, KeyChange, Setup, Shape, key_bytes};
-use super::oracle::{Batch, Broken, OpEffect, Oracle, Pairs, ensure, failing, owned};
+use super::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
+use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok, owned};
 use super::together::{self, SharedStore};
 use super::tools;
 use crate::inspect::{Op, repair};
@@ -40,8 +40,8 @@ pub fn store_files(disk: &SimVfs) -> StoreFiles {
 ///
 /// # Errors
 /// When the directory cannot be listed.
-pub fn table_files(vfs: &SimVfs) -> Result<BTreeSet<u64>, Broken> {
-    let names = failing("a listing", vfs.list(Path::new(DIR)))?;
+pub fn table_files(vfs: &SimVfs) -> Result<BTreeSet<u64>, Violation> {
+    let names = expect_ok("a listing", vfs.list(Path::new(DIR)))?;
     Ok(names.iter().filter_map(|name| name.split_once(".sst")?.0.parse().ok()).collect())
 }
 
@@ -80,7 +80,7 @@ counts! {
     }
 }
 
-impl Shape {
+impl Thresholds {
     /// Returns options with these thresholds, for a store on this file system and runtime.
     #[must_use]
     pub fn on(&self, vfs: impl Vfs + 'static, runtime: &InlineRuntime) -> Options {
@@ -108,7 +108,7 @@ pub(super) fn write_batch(ops: &Batch) -> WriteBatch {
 }
 
 /// Writes a batch through a transaction.
-pub(super) fn transacted(tx: &mut Transaction, batch: &WriteBatch) -> SeqNo {
+pub(super) fn apply_in_transaction(tx: &mut Transaction, batch: &WriteBatch) -> SeqNo {
     let stored = |key: &[u8]| StoredKey::from_stored(key);
     for op in batch.ops() {
         match op {
@@ -149,15 +149,20 @@ pub(super) fn begin_ingest<'d>(db: &'d Db, ops: &Batch) -> crate::Result<IngestW
 }
 
 /// Creates a checkpoint and opens it after a simulated power failure. It must be durable already.
-pub(super) fn checkpoint(db: &Db, shape: Shape, vfs: &SimVfs, number: u64) -> Result<Db, Broken> {
+pub(super) fn checkpoint(
+    db: &Db,
+    shape: Thresholds,
+    vfs: &SimVfs,
+    number: u64,
+) -> Result<Db, Violation> {
     let dir = format!("/beach/copy{number}");
-    failing("a checkpoint", db.checkpoint(&dir))?;
+    expect_ok("a checkpoint", db.checkpoint(&dir))?;
     let options = shape.on(vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
-    failing("opening a checkpoint", options.open_read_only(&dir))
+    expect_ok("opening a checkpoint", options.open_read_only(&dir))
 }
 
 /// A snapshot or iterator that is kept open across steps.
-struct HeldMoment {
+struct HeldRead {
     /// `None` for an iterator on the store itself, which has returned a pair from each end.
     snapshot: Option<Snapshot>,
     pairs: Iter,
@@ -171,8 +176,8 @@ struct HeldMoment {
 type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
 
 /// Runs the steps of a history against a store, and checks the results with an oracle.
-pub struct Player {
-    shape: Shape,
+pub struct HistoryRunner {
+    shape: Thresholds,
     /// The disk.
     pub vfs: SimVfs,
     /// Runs the background work.
@@ -180,7 +185,7 @@ pub struct Player {
     /// The model of what the store must hold, also after a crash.
     pub oracle: Arc<Mutex<Oracle>>,
     db: Option<Db>,
-    held: Vec<HeldMoment>,
+    held: Vec<HeldRead>,
     /// A read-only handle, and how many batches it shows.
     reader: Option<(Db, usize)>,
     /// The number of operations on earlier disks. Each kill moves the store to a new disk.
@@ -190,11 +195,11 @@ pub struct Player {
     happened: Happened,
 }
 
-impl Player {
+impl HistoryRunner {
     /// Starts on an empty disk.
     #[must_use]
-    pub fn new(setup: &Setup) -> Player {
-        Player {
+    pub fn new(setup: &TestCase) -> HistoryRunner {
+        HistoryRunner {
             shape: setup.shape,
             vfs: SimVfs::new(),
             runtime: InlineRuntime::new(setup.seed),
@@ -209,9 +214,9 @@ impl Player {
     }
 
     /// Starts on an empty disk, and opens the store.
-    pub(super) fn opened(setup: &Setup) -> Result<Player, Broken> {
-        let mut player = Player::new(setup);
-        player.open().map(|()| player)
+    pub(super) fn opened(setup: &TestCase) -> Result<HistoryRunner, Violation> {
+        let mut runner = HistoryRunner::new(setup);
+        runner.open().map(|()| runner)
     }
 
     /// Returns the disk as a kill would leave it now, and a copy of the oracle.
@@ -220,7 +225,7 @@ impl Player {
     }
 
     /// Calls [`HistoryRunner::finish`], and returns the disk and a copy of the oracle.
-    pub(super) fn closed(self) -> Result<(SimVfs, Oracle), Broken> {
+    pub(super) fn closed(self) -> Result<(SimVfs, Oracle), Violation> {
         let (disk, oracle) = (self.vfs.clone(), Arc::clone(&self.oracle));
         self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
     }
@@ -236,9 +241,9 @@ impl Player {
     ///
     /// # Errors
     /// When the store does not open.
-    pub fn open(&mut self) -> Result<(), Broken> {
+    pub fn open(&mut self) -> Result<(), Violation> {
         let options = self.shape.on(self.vfs.clone(), &self.runtime);
-        self.db = Some(failing("opening the store", options.open(Path::new(DIR)))?);
+        self.db = Some(expect_ok("opening the store", options.open(Path::new(DIR)))?);
         Ok(())
     }
 
@@ -246,8 +251,8 @@ impl Player {
     ///
     /// # Errors
     /// When the store is not open, because an earlier step failed.
-    pub fn db(&self) -> Result<&Db, Broken> {
-        self.db.as_ref().ok_or_else(|| Broken::new("an open store", "none"))
+    pub fn db(&self) -> Result<&Db, Violation> {
+        self.db.as_ref().ok_or_else(|| Violation::new("an open store", "none"))
     }
 
     /// The number of snapshots and iterators held.
@@ -260,7 +265,7 @@ impl Player {
     ///
     /// # Errors
     /// A failed call, or a wrong result.
-    pub fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
+    pub fn step(&mut self, step: &HistoryStep) -> Result<(), Violation> {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             HistoryStep::Ingest { changes, meanwhile } => self.ingest(changes, meanwhile)?,
@@ -270,7 +275,7 @@ impl Player {
                 self.durable_by("a compaction", |db| compact(db, from, to))?;
             }
             HistoryStep::WaitForCompactions => {
-                failing("the tree in shape", self.db()?.wait_for_compactions())?;
+                expect_ok("the tree in shape", self.db()?.wait_for_compactions())?;
             }
             HistoryStep::Background => self.runtime.run_until_idle(),
             HistoryStep::BackgroundStep { worker } => {
@@ -299,7 +304,7 @@ impl Player {
             HistoryStep::Checkpoint => self.checkpoint()?,
             HistoryStep::Inspect => self.inspect()?,
             HistoryStep::Settle { held } => self.settle(*held)?,
-            HistoryStep::Together { threads } => self.together(threads)?,
+            HistoryStep::Together { threads } => self.run_concurrently(threads)?,
         }
         Ok(())
     }
@@ -309,13 +314,13 @@ impl Player {
         &self,
         what: &str,
         call: impl Fn(&Db) -> crate::Result<()>,
-    ) -> Result<(), Broken> {
-        failing(what, call(self.db()?))?;
+    ) -> Result<(), Violation> {
+        expect_ok(what, call(self.db()?))?;
         self.oracle.lock().all_durable();
         Ok(())
     }
 
-    fn kill(&mut self) -> Result<(), Broken> {
+    fn kill(&mut self) -> Result<(), Violation> {
         self.let_go()?;
         let killed = self.vfs.kill();
         self.ops_before += self.vfs.op_count();
@@ -334,21 +339,23 @@ impl Player {
         Ok(())
     }
 
-    fn write(&self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
+    fn write(&self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
         if changes.is_empty() {
             return Ok(());
         }
         let batch = write_batch(self.oracle.lock().issue(changes));
         let written = match batch.len() % 2 {
-            0 => self.db()?.transact_with(durability(sync), move |tx| Ok(transacted(tx, &batch))),
+            0 => self
+                .db()?
+                .transact_with(durability(sync), move |tx| Ok(apply_in_transaction(tx, &batch))),
             _ => self.db()?.write(batch, durability(sync)),
         };
-        let seqno = failing("a write", written)?;
+        let seqno = expect_ok("a write", written)?;
         self.oracle.lock().acknowledge_at(seqno, sync)
     }
 
     /// Begins an ingest of `changes`, writes the batch `meanwhile`, and commits the ingest.
-    fn ingest(&self, changes: &[KeyChange], meanwhile: &[KeyChange]) -> Result<(), Broken> {
+    fn ingest(&self, changes: &[KeyChange], meanwhile: &[KeyChange]) -> Result<(), Violation> {
         let changes = for_ingest(changes);
         if changes.is_empty() {
             return Ok(());
@@ -358,67 +365,67 @@ impl Player {
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
         }
-        let writer = failing("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
+        let writer = expect_ok("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
         self.write(meanwhile, true)?;
         self.oracle.lock().issue_ingest(&changes);
-        let seqno = failing("the commit of an ingest", writer.commit())?;
+        let seqno = expect_ok("the commit of an ingest", writer.commit())?;
         let mut oracle = self.oracle.lock();
         oracle.ingested(seqno.0);
         oracle.acknowledge(true);
         Ok(())
     }
 
-    fn hold(&mut self, snapshot: Option<Snapshot>, pairs: Iter) -> Result<(), Broken> {
+    fn hold(&mut self, snapshot: Option<Snapshot>, pairs: Iter) -> Result<(), Violation> {
         let merges = self.db()?.stats().compactions;
         let batches = self.oracle.lock().acknowledged();
-        self.held.push(HeldMoment { snapshot, pairs, batches, merges });
+        self.held.push(HeldRead { snapshot, pairs, batches, merges });
         Ok(())
     }
 
-    fn iterate(&mut self) -> Result<(), Broken> {
+    fn iterate(&mut self) -> Result<(), Violation> {
         let mut pairs = self.db()?.everything();
         let ends = [pairs.next(), pairs.next_back()];
-        let (mut due, _) = self.oracle.lock().present();
-        for (end, due) in ends.into_iter().zip([due.pop_first(), due.pop_last()]) {
-            let end = failing("an end of an iterator", end.map(owned).transpose())?;
-            ensure(end == due, "an iterator with the ends of the store", "others")?;
+        let (mut expected, _) = self.oracle.lock().current_state();
+        for (end, expected) in ends.into_iter().zip([expected.pop_first(), expected.pop_last()]) {
+            let end = expect_ok("an end of an iterator", end.map(owned).transpose())?;
+            ensure(end == expected, "an iterator with the ends of the store", "others")?;
         }
         self.hold(None, pairs)
     }
 
     /// Reads the oldest held snapshot or iterator, and drops it.
-    fn release(&mut self) -> Result<(), Broken> {
+    fn release(&mut self) -> Result<(), Violation> {
         if self.held.is_empty() {
             return Ok(());
         }
-        let HeldMoment { snapshot, pairs, batches, merges } = self.held.remove(0);
+        let HeldRead { snapshot, pairs, batches, merges } = self.held.remove(0);
         self.happened.late_iterators += u64::from(self.db()?.stats().compactions > merges);
         let oracle = self.oracle.lock();
         let is_begun = snapshot.is_none();
         if let Some(snapshot) = snapshot {
             oracle.check_shown(&snapshot, batches)?;
         }
-        let shown: Pairs = failing("an old iterator", pairs.map(owned).collect())?;
+        let shown: Pairs = expect_ok("an old iterator", pairs.map(owned).collect())?;
         if is_begun {
-            let mut due = oracle.content(batches);
-            due.pop_first();
-            due.pop_last();
-            return ensure(shown == due, "the rest of an old iterator", "something else");
+            let mut expected = oracle.content(batches);
+            expected.pop_first();
+            expected.pop_last();
+            return ensure(shown == expected, "the rest of an old iterator", "something else");
         }
         oracle.due(batches, &shown).map(drop)
     }
 
-    fn refresh(&mut self) -> Result<(), Broken> {
+    fn refresh(&mut self) -> Result<(), Violation> {
         let batches = self.oracle.lock().acknowledged();
         match &mut self.reader {
             Some((reader, shown)) => {
-                failing("a refresh", reader.refresh())?;
+                expect_ok("a refresh", reader.refresh())?;
                 *shown = batches;
                 self.happened.refreshes += 1;
             }
             none => {
                 let options = self.shape.on(self.vfs.clone(), &self.runtime);
-                *none = Some((failing("a reader", options.open_read_only(DIR))?, batches));
+                *none = Some((expect_ok("a reader", options.open_read_only(DIR))?, batches));
             }
         }
         Ok(())
@@ -430,7 +437,7 @@ impl Player {
     ///
     /// # Errors
     /// The first difference.
-    pub fn check(&self, look: &mut dyn FnMut(&Snapshot, &Pairs)) -> Result<(), Broken> {
+    pub fn check(&self, visit: &mut dyn FnMut(&Snapshot, &Pairs)) -> Result<(), Violation> {
         let oracle = self.oracle.lock();
         let now = self.db()?.snapshot();
         let reader = self.reader.as_ref().map(|(reader, batches)| (reader.snapshot(), *batches));
@@ -443,7 +450,7 @@ impl Player {
                 let (keyspace, key) = Keyspace::split(&key);
                 (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
             });
-            look(snapshot, &plain.collect());
+            visit(snapshot, &plain.collect());
         }
         let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
         let expected = format_args!("files for the tables {tree:?}");
@@ -451,7 +458,7 @@ impl Player {
     }
 
     /// Creates a checkpoint, and checks that it holds all acknowledged writes.
-    fn checkpoint(&mut self) -> Result<(), Broken> {
+    fn checkpoint(&mut self) -> Result<(), Violation> {
         self.happened.checkpoints += 1;
         let copy = checkpoint(self.db()?, self.shape, &self.vfs, self.happened.checkpoints)?;
         let oracle = self.oracle.lock();
@@ -459,23 +466,23 @@ impl Player {
     }
 
     /// Checks the inspection tools against the oracle, on the store and on a repaired copy.
-    fn inspect(&self) -> Result<(), Broken> {
-        let (content, now_ms) = self.oracle.lock().present();
-        tools::agree(&self.vfs, Path::new(DIR), &content, now_ms)?;
+    fn inspect(&self) -> Result<(), Violation> {
+        let (content, now_ms) = self.oracle.lock().current_state();
+        tools::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
-        let plan = failing("a plan", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
+        let plan = expect_ok("a plan", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
         let is_whole = !plan.is_needed() && plan.losses.is_empty();
         ensure(is_whole, "nothing to repair", "a plan to do so")?;
-        failing("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;
-        tools::agree(&copy, out, &content, now_ms)
+        expect_ok("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;
+        tools::check_tools(&copy, out, &content, now_ms)
     }
 
     /// Releases old snapshots and compacts everything. The SSTables must then hold only live pairs.
-    fn settle(&mut self, held: bool) -> Result<(), Broken> {
+    fn settle(&mut self, held: bool) -> Result<(), Violation> {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
         self.durable_by("a compaction of everything", |db| compact(db, &None, &None))?;
-        let (content, now_ms) = self.oracle.lock().present();
+        let (content, now_ms) = self.oracle.lock().current_state();
         let [live, in_logs, shadowed, tombstones] =
             tools::usage(&self.vfs, Path::new(DIR), now_ms)?;
         let ranges: usize =
@@ -489,24 +496,24 @@ impl Player {
     }
 
     /// Runs several lists of steps concurrently.
-    fn together(&mut self, threads: &[Vec<HistoryStep>]) -> Result<(), Broken> {
+    fn run_concurrently(&mut self, threads: &[Vec<HistoryStep>]) -> Result<(), Violation> {
         let Some(db) = self.db.take() else { return Ok(()) };
         let batches = self.oracle.lock().acknowledged();
         let now_ms = self.oracle.lock().now_ms(batches);
         let (vfs, runtime) = (self.vfs.clone(), self.runtime.clone());
         let shared = SharedStore { db, vfs, shape: self.shape, runtime, now_ms, batches };
-        let (db, notes) = together::play(shared, threads)?;
+        let (db, notes) = together::run_threads(shared, threads)?;
         self.db = db;
-        let held = notes.judge(&mut self.oracle.lock())?;
+        let held = notes.check(&mut self.oracle.lock())?;
         let merges = self.db()?.stats().compactions;
         self.held.extend(held.into_iter().map(|(snapshot, batches)| {
             let pairs = snapshot.everything();
-            HeldMoment { snapshot: Some(snapshot), pairs, batches, merges }
+            HeldRead { snapshot: Some(snapshot), pairs, batches, merges }
         }));
         self.durable_by("a sync", Db::sync)
     }
 
-    fn release_all(&mut self) -> Result<(), Broken> {
+    fn release_all(&mut self) -> Result<(), Violation> {
         while !self.held.is_empty() {
             self.release()?;
         }
@@ -518,7 +525,7 @@ impl Player {
     ///
     /// # Errors
     /// As [`HistoryRunner::step`].
-    pub fn let_go(&mut self) -> Result<(), Broken> {
+    pub fn let_go(&mut self) -> Result<(), Violation> {
         self.release_all()?;
         let stats = self.db()?.stats();
         self.happened += Happened {
@@ -533,9 +540,9 @@ impl Player {
         Ok(())
     }
 
-    fn close(&mut self) -> Result<(), Broken> {
+    fn close(&mut self) -> Result<(), Violation> {
         if let Some(db) = self.db.take() {
-            failing("a close", db.close())?;
+            expect_ok("a close", db.close())?;
         }
         self.oracle.lock().all_durable();
         Ok(())
@@ -545,7 +552,7 @@ impl Player {
     ///
     /// # Errors
     /// As [`HistoryRunner::step`].
-    pub fn finish(mut self) -> Result<Happened, Broken> {
+    pub fn finish(mut self) -> Result<Happened, Violation> {
         let batches = self.oracle.lock().acknowledged();
         self.oracle.lock().check_shown(&self.db()?.snapshot(), batches)?;
         self.let_go()?;
@@ -561,3 +568,7 @@ pub(super) fn compact(db: &Db, from: &Option<String>, to: &Option<String>) -> cr
     let to = to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(stored(to)));
     db.compact((from, to))
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::HistoryRunner as Player;

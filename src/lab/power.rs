@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::artifact::{Artifact, Trial};
+use super::artifact::{Artifact, FaultScenario};
 use super::counts::counts;
-use super::history::Setup;
-use super::oracle::{Broken, Oracle, ensure, failing};
-use super::player::{DIR, Happened, Player, live_tables, store_files, table_files};
+use super::history::TestCase;
+use super::oracle::{Oracle, Violation, ensure, expect_ok};
+use super::player::{DIR, Happened, HistoryRunner, live_tables, store_files, table_files};
 use crate::Error;
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
@@ -25,10 +25,10 @@ use crate::vfs::sim::{CrashPlan, SimVfs};
 
 /// Recovery is crashed for one in this many images, and again for the same share of the resulting
 /// images.
-const DEEPER: u64 = 61;
+const RECOVERY_CRASH_ONE_IN: u64 = 61;
 
 /// When recovery is crashed, only one in this many crash plans is tried at each operation.
-const DEEP_PLANS: usize = 7;
+const RECOVERY_PLAN_STRIDE: usize = 7;
 
 /// File ids are derived from the seed, so these seeds differ from those of the histories.
 const CHECK_SEED: u64 = 7000;
@@ -129,38 +129,43 @@ pub struct CheckedImages(Mutex<HashSet<u64>>);
 /// # Errors
 /// The first violation.
 pub fn crash_everywhere(
-    setup: &Setup,
+    setup: &TestCase,
     from: usize,
     checked: &Arc<CheckedImages>,
 ) -> Result<PowerCounts, Box<Artifact>> {
-    let mut player = Player::new(setup);
+    let mut runner = HistoryRunner::new(setup);
     let crasher = Crasher {
         setup: setup.clone(),
-        oracle: Arc::clone(&player.oracle),
+        oracle: Arc::clone(&runner.oracle),
         checked: Arc::clone(checked),
         found: Arc::new(Mutex::new(Ok(PowerCounts::default()))),
     };
-    let played = play(&mut player, setup, from, &crasher);
-    let disk = player.vfs.clone();
-    let finished = played.and_then(|()| player.finish());
+    let played = run_steps(&mut runner, setup, from, &crasher);
+    let disk = runner.vfs.clone();
+    let finished = played.and_then(|()| runner.finish());
     disk.clear_observer();
     let mut counts = crasher.found.lock().clone()?;
-    let happened =
-        finished.map_err(|broken| Trial::Power { crashes: Vec::new() }.failed(setup, broken))?;
+    let happened = finished
+        .map_err(|broken| FaultScenario::Power { crashes: Vec::new() }.failed(setup, broken))?;
     counts += PowerCounts { histories: 1, happened, ..PowerCounts::default() };
     Ok(counts)
 }
 
-fn play(player: &mut Player, setup: &Setup, from: usize, crasher: &Crasher) -> Result<(), Broken> {
+fn run_steps(
+    runner: &mut HistoryRunner,
+    setup: &TestCase,
+    from: usize,
+    crasher: &Crasher,
+) -> Result<(), Violation> {
     // Step 0 opens the store.
     for (index, step) in [None].into_iter().chain(setup.steps.iter().map(Some)).enumerate() {
         if index == from {
             let crasher = crasher.clone();
-            player.watch(move |vfs, base| crasher.watch(vfs, base));
+            runner.watch(move |vfs, base| crasher.watch(vfs, base));
         }
         match step {
-            None => player.open()?,
-            Some(step) => player.step(step)?,
+            None => runner.open()?,
+            Some(step) => runner.step(step)?,
         }
         if crasher.found.lock().is_err() {
             break;
@@ -174,14 +179,14 @@ fn play(player: &mut Player, setup: &Setup, from: usize, crasher: &Crasher) -> R
 ///
 /// # Errors
 /// The violation, if there is one.
-pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>> {
+pub fn crash_once(setup: &TestCase, crashes: &[Crash]) -> Result<(), Box<Artifact>> {
     let Some((&first, again)) = crashes.split_first() else {
         return crash_everywhere(setup, 0, &Arc::default()).map(drop);
     };
-    let mut player = Player::new(setup);
+    let mut runner = HistoryRunner::new(setup);
     let caught: Arc<Mutex<Option<(SimVfs, Oracle)>>> = Arc::default();
-    let (keep, oracle) = (Arc::clone(&caught), Arc::clone(&player.oracle));
-    player.watch(move |vfs, base| {
+    let (keep, oracle) = (Arc::clone(&caught), Arc::clone(&runner.oracle));
+    runner.watch(move |vfs, base| {
         let (keep, oracle) = (Arc::clone(&keep), Arc::clone(&oracle));
         vfs.set_observer(Box::new(move |op, vfs| {
             // The observer may run twice with the same operation count. Keep the later call, whose
@@ -191,36 +196,37 @@ pub fn crash_once(setup: &Setup, crashes: &[Crash]) -> Result<(), Box<Artifact>>
             }
         }));
     });
-    let mut played = player.open();
+    let mut played = runner.open();
     for step in &setup.steps {
-        played = played.and_then(|()| player.step(step));
+        played = played.and_then(|()| runner.step(step));
     }
-    player.vfs.clear_observer();
-    let violated = |broken| Trial::Power { crashes: crashes.to_vec() }.failed(setup, broken);
+    runner.vfs.clear_observer();
+    let violated =
+        |broken| FaultScenario::Power { crashes: crashes.to_vec() }.failed(setup, broken);
     let Some((mut vfs, oracle)) = caught.lock().take() else {
         return played.map_err(violated);
     };
     for &crash in again {
-        let due = move |op| if op == crash.op { vec![crash] } else { Vec::new() };
-        let left = crash_opening(setup, &vfs, due).into_iter().next();
+        let crashes_at = move |op| if op == crash.op { vec![crash] } else { Vec::new() };
+        let left = crash_recovery(setup, &vfs, crashes_at).into_iter().next();
         vfs = left.map_or(vfs, |(_, left)| left);
     }
-    let floor = floor(&oracle, crashes);
+    let floor = min_batches(&oracle, crashes);
     check_image(setup, &vfs, &oracle, floor, &mut PowerCounts::default()).map_err(violated)
 }
 
 /// Opens the store, and simulates the crashes that `crashes_at` returns for each disk operation.
 /// Returns the resulting images.
-fn crash_opening(
-    setup: &Setup,
+fn crash_recovery(
+    setup: &TestCase,
     before: &SimVfs,
-    due: impl Fn(u64) -> Vec<Crash> + Send + 'static,
+    crashes_at: impl Fn(u64) -> Vec<Crash> + Send + 'static,
 ) -> Vec<(Crash, SimVfs)> {
     let watched = before.kill();
     let left: Arc<Mutex<Vec<(Crash, SimVfs)>>> = Arc::default();
     let keep = Arc::clone(&left);
     watched.set_observer(Box::new(move |op, vfs| {
-        keep.lock().extend(due(op).into_iter().map(|crash| (crash, crash.image(vfs))));
+        keep.lock().extend(crashes_at(op).into_iter().map(|crash| (crash, crash.image(vfs))));
     }));
     let options = setup.shape.on(watched.clone(), &InlineRuntime::new(RECOVERY_SEED));
     drop(options.open(Path::new(DIR)));
@@ -230,7 +236,7 @@ fn crash_opening(
 
 /// Returns the minimum number of batches that must survive: all acknowledged batches after kills
 /// only, otherwise all durable batches.
-fn floor(oracle: &Oracle, crashes: &[Crash]) -> usize {
+fn min_batches(oracle: &Oracle, crashes: &[Crash]) -> usize {
     let power = crashes.iter().any(|crash| crash.plan.is_some());
     if power { oracle.durable() } else { oracle.acknowledged() }
 }
@@ -238,7 +244,7 @@ fn floor(oracle: &Oracle, crashes: &[Crash]) -> usize {
 /// Crashes the disk of a history at each operation, and checks each resulting image.
 #[derive(Clone)]
 struct Crasher {
-    setup: Setup,
+    setup: TestCase,
     oracle: Arc<Mutex<Oracle>>,
     checked: Arc<CheckedImages>,
     found: Arc<Mutex<Result<PowerCounts, Box<Artifact>>>>,
@@ -258,7 +264,7 @@ impl Crasher {
         let mut plans = CrashPlan::all(self.setup.seed ^ op).map(Some).chain([None]);
         let judged = plans.try_for_each(|plan| {
             let crash = Crash { op, plan };
-            self.judge(&crash.image(vfs), &oracle, &[crash], counts)
+            self.check(&crash.image(vfs), &oracle, &[crash], counts)
         });
         if let Err(violation) = judged {
             *found = Err(violation);
@@ -266,7 +272,7 @@ impl Crasher {
     }
 
     /// Checks the image that these crashes left, unless an equivalent image was checked before.
-    fn judge(
+    fn check(
         &self,
         image: &SimVfs,
         oracle: &Oracle,
@@ -277,7 +283,7 @@ impl Crasher {
         counts.states += 1;
         counts.kills += u64::from(is_kill);
         counts.recoveries_crashed += u64::from(crashes.len() > 1);
-        let floor = floor(oracle, crashes);
+        let floor = min_batches(oracle, crashes);
         // LOCK contains this process's id, which must not affect the campaign.
         let hash = image.image_hash_but("LOCK");
         let acknowledged = oracle.acknowledged() as u64;
@@ -292,18 +298,19 @@ impl Crasher {
         }
         counts.distinct += 1;
         // Keep a copy for crashing the recovery, because the check itself writes to the image.
-        let is_deep = crashes.len() < 3 && key.is_multiple_of(DEEPER);
+        let is_deep = crashes.len() < 3 && key.is_multiple_of(RECOVERY_CRASH_ONE_IN);
         let before = is_deep.then(|| image.kill());
-        let failed = |it| Trial::Power { crashes: crashes.to_vec() }.failed(&self.setup, it);
+        let failed =
+            |it| FaultScenario::Power { crashes: crashes.to_vec() }.failed(&self.setup, it);
         check_image(&self.setup, image, oracle, floor, counts).map_err(failed)?;
         let Some(before) = before else { return Ok(()) };
-        refuse_damage(&self.setup, &before, key, counts).map_err(failed)?;
+        check_corruption_rejected(&self.setup, &before, key, counts).map_err(failed)?;
         let some = |op| {
-            let plans = CrashPlan::all(op ^ 0x5eed).skip(op as usize % DEEP_PLANS);
-            plans.step_by(DEEP_PLANS).map(|plan| Crash { op, plan: Some(plan) }).collect()
+            let plans = CrashPlan::all(op ^ 0x5eed).skip(op as usize % RECOVERY_PLAN_STRIDE);
+            plans.step_by(RECOVERY_PLAN_STRIDE).map(|plan| Crash { op, plan: Some(plan) }).collect()
         };
-        for (crash, image) in crash_opening(&self.setup, &before, some) {
-            self.judge(&image, oracle, &[crashes, &[crash]].concat(), counts)?;
+        for (crash, image) in crash_recovery(&self.setup, &before, some) {
+            self.check(&image, oracle, &[crashes, &[crash]].concat(), counts)?;
         }
         Ok(())
     }
@@ -311,12 +318,12 @@ impl Crasher {
 
 /// Flips a bit in `CURRENT` or in the start of the manifest, both synced before they were used: the
 /// store must refuse to open, and leave its files unchanged.
-fn refuse_damage(
-    setup: &Setup,
+fn check_corruption_rejected(
+    setup: &TestCase,
     before: &SimVfs,
     key: u64,
     counts: &mut PowerCounts,
-) -> Result<(), Broken> {
+) -> Result<(), Violation> {
     let current = Path::new(DIR).join("CURRENT");
     let Ok(text) = before.read_file(&current) else { return Ok(()) };
     let manifest =
@@ -328,7 +335,7 @@ fn refuse_damage(
         let count = bytes.len().min(64) as u64;
         bytes[(place % count) as usize] ^= 1 << ((place >> 32) % 8);
     });
-    failing("a flipped bit", flipped)?;
+    expect_ok("a flipped bit", flipped)?;
     let due = store_files(&damaged);
     let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
     let (is_refused, found) = match options.open(DIR) {
@@ -343,19 +350,19 @@ fn refuse_damage(
 
 /// Opens an image, checks it against the oracle, writes to it, and opens it again.
 pub(super) fn check_image(
-    setup: &Setup,
+    setup: &TestCase,
     vfs: &SimVfs,
     oracle: &Oracle,
     floor: usize,
     counts: &mut PowerCounts,
-) -> Result<(), Broken> {
-    if !failing("a look", vfs.exists(Path::new(DIR)))? {
+) -> Result<(), Violation> {
+    if !expect_ok("a look", vfs.exists(Path::new(DIR)))? {
         return ensure(floor == 0, format_args!("{floor} batches at least"), "no store");
     }
     let runtime = InlineRuntime::new(CHECK_SEED);
     let open = || setup.shape.on(vfs.clone(), &runtime).open(Path::new(DIR));
     let before = table_files(vfs)?;
-    let db = failing("opening the store", open())?;
+    let db = expect_ok("opening the store", open())?;
     let (files, tree) = (table_files(vfs)?, live_tables(&db));
     let expected = format_args!("the files of the tables {tree:?}");
     ensure(files == tree, expected, format_args!("{files:?}"))?;
@@ -366,13 +373,13 @@ pub(super) fn check_image(
     counts.lost_batches += u64::from(kept < oracle.acknowledged());
     counts.unknown_kept += u64::from(kept > oracle.acknowledged());
     let due = db.stats().last_seqno.0 + 1;
-    let after = failing("a write afterwards", db.put(b"~afterwards", b"1"))?;
+    let after = expect_ok("a write afterwards", db.put(b"~afterwards", b"1"))?;
     ensure(after.0 == due, format_args!("sequence number {due} afterwards"), after)?;
     drop(db);
-    let db = failing("opening it again", open())?;
-    let value = failing("a get afterwards", db.get(b"~afterwards"))?;
-    let is_there = db.stats().last_seqno == after && value.as_deref() == Some(b"1");
-    ensure(is_there, "the write after the crash", "it is gone at the next opening")
+    let db = expect_ok("opening it again", open())?;
+    let value = expect_ok("a get afterwards", db.get(b"~afterwards"))?;
+    let is_present = db.stats().last_seqno == after && value.as_deref() == Some(b"1");
+    ensure(is_present, "the write after the crash", "it is gone at the next opening")
 }
 
 #[cfg(test)]
@@ -381,7 +388,7 @@ mod tests {
     use crate::lab::history::HistoryStep;
     use crate::support::by_tier;
 
-    fn campaign(setups: impl Iterator<Item = Setup>) -> PowerCounts {
+    fn campaign(setups: impl Iterator<Item = TestCase>) -> PowerCounts {
         let checked = Arc::default();
         let mut all = PowerCounts::default();
         for setup in setups {
@@ -397,8 +404,8 @@ mod tests {
     #[test]
     fn a_crash_in_any_short_history_leaves_a_prefix() {
         let setups = (0..=by_tier(1, 2)).flat_map(|length| {
-            let all = 0..Setup::exhaustive_count(length);
-            all.map(move |index| Setup::exhaustive(length, index, index % 2 == 0))
+            let all = 0..TestCase::exhaustive_count(length);
+            all.map(move |index| TestCase::exhaustive(length, index, index % 2 == 0))
         });
         assert_eq!(campaign(setups).histories, by_tier(9, 73));
     }
@@ -409,7 +416,7 @@ mod tests {
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_crash_in_a_seeded_history_leaves_a_prefix() {
         let count = std::env::var("BEACH_CRASH_SEEDS").ok().and_then(|n| n.parse().ok());
-        let seen = campaign((0..count.unwrap_or(12)).map(Setup::seeded));
+        let seen = campaign((0..count.unwrap_or(12)).map(TestCase::seeded));
         println!("{seen:?}");
         assert!(seen.states > 10_000 && seen.distinct < seen.states / 2, "{seen:?}");
         assert!(seen.torn_tails > 0 && seen.lost_batches > 0 && seen.unknown_kept > 0, "{seen:?}");
@@ -421,7 +428,7 @@ mod tests {
     #[test]
     fn a_crash_can_be_repeated() {
         let steps = vec![HistoryStep::put("a", 20, true), HistoryStep::put("b", 20, false)];
-        let setup = Setup { steps, ..Setup::exhaustive(0, 0, false) };
+        let setup = TestCase { steps, ..TestCase::exhaustive(0, 0, false) };
         for op in 5..25 {
             for plan in CrashPlan::all(op).step_by(by_tier(13, 1)) {
                 let first = Crash { op, plan: Some(plan) };

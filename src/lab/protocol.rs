@@ -36,7 +36,7 @@ pub(super) struct AckedOp {
 /// A line from the worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "t", rename_all = "snake_case")]
-pub(super) enum Said {
+pub(super) enum WorkerMessage {
     /// The store is open.
     Open {
         /// Bytes of WAL replayed.
@@ -60,43 +60,43 @@ pub(super) enum Said {
 
 /// A summary of a worker's messages so far.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct WorkerReport {
     /// The store is open.
     pub(super) is_open: bool,
     /// The acknowledged operations, in output order.
     pub(super) acked: Vec<AckedOp>,
     /// The number of snapshots that passed their check.
-    pub(super) looked: u64,
+    pub(super) snapshots_checked: u64,
     /// The errors that the store returned.
     pub(super) errors: Vec<String>,
     /// The last violation that the worker reported.
-    pub(super) broken: Option<String>,
+    pub(super) violation: Option<String>,
     /// The output has ended.
     pub(super) ended: bool,
 }
 
-impl Heard {
-    pub(super) fn hear(&mut self, said: Said) {
-        match said {
-            Said::Open { .. } => self.is_open = true,
-            Said::Ack(acked) => self.acked.push(acked),
-            Said::Looked => self.looked += 1,
-            Said::Failed { detail } => self.errors.push(detail),
-            Said::Broken { detail } => self.broken = Some(detail),
+impl WorkerReport {
+    pub(super) fn record(&mut self, message: WorkerMessage) {
+        match message {
+            WorkerMessage::Open { .. } => self.is_open = true,
+            WorkerMessage::Ack(acked) => self.acked.push(acked),
+            WorkerMessage::Looked => self.snapshots_checked += 1,
+            WorkerMessage::Failed { detail } => self.errors.push(detail),
+            WorkerMessage::Broken { detail } => self.violation = Some(detail),
         }
     }
 
     /// Returns the reported violation, or else the store's last error. No error is acceptable on a
     /// disk without faults.
-    pub(super) fn complaint(&self) -> Option<String> {
+    pub(super) fn failure(&self) -> Option<String> {
         let error = || self.errors.last().map(|error| format!("the store says: {error}"));
-        self.broken.clone().or_else(error)
+        self.violation.clone().or_else(error)
     }
 }
 
 /// Encodes a message as a line.
-pub(super) fn line(said: &impl Serialize) -> String {
-    format!("{}\n", serde_json::json!(said))
+pub(super) fn line(message: &impl Serialize) -> String {
+    format!("{}\n", serde_json::json!(message))
 }
 
 /// Parses a complete line. Returns `None` if it is truncated or is not a `T`.
@@ -114,17 +114,17 @@ mod tests {
     fn a_line_is_read_whole_or_not_at_all() {
         let ack = AckedOp { stream: 2, n: 1234, seqno: 56_789, checkpoint: None };
         let all = [
-            Said::Open { replayed_bytes: 8 },
-            Said::Ack(ack),
-            Said::Ack(AckedOp { checkpoint: Some(0), ..ack }),
-            Said::Looked,
-            Said::Failed { detail: "no space".to_owned() },
-            Said::Broken { detail: "a \"quoted\"\nword".to_owned() },
+            WorkerMessage::Open { replayed_bytes: 8 },
+            WorkerMessage::Ack(ack),
+            WorkerMessage::Ack(AckedOp { checkpoint: Some(0), ..ack }),
+            WorkerMessage::Looked,
+            WorkerMessage::Failed { detail: "no space".to_owned() },
+            WorkerMessage::Broken { detail: "a \"quoted\"\nword".to_owned() },
         ];
-        for said in all {
-            let line = line(&said);
-            assert_eq!(parse(&line), Some(said));
-            assert!((0..line.len()).all(|cut| parse::<Said>(&line[..cut]).is_none()));
+        for message in all {
+            let line = line(&message);
+            assert_eq!(parse(&line), Some(message));
+            assert!((0..line.len()).all(|cut| parse::<WorkerMessage>(&line[..cut]).is_none()));
         }
         let order = WorkOrder { seed: 1, epoch: 2, done: vec![3, 4] };
         assert_eq!(parse(&line(&order)), Some(order));

@@ -16,14 +16,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::artifact::{Artifact, Trial};
+use super::artifact::{Artifact, FaultScenario};
 use super::counts::counts;
 use super::damage;
-use super::damage::harm::{self, DamagedFile, Harm};
-use super::dice::SeededDice;
-use super::history::Setup;
-use super::oracle::{Broken, Oracle, Pairs, content_of, ensure, failing};
-use super::player::{DIR, Player, StoreFiles, store_files};
+use super::damage::harm::{self, DamageKind, DamagedFile};
+use super::dice::SeededRng;
+use super::history::TestCase;
+use super::oracle::{Oracle, Pairs, Violation, content_of, ensure, expect_ok};
+use super::player::{DIR, HistoryRunner, StoreFiles, store_files};
 use super::tools;
 use crate::format::batch::TIME_KEY;
 use crate::inspect::repair::{self, RepairPlan};
@@ -34,10 +34,10 @@ use crate::vfs::sim::{CrashPlan, SimVfs};
 const OUT: &str = "/beach/repaired";
 
 /// The number of crash points sampled from each history.
-const MOMENTS: usize = 6;
+const CRASH_POINTS: usize = 6;
 
 /// The number of corruption cases for each disk image.
-const DAMAGES: u64 = 12;
+const CASES_PER_IMAGE: u64 = 12;
 
 /// The maximum size of a WAL frame in these histories.
 const FRAME_SIZE_MAX: usize = 1024;
@@ -61,7 +61,7 @@ counts! {
 }
 
 /// The disk and the oracle at one point of a history.
-struct Scene {
+struct DiskImage {
     disk: SimVfs,
     oracle: Oracle,
     /// The files after each earlier step.
@@ -72,12 +72,12 @@ struct Scene {
 ///
 /// # Errors
 /// The first repair that violated a guarantee.
-pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
+pub fn sweep(setup: &TestCase) -> Result<RepairCounts, Box<Artifact>> {
     let mut counts = RepairCounts::default();
-    let failed = |case, broken| Trial::Repair { case }.failed(setup, broken);
-    for (number, scene) in (0u64..).zip(scenes(setup).map_err(|broken| failed(0, broken))?) {
-        for case in number * DAMAGES..(number + 1) * DAMAGES {
-            round(setup, &scene, case, &mut counts).map_err(|broken| failed(case, broken))?;
+    let failed = |case, broken| FaultScenario::Repair { case }.failed(setup, broken);
+    for (number, image) in (0u64..).zip(disk_images(setup).map_err(|broken| failed(0, broken))?) {
+        for case in number * CASES_PER_IMAGE..(number + 1) * CASES_PER_IMAGE {
+            run_case(setup, &image, case, &mut counts).map_err(|broken| failed(case, broken))?;
         }
     }
     Ok(counts)
@@ -87,148 +87,155 @@ pub fn sweep(setup: &Setup) -> Result<RepairCounts, Box<Artifact>> {
 ///
 /// # Errors
 /// The violation, if it still occurs.
-pub fn run(setup: &Setup, case: u64) -> Result<(), Broken> {
-    let scenes = scenes(setup)?;
-    let Some(scene) = scenes.get((case / DAMAGES) as usize) else { return Ok(()) };
-    round(setup, scene, case, &mut RepairCounts::default())
+pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
+    let scenes = disk_images(setup)?;
+    let Some(image) = scenes.get((case / CASES_PER_IMAGE) as usize) else { return Ok(()) };
+    run_case(setup, image, case, &mut RepairCounts::default())
 }
 
 /// Runs a history, and returns its disk images: at sampled crash points, after a final kill, and
 /// after a clean close.
-fn scenes(setup: &Setup) -> Result<Vec<Scene>, Broken> {
-    let mut player = Player::opened(setup)?;
-    let (oracle, dice) = (Arc::clone(&player.oracle), SeededDice::new(setup.seed, 0x4e9a));
-    let moments = Moments { oracle, dice, passed: 0, older: Vec::new(), scenes: Vec::new() };
-    let moments = Arc::new(Mutex::new(moments));
-    let passing = Arc::clone(&moments);
-    player.watch(move |disk, _| {
-        let moments = Arc::clone(&passing);
-        disk.set_observer(Box::new(move |_, disk| moments.lock().pass(disk)));
+fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
+    let mut runner = HistoryRunner::opened(setup)?;
+    let (oracle, rng) = (Arc::clone(&runner.oracle), SeededRng::new(setup.seed, 0x4e9a));
+    let sampler = ImageSampler { oracle, rng, passed: 0, older: Vec::new(), images: Vec::new() };
+    let sampler = Arc::new(Mutex::new(sampler));
+    let passing = Arc::clone(&sampler);
+    runner.watch(move |disk, _| {
+        let sampler = Arc::clone(&passing);
+        disk.set_observer(Box::new(move |_, disk| sampler.lock().sample(disk)));
     });
     for step in &setup.steps {
-        player.step(step)?;
-        let files = store_files(&player.vfs);
-        moments.lock().older.push(files);
+        runner.step(step)?;
+        let files = store_files(&runner.vfs);
+        sampler.lock().older.push(files);
     }
-    player.vfs.clear_observer();
-    let ends = [player.killed(), player.closed()?];
-    let Moments { older, scenes, .. } = &mut *moments.lock();
-    scenes.extend(ends.map(|(disk, oracle)| Scene { disk, oracle, older: older.clone() }));
-    Ok(std::mem::take(scenes))
+    runner.vfs.clear_observer();
+    let ends = [runner.killed(), runner.closed()?];
+    let ImageSampler { older, images, .. } = &mut *sampler.lock();
+    images.extend(ends.map(|(disk, oracle)| DiskImage { disk, oracle, older: older.clone() }));
+    Ok(std::mem::take(images))
 }
 
 /// Takes a uniform random sample of a history's crash points (reservoir sampling).
-struct Moments {
+struct ImageSampler {
     oracle: Arc<Mutex<Oracle>>,
-    dice: SeededDice,
+    rng: SeededRng,
     passed: u64,
     older: Vec<StoreFiles>,
-    scenes: Vec<Scene>,
+    images: Vec<DiskImage>,
 }
 
-impl Moments {
-    fn pass(&mut self, disk: &SimVfs) {
+impl ImageSampler {
+    fn sample(&mut self, disk: &SimVfs) {
         self.passed += 1;
-        let place = match self.scenes.len() {
-            fewer if fewer < MOMENTS => fewer,
-            _ => self.dice.below(self.passed) as usize,
+        let place = match self.images.len() {
+            fewer if fewer < CRASH_POINTS => fewer,
+            _ => self.rng.below(self.passed) as usize,
         };
-        if place >= MOMENTS {
+        if place >= CRASH_POINTS {
             return;
         }
         let mut oracle = self.oracle.lock().clone();
-        let disk = match self.dice.below(3) {
+        let disk = match self.rng.below(3) {
             0 => {
                 oracle.lose_power();
-                disk.crash(&self.dice.one_of(&CrashPlan::all(self.passed).collect::<Vec<_>>()))
+                disk.crash(&self.rng.one_of(&CrashPlan::all(self.passed).collect::<Vec<_>>()))
             }
             _ => disk.kill(),
         };
-        let scene = Scene { disk, oracle, older: self.older.clone() };
-        match self.scenes.get_mut(place) {
-            Some(old) => *old = scene,
-            None => self.scenes.push(scene),
+        let image = DiskImage { disk, oracle, older: self.older.clone() };
+        match self.images.get_mut(place) {
+            Some(old) => *old = image,
+            None => self.images.push(image),
         }
     }
 }
 
-fn is_map(path: &Path) -> bool {
+fn is_metadata(path: &Path) -> bool {
     path.extension().is_none()
 }
 
-impl Scene {
+impl DiskImage {
     /// Chooses one to three files to corrupt. Deleting all manifests counts as one file.
-    fn cases(&self, files: &StoreFiles, dice: &mut SeededDice) -> Vec<DamagedFile> {
+    fn cases(&self, files: &StoreFiles, rng: &mut SeededRng) -> Vec<DamagedFile> {
         let mut cases = Vec::new();
         let mut paths: Vec<&PathBuf> = files.keys().collect();
-        let count = 1 + dice.below(3) as usize;
-        if dice.below(2) == 0 {
-            let manifests = paths.extract_if(.., |path| is_map(path) && !path.ends_with("CURRENT"));
-            let gone = |path: &PathBuf| DamagedFile { path: path.clone(), harm: Harm::Missing };
+        let count = 1 + rng.below(3) as usize;
+        if rng.below(2) == 0 {
+            let manifests =
+                paths.extract_if(.., |path| is_metadata(path) && !path.ends_with("CURRENT"));
+            let gone =
+                |path: &PathBuf| DamagedFile { path: path.clone(), kind: DamageKind::Missing };
             cases.extend(manifests.map(gone));
         }
         let first = usize::from(!cases.is_empty());
         for _ in first..count.min(paths.len()) {
-            let path = paths.swap_remove(dice.below(paths.len() as u64) as usize);
-            let mut harms = harm::harms(path, &files[path], &self.older, dice);
-            let harm = harms.swap_remove(dice.below(harms.len() as u64) as usize);
-            cases.push(DamagedFile { path: path.clone(), harm });
+            let path = paths.swap_remove(rng.below(paths.len() as u64) as usize);
+            let mut kinds = harm::sample_kinds(path, &files[path], &self.older, rng);
+            let kind = kinds.swap_remove(rng.below(kinds.len() as u64) as usize);
+            cases.push(DamagedFile { path: path.clone(), kind });
         }
         cases
     }
 }
 
 /// Corrupts a copy of a disk image, repairs it, and checks the result.
-fn round(setup: &Setup, scene: &Scene, case: u64, counts: &mut RepairCounts) -> Result<(), Broken> {
-    let files = store_files(&scene.disk);
+fn run_case(
+    setup: &TestCase,
+    image: &DiskImage,
+    case: u64,
+    counts: &mut RepairCounts,
+) -> Result<(), Violation> {
+    let files = store_files(&image.disk);
     if !files.contains_key(&Path::new(DIR).join("CURRENT")) {
         // The store did not exist yet.
         return Ok(());
     }
-    let mut dice = SeededDice::new(setup.seed ^ case << 32, 0xda3a);
-    let cases = scene.cases(&files, &mut dice);
-    let disk = scene.disk.kill();
+    let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
+    let cases = image.cases(&files, &mut rng);
+    let disk = image.disk.kill();
     for case in &cases {
-        harm::damage(&disk, case, &scene.older, &StoreFiles::new())?;
+        harm::damage(&disk, case, &image.older, &StoreFiles::new())?;
     }
     if store_files(&disk) == files {
         return Ok(());
     }
     counts.rounds += 1;
     let floors =
-        cases.iter().map(|case| damage::floor(case, FRAME_SIZE_MAX, &files, &scene.oracle));
+        cases.iter().map(|case| damage::min_batches(case, FRAME_SIZE_MAX, &files, &image.oracle));
     let floor = floors.min().unwrap_or_default();
-    let only_maps = cases.iter().all(|case| is_map(&case.path));
-    repaired(setup, &disk, &scene.oracle, (floor, only_maps), counts).map_err(|broken| {
+    let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
+    check_repair(setup, &disk, &image.oracle, (floor, only_metadata), counts).map_err(|broken| {
         let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
-        Broken::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
+        Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
     })
 }
 
-fn repaired(
-    setup: &Setup,
+fn check_repair(
+    setup: &TestCase,
     disk: &SimVfs,
     oracle: &Oracle,
-    (floor, only_maps): (usize, bool),
+    (floor, only_metadata): (usize, bool),
     counts: &mut RepairCounts,
-) -> Result<(), Broken> {
-    let plan = failing("a plan", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
+) -> Result<(), Violation> {
+    let plan = expect_ok("a plan", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
     let open = |dir: &str| {
         let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
         options.create(false).open(Path::new(dir))
     };
     if !plan.is_needed() {
         counts.unnoticed += 1;
-        return failing("opening what is not damaged", open(DIR)).map(drop);
+        return expect_ok("opening what is not damaged", open(DIR)).map(drop);
     }
     let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
-    failing("a repair", made)?;
-    tools::sound(disk, Path::new(OUT))?;
-    let db = failing("opening what was made", open(OUT))?;
+    expect_ok("a repair", made)?;
+    tools::ensure_intact(disk, Path::new(OUT))?;
+    let db = expect_ok("opening what was made", open(OUT))?;
     let content = content_of(&db.snapshot())?;
-    let due: Vec<Pairs> =
+    let allowed: Vec<Pairs> =
         (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
-    let is_exact = due.contains(&content);
+    let is_exact = allowed.contains(&content);
     let is_rebuilt = plan.losses.iter().any(|loss| loss.path == Path::new(DIR));
     counts.whole += u64::from(plan.losses.is_empty());
     counts.reported += u64::from(!plan.losses.is_empty());
@@ -238,15 +245,15 @@ fn repaired(
         return Ok(());
     }
     if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
-        return Err(Broken::new("only what was written", format!("{}", key.escape_ascii())));
+        return Err(Violation::new("only what was written", format!("{}", key.escape_ascii())));
     }
     let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
     for key in keys {
-        let is_due = due.iter().any(|due| due.get(key) == content.get(key));
+        let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
         // If the store's time was lost, expired values reappear.
-        let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_maps);
-        if !is_due && !is_reported(&plan, key, only_maps) && !is_revived() {
-            return Err(different(key, &content, &due, plan.losses.is_empty()));
+        let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_metadata);
+        if !is_due && !is_reported(&plan, key, only_metadata) && !is_revived() {
+            return Err(value_mismatch(key, &content, &allowed, plan.losses.is_empty()));
         }
     }
     ensure(!plan.losses.is_empty(), "whole batches where nothing is lost", "parts of some")
@@ -254,25 +261,26 @@ fn repaired(
 
 /// Whether the report lists this key as possibly changed. If only `CURRENT` and manifests are
 /// corrupt, the store-wide loss for a missing manifest does not excuse a change.
-fn is_reported(plan: &RepairPlan, key: &[u8], only_maps: bool) -> bool {
+fn is_reported(plan: &RepairPlan, key: &[u8], only_metadata: bool) -> bool {
     plan.losses.iter().any(|loss| {
         let in_range = loss.keys.as_ref().is_none_or(|(first, last)| {
             first.as_ref().is_none_or(|first| first.as_slice() <= key) && key <= last.as_slice()
         });
-        in_range && !(only_maps && loss.path == Path::new(DIR))
+        in_range && !(only_metadata && loss.path == Path::new(DIR))
     })
 }
 
-fn different(key: &[u8], content: &Pairs, due: &[Pairs], is_whole: bool) -> Broken {
+fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool) -> Violation {
     let shown = |value: Option<&Vec<u8>>| match value {
         Some(value) => format!("\"{}\"", value[..value.len().min(14)].escape_ascii()),
         None => "nothing".to_owned(),
     };
-    let wanted: BTreeSet<String> = due.iter().map(|due| shown(due.get(key))).collect();
-    let wanted: Vec<String> = wanted.into_iter().collect();
+    let expected: BTreeSet<String> =
+        allowed.iter().map(|allowed| shown(allowed.get(key))).collect();
+    let expected: Vec<String> = expected.into_iter().collect();
     let said = if is_whole { "nothing is lost" } else { "other losses" };
     let (key, found) = (key.escape_ascii(), shown(content.get(key)));
-    Broken::new(format!("{key} = {}", wanted.join(" or ")), format!("{found}, and {said}"))
+    Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
 }
 
 #[cfg(test)]
@@ -286,7 +294,7 @@ mod tests {
     fn repairs_hide_nothing_and_bring_nothing_back() {
         let mut all = RepairCounts::default();
         for seed in 0..by_tier(1, 60) {
-            let setup = Setup::churning(seed);
+            let setup = TestCase::churning(seed);
             match sweep(&setup) {
                 Ok(counts) => all += counts,
                 Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),

@@ -1,7 +1,7 @@
 //! Repeats a recorded failure, with the campaign that found it.
 
-use super::artifact::{Artifact, Trial};
-use super::oracle::{Broken, guarded};
+use super::artifact::{Artifact, FaultScenario};
+use super::oracle::{Violation, catch_panic};
 use super::{damage, faults, metamorphic, mixed, power, repair};
 
 impl Artifact {
@@ -9,15 +9,19 @@ impl Artifact {
     ///
     /// # Errors
     /// The violation, if it still occurs.
-    pub fn replay(&self) -> Result<(), Broken> {
+    pub fn replay(&self) -> Result<(), Violation> {
         let setup = &self.setup;
         match &self.cause {
-            Trial::Power { crashes } => power::crash_once(setup, crashes).map_err(|now| now.broken),
-            Trial::Faults { fault } => guarded(|| faults::run(setup, fault), |it| it).map(drop),
-            Trial::Damage { case } => damage::run(setup, *case),
-            Trial::Repair { case } => repair::run(setup, *case),
-            Trial::Metamorphic { variant } => metamorphic::run(setup, *variant).map(drop),
-            Trial::Mixed {} => mixed::again(setup).map_err(|now| now.broken),
+            FaultScenario::Power { crashes } => {
+                power::crash_once(setup, crashes).map_err(|now| now.broken)
+            }
+            FaultScenario::Faults { fault } => {
+                catch_panic(|| faults::run(setup, fault), |it| it).map(drop)
+            }
+            FaultScenario::Damage { case } => damage::run(setup, *case),
+            FaultScenario::Repair { case } => repair::run(setup, *case),
+            FaultScenario::Metamorphic { variant } => metamorphic::run(setup, *variant).map(drop),
+            FaultScenario::Mixed {} => mixed::again(setup).map_err(|now| now.broken),
         }
     }
 }

@@ -19,17 +19,17 @@ use crate::{Error, Options, Result};
 const COPY_MAX: u64 = 256 << 20;
 
 /// The file that marks a crash test's directory.
-const SIGN: &str = "beach-crash";
+const MARKER_FILE: &str = "beach-crash";
 
 /// The maximum number of checkpoints that a worker creates.
-pub(super) const SLOTS: u64 = 4;
+pub(super) const CHECKPOINT_SLOTS: u64 = 4;
 
 /// Removes an empty directory, which nothing else in the library does.
 pub(super) type RemoveDir = fn(&Path) -> io::Result<()>;
 
 /// The directory of a kill test.
 #[derive(Clone, Debug)]
-pub(super) struct Site {
+pub(super) struct TestDir {
     dir: PathBuf,
     vfs: OsVfs,
 }
@@ -47,9 +47,9 @@ pub fn tiny_options() -> Options {
         .open_files_max(16)
 }
 
-impl Site {
-    pub(super) fn new(dir: &Path) -> Site {
-        Site { dir: dir.to_owned(), vfs: OsVfs }
+impl TestDir {
+    pub(super) fn new(dir: &Path) -> TestDir {
+        TestDir { dir: dir.to_owned(), vfs: OsVfs }
     }
 
     pub(super) fn store(&self) -> PathBuf {
@@ -78,11 +78,11 @@ impl Site {
         if self.vfs.exists(&self.artifact())? {
             return refused("holds what is left of a violation (artifact.json)");
         }
-        if !names.is_empty() && !names.iter().any(|name| name == SIGN) {
+        if !names.is_empty() && !names.iter().any(|name| name == MARKER_FILE) {
             return refused("holds other things than a crash test's");
         }
         if names.is_empty() {
-            self.vfs.create(&self.dir.join(SIGN))?;
+            self.vfs.create(&self.dir.join(MARKER_FILE))?;
         }
         self.wipe_all()
     }
@@ -101,7 +101,7 @@ impl Site {
     }
 
     pub(super) fn wipe_checkpoints(&self) -> Result<()> {
-        (0..SLOTS).try_for_each(|slot| self.wipe(&self.checkpoint(slot)))
+        (0..CHECKPOINT_SLOTS).try_for_each(|slot| self.wipe(&self.checkpoint(slot)))
     }
 
     /// Removes the files in a directory, but not the directory.
@@ -157,7 +157,7 @@ impl Site {
     }
 
     /// Calls `visit` with the reason of each edit in the store's manifests.
-    pub(super) fn edits(&self, seen: &mut dyn FnMut(String)) -> Result<()> {
+    pub(super) fn edits(&self, visit: &mut dyn FnMut(String)) -> Result<()> {
         let dir = self.store();
         for name in self.names(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
             let file = self.vfs.open(&dir.join(name), Access::Read)?;
@@ -165,7 +165,7 @@ impl Site {
                 if let ManifestItem::Frame(edit) = item
                     && let Some(edit) = edit.edit
                 {
-                    seen(edit.reason.to_string());
+                    visit(edit.reason.to_string());
                 }
                 Ok(())
             });
@@ -186,53 +186,53 @@ mod tests {
 
     /// An unrelated directory is rejected, and so is a directory with the artifact of a violation.
     #[test]
-    fn only_a_directory_of_ours_is_taken() {
+    fn only_an_empty_or_reusable_directory_is_accepted() {
         let home = tempfile::tempdir().unwrap();
         let (theirs, ours) = (home.path().join("theirs"), home.path().join("ours"));
         std::fs::create_dir(&theirs).unwrap();
         std::fs::write(theirs.join("letter"), "dear").unwrap();
-        assert!(matches!(Site::new(&theirs).begin(), Err(Error::InvalidArgument(_))));
-        let site = Site::new(&ours);
-        site.begin().unwrap();
-        site.begin().unwrap();
-        std::fs::write(site.artifact(), "{}").unwrap();
-        assert!(matches!(site.begin(), Err(Error::InvalidArgument(_))));
+        assert!(matches!(TestDir::new(&theirs).begin(), Err(Error::InvalidArgument(_))));
+        let test_dir = TestDir::new(&ours);
+        test_dir.begin().unwrap();
+        test_dir.begin().unwrap();
+        std::fs::write(test_dir.artifact(), "{}").unwrap();
+        assert!(matches!(test_dir.begin(), Err(Error::InvalidArgument(_))));
     }
 
     /// Removing the store's directory succeeds whether or not it exists.
     #[test]
-    fn a_store_is_removed_if_it_was_made() {
+    fn removing_a_store_succeeds_even_if_it_is_absent() {
         let home = tempfile::tempdir().unwrap();
-        let site = Site::new(home.path());
+        let test_dir = TestDir::new(home.path());
         for made in [true, false] {
-            site.remove_store(|dir| std::fs::remove_dir(dir)).unwrap().unwrap();
+            test_dir.remove_store(|dir| std::fs::remove_dir(dir)).unwrap().unwrap();
             if made {
-                std::fs::create_dir(site.store()).unwrap();
+                std::fs::create_dir(test_dir.store()).unwrap();
             }
         }
-        assert!(!site.store().exists());
+        assert!(!test_dir.store().exists());
     }
 
     /// The copy opens with the store's content, and changing it leaves the store unchanged.
     #[test]
-    fn a_copy_is_a_store_of_its_own() {
+    fn a_copy_is_independent_of_the_store() {
         let home = tempfile::tempdir().unwrap();
-        let site = Site::new(home.path());
-        let db = tiny_options().open(site.store()).unwrap();
+        let test_dir = TestDir::new(home.path());
+        let db = tiny_options().open(test_dir.store()).unwrap();
         db.put("a", "1").unwrap();
         db.flush().unwrap();
         db.put("b", "2").unwrap();
-        site.copy_store().unwrap();
-        let copy = tiny_options().open(site.copy()).unwrap();
+        test_dir.copy_store().unwrap();
+        let copy = tiny_options().open(test_dir.copy()).unwrap();
         assert!(!copy.recovery().clean);
         copy.put("a", "3").unwrap();
         copy.compact::<&str, _>(..).unwrap();
         copy.close().unwrap();
-        assert_eq!(crate::lab::tools::damage_in(&OsVfs, &site.copy()).unwrap(), None);
+        assert_eq!(crate::lab::tools::damage_in(&OsVfs, &test_dir.copy()).unwrap(), None);
         assert_eq!(db.get("a").unwrap().as_deref(), Some(&b"1"[..]));
         assert_eq!(db.get("b").unwrap().as_deref(), Some(&b"2"[..]));
         let mut reasons = Vec::new();
-        site.edits(&mut |reason| reasons.push(reason)).unwrap();
+        test_dir.edits(&mut |reason| reasons.push(reason)).unwrap();
         assert!(reasons.contains(&"flush".to_owned()), "{reasons:?}");
     }
 }

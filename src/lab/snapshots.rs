@@ -1,7 +1,7 @@
 //! Checks snapshots from inside the writing process.
 
-use super::oracle::{Broken, Pairs, content_of, ensure};
-use super::workload::{WRITERS, counted, counter_key, origin, owner};
+use super::oracle::{Pairs, Violation, content_of, ensure};
+use super::workload::{WRITERS, counter_key, origin, owner, parse_counter};
 use crate::Db;
 
 /// The pairs written by one writer.
@@ -16,7 +16,7 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
 /// - two reads of it agree, by forward scan, reverse scan and gets;
 /// - it holds exactly the pairs that the calling `writer` has written, if the caller is a writer;
 /// - it holds no value that is newer than the counter of the value's writer.
-pub(super) fn look(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Broken> {
+pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Violation> {
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;
     let again = content_of(&snapshot)?;
@@ -26,7 +26,7 @@ pub(super) fn look(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Broken>
         ensure(of_writer(stream, &shown) == *written, expected, "something else at a snapshot")?;
     }
     let counts =
-        [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| counted(it)));
+        [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| parse_counter(it)));
     for (key, value) in &shown {
         let Some(writer) = owner(key).filter(|writer| *writer < WRITERS) else { continue };
         let known = counts[writer as usize].unwrap_or(0);
@@ -45,7 +45,7 @@ mod tests {
     /// Checks a correct store with two writers, then the store with a missing key, then with a
     /// value that is newer than its writer's counter.
     #[test]
-    fn a_snapshot_that_lacks_something_or_has_too_much_is_noticed() {
+    fn missing_and_too_new_values_are_detected() {
         let home = tempfile::tempdir().unwrap();
         let db = Db::open(home.path()).unwrap();
         let streams = Streams::new(StreamKind::Workload, 1, 0);
@@ -59,7 +59,7 @@ mod tests {
                 }
             }
         }
-        let look = || look(&db, Some((1, &written))).map_err(|broken| broken.expected);
+        let look = || check_snapshot(&db, Some((1, &written))).map_err(|broken| broken.expected);
         assert_eq!(look(), Ok(()));
         let (key, value_of_it) = written.first_key_value().unwrap();
         let key = crate::StoredKey::from_stored(&key[..]);

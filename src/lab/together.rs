@@ -11,11 +11,11 @@ use std::vec;
 
 use parking_lot::Mutex;
 
-use super::history::{HistoryStep, KeyChange, Shape};
+use super::history::{HistoryStep, KeyChange, Thresholds};
 use super::oracle::{
-    Batch, Broken, Oracle, Pairs, content_of, effects, ensure, failing, first_difference,
+    Batch, Oracle, Pairs, Violation, content_of, effects, ensure, expect_ok, first_difference,
 };
-use super::player::{self, DIR, transacted, write_batch};
+use super::player::{self, DIR, apply_in_transaction, write_batch};
 use super::tools;
 use crate::runtime::inline::InlineRuntime;
 use crate::runtime::threads::ThreadRuntime;
@@ -33,7 +33,7 @@ const HANG_US: u64 = 60_000_000;
 pub(super) struct SharedStore {
     pub(super) db: Db,
     pub(super) vfs: SimVfs,
-    pub(super) shape: Shape,
+    pub(super) shape: Thresholds,
     pub(super) runtime: InlineRuntime,
     /// The store's time when the threads start. Only the first thread advances it.
     pub(super) now_ms: u64,
@@ -50,7 +50,7 @@ struct WrittenBatch {
 }
 
 /// Pairs that were read.
-struct Reading {
+struct ReadRecord {
     what: &'static str,
     /// The inclusive range of sequence numbers at which the read may have happened.
     between: (u64, u64),
@@ -61,12 +61,12 @@ struct Reading {
 
 /// The writes and reads that the threads recorded.
 #[derive(Default)]
-pub(super) struct ThreadNotes {
+pub(super) struct ThreadRecords {
     written: Vec<WrittenBatch>,
-    readings: Vec<Reading>,
+    reads: Vec<ReadRecord>,
     /// Snapshots that are still held.
     held: Vec<Snapshot>,
-    broken: Option<Broken>,
+    violation: Option<Violation>,
 }
 
 /// Runs each list of steps on its own thread, while the calling thread does the store's background
@@ -74,11 +74,11 @@ pub(super) struct ThreadNotes {
 ///
 /// # Errors
 /// When the threads hang.
-pub(super) fn play(
+pub(super) fn run_threads(
     shared: SharedStore,
     threads: &[Vec<HistoryStep>],
-) -> Result<(Option<Db>, ThreadNotes), Broken> {
-    let (shared, notes) = (Arc::new(shared), Arc::<Mutex<ThreadNotes>>::default());
+) -> Result<(Option<Db>, ThreadRecords), Violation> {
+    let (shared, records) = (Arc::new(shared), Arc::<Mutex<ThreadRecords>>::default());
     let system = ThreadRuntime::default();
     let slow = system.clone();
     shared.vfs.set_observer(Box::new(move |_, _| slow.sleep_us(OPERATION_US)));
@@ -87,7 +87,7 @@ pub(super) fn play(
         .map(|(number, steps)| {
             let mut thread = Some(HistoryThread {
                 shared: Arc::clone(&shared),
-                notes: Arc::clone(&notes),
+                records: Arc::clone(&records),
                 steps: steps.clone().into_iter(),
                 number,
                 batch: (8 * shared.batches + number + 1) * 1_000_000,
@@ -96,7 +96,7 @@ pub(super) fn play(
                 is_done: false,
             });
             let step = move || {
-                thread.take_if(|thread| !thread.go_on());
+                thread.take_if(|thread| !thread.run_next());
                 if thread.is_some() { Step::Worked } else { Step::Idle }
             };
             system.spawn(&format!("thread-{number}"), Priority::Normal, Box::new(step))
@@ -105,7 +105,7 @@ pub(super) fn play(
     workers.iter().for_each(|worker| worker.wake());
     let mut turn = 0;
     // A submitted transaction holds a reference to `records` until its callback has run.
-    while Arc::strong_count(&shared) + Arc::strong_count(&notes) > 2 {
+    while Arc::strong_count(&shared) + Arc::strong_count(&records) > 2 {
         turn += 1;
         if !shared.runtime.step_one(turn) {
             system.sleep_us(OPERATION_US);
@@ -113,50 +113,54 @@ pub(super) fn play(
         if system.monotonic_us() > HANG_US {
             // Hanging threads cannot be stopped.
             std::mem::forget(workers);
-            return Err(Broken::new("threads that come to an end", "they wait for ever"));
+            return Err(Violation::new("threads that come to an end", "they wait for ever"));
         }
     }
     drop(workers);
     shared.vfs.clear_observer();
-    let notes = std::mem::take(&mut *notes.lock());
-    Ok((Arc::into_inner(shared).map(|shared| shared.db), notes))
+    let records = std::mem::take(&mut *records.lock());
+    Ok((Arc::into_inner(shared).map(|shared| shared.db), records))
 }
 
-impl ThreadNotes {
+impl ThreadRecords {
     /// Adds the recorded writes to the oracle, and checks the recorded reads. Returns the snapshots
     /// that are still held, with the number of batches that each shows.
     ///
     /// # Errors
     /// A thread's failure, a gap in the sequence numbers, or a read that matches no possible state.
-    pub(super) fn judge(mut self, oracle: &mut Oracle) -> Result<Vec<(Snapshot, usize)>, Broken> {
-        if let Some(broken) = self.broken {
+    pub(super) fn check(
+        mut self,
+        oracle: &mut Oracle,
+    ) -> Result<Vec<(Snapshot, usize)>, Violation> {
+        if let Some(broken) = self.violation {
             return Err(broken);
         }
         self.written.sort_by_key(|written| written.last);
         for WrittenBatch { batch, last, is_ingest } in self.written {
-            oracle.written(batch, last, is_ingest)?;
+            oracle.record_concurrent(batch, last, is_ingest)?;
         }
         let ends: Vec<u64> = (0..=oracle.issued()).map(|batches| oracle.ops(batches)).collect();
-        for reading in &self.readings {
-            reading.judge(oracle, &ends)?;
+        for reading in &self.reads {
+            reading.check(oracle, &ends)?;
         }
         let shown = |held: Snapshot| {
             let batches = ends.binary_search(&held.seqno().0);
-            let odd = |_| Broken::new("a snapshot between two batches", held.seqno().to_string());
+            let odd =
+                |_| Violation::new("a snapshot between two batches", held.seqno().to_string());
             batches.map_err(odd).map(|batches| (held, batches))
         };
         self.held.into_iter().map(shown).collect()
     }
 }
 
-impl Reading {
+impl ReadRecord {
     /// Checks this read against the oracle. `ends[n]` is the last sequence number after `n`
     /// batches.
-    fn judge(&self, oracle: &Oracle, ends: &[u64]) -> Result<(), Broken> {
-        let Reading { what, between: (from, to), keyspace, pairs } = self;
-        let moments = (0..ends.len()).filter(|&batches| (*from..=*to).contains(&ends[batches]));
+    fn check(&self, oracle: &Oracle, ends: &[u64]) -> Result<(), Violation> {
+        let ReadRecord { what, between: (from, to), keyspace, pairs } = self;
+        let candidates = (0..ends.len()).filter(|&batches| (*from..=*to).contains(&ends[batches]));
         let mut differs = None;
-        for batches in moments {
+        for batches in candidates {
             let mut due = oracle.content(batches);
             due.retain(|key, _| keyspace.is_none_or(|it| Keyspace::split(key).0 == it));
             differs = first_difference(&due, pairs);
@@ -164,16 +168,16 @@ impl Reading {
                 return Ok(());
             }
         }
-        let Broken { expected, found } = differs
-            .unwrap_or_else(|| Broken::new("the end of a batch", "a moment between two ends"));
-        Err(Broken::new(expected, format!("{found}, by {what} between {from} and {to}")))
+        let Violation { expected, found } = differs
+            .unwrap_or_else(|| Violation::new("the end of a batch", "a moment between two ends"));
+        Err(Violation::new(expected, format!("{found}, by {what} between {from} and {to}")))
     }
 }
 
 /// The state of one thread that runs history steps.
 struct HistoryThread {
     shared: Arc<SharedStore>,
-    notes: Arc<Mutex<ThreadNotes>>,
+    records: Arc<Mutex<ThreadRecords>>,
     steps: vec::IntoIter<HistoryStep>,
     number: usize,
     /// The number of this thread's last batch, which appears in the batch's values.
@@ -185,53 +189,53 @@ struct HistoryThread {
 
 impl Drop for HistoryThread {
     fn drop(&mut self) {
-        let mut notes = self.notes.lock();
-        notes.held.append(&mut self.held);
+        let mut records = self.records.lock();
+        records.held.append(&mut self.held);
         if !self.is_done {
-            notes.broken.get_or_insert_with(|| Broken::new("no panic", "one in a thread"));
+            records.violation.get_or_insert_with(|| Violation::new("no panic", "one in a thread"));
         }
     }
 }
 
 impl HistoryThread {
     /// Runs the next step. Returns false when no step is left, or after a violation.
-    fn go_on(&mut self) -> bool {
+    fn run_next(&mut self) -> bool {
         let Some(step) = self.steps.next() else {
             self.is_done = true;
             return false;
         };
         let Err(broken) = self.step(&step) else { return true };
         self.is_done = true;
-        self.notes.lock().broken.get_or_insert(broken);
+        self.records.lock().violation.get_or_insert(broken);
         false
     }
 
-    fn step(&mut self, step: &HistoryStep) -> Result<(), Broken> {
+    fn step(&mut self, step: &HistoryStep) -> Result<(), Violation> {
         let shared = Arc::clone(&self.shared);
         let db = &shared.db;
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             HistoryStep::Ingest { changes, .. } => self.ingest(changes)?,
-            HistoryStep::Sync => failing("a sync", db.sync())?,
-            HistoryStep::Flush => failing("a flush", db.flush())?,
+            HistoryStep::Sync => expect_ok("a sync", db.sync())?,
+            HistoryStep::Flush => expect_ok("a flush", db.flush())?,
             HistoryStep::Compact { from, to } => {
-                failing("a compaction", player::compact(db, from, to))?;
+                expect_ok("a compaction", player::compact(db, from, to))?;
             }
             HistoryStep::Snapshot => self.held.push(db.snapshot()),
             HistoryStep::Release if !self.held.is_empty() => {
                 let held = self.held.remove(0);
                 let at = held.seqno().0;
-                self.read("a snapshot", (at, at), content_of(&held)?);
+                self.record_read("a snapshot", (at, at), content_of(&held)?);
             }
             HistoryStep::Iterate => {
                 let before = db.stats().last_seqno.0;
-                let pairs = failing("a scan", pairs(db.everything(), None))?;
-                self.read("a scan", (before, db.stats().last_seqno.0), pairs);
+                let pairs = expect_ok("a scan", pairs(db.everything(), None))?;
+                self.record_read("a scan", (before, db.stats().last_seqno.0), pairs);
             }
             HistoryStep::Refresh => {
                 let before = db.stats().last_seqno.0;
                 let options = shared.shape.on(shared.vfs.clone(), &shared.runtime);
-                let reader = failing("a reader", options.open_read_only(DIR))?;
+                let reader = expect_ok("a reader", options.open_read_only(DIR))?;
                 self.read_copy("a reader", before, &reader)?;
             }
             HistoryStep::Checkpoint => {
@@ -240,23 +244,23 @@ impl HistoryThread {
                 let copy = player::checkpoint(db, shared.shape, &shared.vfs, self.batch as u64)?;
                 self.read_copy("a checkpoint", before, &copy)?;
             }
-            HistoryStep::Inspect => tools::sound(&shared.vfs, DIR.as_ref())?,
+            HistoryStep::Inspect => tools::ensure_intact(&shared.vfs, DIR.as_ref())?,
             // The other steps need exclusive access to the store.
             _ => {}
         }
         Ok(())
     }
 
-    fn read(&self, what: &'static str, between: (u64, u64), pairs: Pairs) {
-        self.notes.lock().readings.push(Reading { what, between, keyspace: None, pairs });
+    fn record_read(&self, what: &'static str, between: (u64, u64), pairs: Pairs) {
+        self.records.lock().reads.push(ReadRecord { what, between, keyspace: None, pairs });
     }
 
     /// Records the content of a read-only handle or checkpoint. It must include all writes up to
     /// sequence number `before`.
-    fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Broken> {
+    fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Violation> {
         let at = copy.stats().last_seqno.0;
         ensure(at >= before, format_args!("{what} of {before} at least"), at)?;
-        self.read(what, (at, at), content_of(&copy.snapshot())?);
+        self.record_read(what, (at, at), content_of(&copy.snapshot())?);
         Ok(())
     }
 
@@ -274,7 +278,7 @@ impl HistoryThread {
     }
 
     /// Writes a batch directly, in a transaction, or in an asynchronously submitted transaction.
-    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Broken> {
+    fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
         let batch = self.effects(changes);
         let Some((key, _)) = batch.first() else { return Ok(()) };
         let durability = player::durability(sync);
@@ -284,37 +288,37 @@ impl HistoryThread {
         let turn = |ops| move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
         match self.batch % 4 {
             0 => {
-                let reads = failing("a transaction", db.transact_with(durability, turn(ops)))?;
-                reads.note(keyspace, written, &self.notes);
+                let reads = expect_ok("a transaction", db.transact_with(durability, turn(ops)))?;
+                reads.record(keyspace, written, &self.records);
             }
             1 => {
-                let notes = Arc::clone(&self.notes);
-                let told = move |turn: crate::Result<TransactionReads>| match turn {
-                    Ok(reads) => reads.note(keyspace, written, &notes),
+                let records = Arc::clone(&self.records);
+                let on_done = move |turn: crate::Result<TransactionReads>| match turn {
+                    Ok(reads) => reads.record(keyspace, written, &records),
                     Err(Error::NotInMemory) => {}
                     Err(error) => {
-                        let broken = Broken::new("a submitted transaction", error.to_string());
-                        notes.lock().broken.get_or_insert(broken);
+                        let broken = Violation::new("a submitted transaction", error.to_string());
+                        records.lock().violation.get_or_insert(broken);
                     }
                 };
-                failing("a submission", db.submit(durability, turn(ops), told))?;
+                expect_ok("a submission", db.submit(durability, turn(ops), on_done))?;
             }
             _ => {
-                let last = failing("a write", db.write(ops, durability))?.0;
-                self.notes.lock().written.push(written(last));
+                let last = expect_ok("a write", db.write(ops, durability))?.0;
+                self.records.lock().written.push(written(last));
             }
         }
         Ok(())
     }
 
-    fn ingest(&mut self, changes: &[KeyChange]) -> Result<(), Broken> {
+    fn ingest(&mut self, changes: &[KeyChange]) -> Result<(), Violation> {
         let batch = self.effects(&player::for_ingest(changes));
         if batch.is_empty() {
             return Ok(());
         }
-        let writer = failing("an ingest", player::begin_ingest(&self.shared.db, &batch))?;
-        let last = failing("the commit of an ingest", writer.commit())?.0;
-        self.notes.lock().written.push(WrittenBatch { batch, last, is_ingest: true });
+        let writer = expect_ok("an ingest", player::begin_ingest(&self.shared.db, &batch))?;
+        let last = expect_ok("the commit of an ingest", writer.commit())?.0;
+        self.records.lock().written.push(WrittenBatch { batch, last, is_ingest: true });
         Ok(())
     }
 }
@@ -332,15 +336,15 @@ impl TransactionReads {
         ops: &WriteBatch,
     ) -> crate::Result<TransactionReads> {
         let before = (tx.last_seqno().0, pairs(tx.prefix(keyspace), Some(keyspace))?);
-        let last = transacted(tx, ops).0;
+        let last = apply_in_transaction(tx, ops).0;
         Ok(TransactionReads { before, after: (last, pairs(tx.prefix(keyspace), Some(keyspace))?) })
     }
 
-    fn note(
+    fn record(
         self,
         keyspace: Keyspace,
         written: impl FnOnce(u64) -> WrittenBatch,
-        notes: &Mutex<ThreadNotes>,
+        records: &Mutex<ThreadRecords>,
     ) {
         let written = written(self.after.0);
         // A transaction reads at the time when it began. If it advanced the time, its second read
@@ -348,12 +352,12 @@ impl TransactionReads {
         let has_time =
             written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
         let after = (!has_time).then_some(self.after);
-        let mut notes = notes.lock();
+        let mut records = records.lock();
         for (at, pairs) in [self.before].into_iter().chain(after) {
             let (what, keyspace) = ("a transaction", Some(keyspace));
-            notes.readings.push(Reading { what, between: (at, at), keyspace, pairs });
+            records.reads.push(ReadRecord { what, between: (at, at), keyspace, pairs });
         }
-        notes.written.push(written);
+        records.written.push(written);
     }
 }
 
@@ -367,16 +371,16 @@ fn pairs(iter: Iter, of: Option<Keyspace>) -> crate::Result<Pairs> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lab::history::Setup;
-    use crate::lab::player::Player;
+    use crate::lab::history::TestCase;
+    use crate::lab::player::HistoryRunner;
 
-    fn notes(setup: &Setup) -> ThreadNotes {
+    fn run_and_record(setup: &TestCase) -> ThreadRecords {
         let runtime = InlineRuntime::new(1);
         let vfs = SimVfs::new();
         let db = setup.shape.on(vfs.clone(), &runtime).open(std::path::Path::new(DIR)).unwrap();
         let shared = SharedStore { db, vfs, shape: setup.shape, runtime, now_ms: 0, batches: 0 };
         let [HistoryStep::Together { threads }] = &setup.steps[..] else { panic!("{setup:?}") };
-        play(shared, threads).unwrap().1
+        run_threads(shared, threads).unwrap().1
     }
 
     /// Three threads write and read the same keys. Their records pass the check, but fail if a
@@ -391,23 +395,23 @@ mod tests {
         };
         let steps = |thread: u64| (0..4).flat_map(|n| round(10 * thread + n)).collect::<Vec<_>>();
         let together = HistoryStep::Together { threads: (0..3).map(steps).collect() };
-        let setup = Setup { seed: 1, shape: Shape::default(), steps: vec![together] };
-        let mut player = Player::new(&setup);
-        player.open().unwrap();
-        player.step(&setup.steps[0]).unwrap();
-        player.finish().unwrap();
+        let setup = TestCase { seed: 1, shape: Thresholds::default(), steps: vec![together] };
+        let mut runner = HistoryRunner::new(&setup);
+        runner.open().unwrap();
+        runner.step(&setup.steps[0]).unwrap();
+        runner.finish().unwrap();
 
-        let judge =
-            |notes: ThreadNotes| notes.judge(&mut Oracle::new(false)).map(|held| held.len());
-        assert_eq!(judge(notes(&setup)), Ok(0));
-        let mut lost = notes(&setup);
+        let check =
+            |notes: ThreadRecords| notes.check(&mut Oracle::new(false)).map(|held| held.len());
+        assert_eq!(check(run_and_record(&setup)), Ok(0));
+        let mut lost = run_and_record(&setup);
         lost.written.swap_remove(7);
-        assert!(judge(lost).is_err());
-        let mut late = notes(&setup);
-        let last = late.readings.iter().map(|reading| reading.between.1).max().unwrap();
+        assert!(check(lost).is_err());
+        let mut late = run_and_record(&setup);
+        let last = late.reads.iter().map(|reading| reading.between.1).max().unwrap();
         let first =
-            late.readings.iter_mut().find(|it| it.keyspace.is_none() && it.between.1 < last / 2);
+            late.reads.iter_mut().find(|it| it.keyspace.is_none() && it.between.1 < last / 2);
         first.unwrap().between = (last, last);
-        assert!(judge(late).is_err());
+        assert!(check(late).is_err());
     }
 }

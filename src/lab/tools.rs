@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::oracle::{Broken, Pairs, ensure, failing, first_difference};
+use super::oracle::{Pairs, Violation, ensure, expect_ok, first_difference};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::check::{CheckOptions, check};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
@@ -19,16 +19,21 @@ use crate::{Error, Keyspace};
 ///
 /// # Errors
 /// The first difference.
-pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> Result<(), Broken> {
-    sound(vfs, dir)?;
-    let mut shown = listed(vfs, dir, now_ms)?;
+pub(super) fn check_tools(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    content: &Pairs,
+    now_ms: u64,
+) -> Result<(), Violation> {
+    ensure_intact(vfs, dir)?;
+    let mut shown = pairs_by_diff(vfs, dir, now_ms)?;
     // `diff` omits the system keyspace.
     let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
     shown.extend(own.map(|(key, value)| (key.clone(), value.clone())));
-    if let Some(Broken { expected, found }) = first_difference(content, &shown) {
-        return Err(Broken::new(expected, format!("{found}, by `diff`")));
+    if let Some(Violation { expected, found }) = first_difference(content, &shown) {
+        return Err(Violation::new(expected, format!("{found}, by `diff`")));
     }
-    let view = failing("a look at the files", StoreView::take(vfs, dir))?;
+    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
     let mut keyspaces: BTreeSet<Keyspace> =
         content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.insert(Keyspace::DEFAULT);
@@ -41,11 +46,11 @@ pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> 
             }
             Ok::<(), Error>(())
         });
-        failing("`find`", found)?;
+        expect_ok("`find`", found)?;
     }
     if let Some(key) = content.keys().find(|key| !returned.contains(*key)) {
         let found = "a read returns nothing, by `find`";
-        return Err(Broken::new(format!("a value for {}", key.escape_ascii()), found));
+        return Err(Violation::new(format!("a value for {}", key.escape_ascii()), found));
     }
     let (count, found) = (content.len(), returned.len());
     ensure(found == count, format_args!("{count} keys"), format_args!("{found}, by `find`"))?;
@@ -58,9 +63,9 @@ pub(super) fn agree(vfs: &dyn Vfs, dir: &Path, content: &Pairs, now_ms: u64) -> 
 ///
 /// # Errors
 /// When `diff` fails or finds corruption.
-pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Broken> {
+pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Violation> {
     let none = KeyRange { from: Some(Vec::new()), to: Some(Vec::new()) };
-    let of = |range| failing("`diff`", side(vfs, dir, range, now_ms));
+    let of = |range| expect_ok("`diff`", side(vfs, dir, range, now_ms));
     let sides = (of(&KeyRange::default())?, of(&none)?);
     let mut pairs = Pairs::new();
     let mut totals = DiffTotals::default();
@@ -70,7 +75,7 @@ pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Br
         }
         Ok::<(), Error>(())
     });
-    failing("`diff`", done)?;
+    expect_ok("`diff`", done)?;
     let damaged = totals.damaged;
     ensure(damaged == 0, "no damage", format_args!("{damaged} findings, by `diff`"))?;
     Ok(pairs)
@@ -80,9 +85,9 @@ pub(super) fn listed(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Br
 ///
 /// # Errors
 /// The first finding.
-pub(super) fn sound(vfs: &dyn Vfs, dir: &Path) -> Result<(), Broken> {
-    let damage = failing("a check", damage_in(vfs, dir))?;
-    damage.map_or(Ok(()), |found| Err(Broken::new("a sound store", found)))
+pub(super) fn ensure_intact(vfs: &dyn Vfs, dir: &Path) -> Result<(), Violation> {
+    let damage = expect_ok("a check", damage_in(vfs, dir))?;
+    damage.map_or(Ok(()), |found| Err(Violation::new("a sound store", found)))
 }
 
 /// Returns the first corruption that `check` finds, or else the first file that it cannot read.
@@ -103,10 +108,10 @@ pub(super) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
 ///
 /// # Errors
 /// When `du` fails.
-pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Broken> {
-    let view = failing("a look at the files", StoreView::take(vfs, dir))?;
-    let wanted = VersionQuery { now_ms, ..VersionQuery::default() };
-    let du = failing("`du`", du(vfs, &view, None, wanted, &mut |_| Ok::<(), Error>(())))?;
+pub(super) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Violation> {
+    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
+    let query = VersionQuery { now_ms, ..VersionQuery::default() };
+    let du = expect_ok("`du`", du(vfs, &view, None, query, &mut |_| Ok::<(), Error>(())))?;
     let uses = [ByteUse::Live, ByteUse::LogLive, ByteUse::Shadowed, ByteUse::Tombstones];
     Ok(uses.map(|what| du.sums.of(what).count))
 }

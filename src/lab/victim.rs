@@ -8,29 +8,29 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::protocol::{self, Heard, WorkOrder};
+use super::protocol::{self, WorkOrder, WorkerReport};
 use crate::runtime::processes::ChildProcess;
 use crate::runtime::{Priority, Runtime, Step, Worker};
 
 /// The maximum time between calls to `stopping`, in microseconds.
-const NAP_US: u64 = 20_000;
+const POLL_INTERVAL_US: u64 = 20_000;
 
 /// A running worker, and the thread that reads its output. Dropping it kills the worker and waits for it.
-pub(super) struct Victim<'r> {
+pub(super) struct WorkerProcess<'r> {
     runtime: &'r dyn Runtime,
     child: ChildProcess,
-    heard: Arc<(Mutex<Heard>, Condvar)>,
+    report: Arc<(Mutex<WorkerReport>, Condvar)>,
     listener: Arc<dyn Worker>,
 }
 
-impl<'r> Victim<'r> {
+impl<'r> WorkerProcess<'r> {
     /// Starts a worker and sends it the work order.
     pub(super) fn start(
         words: &[OsString],
         failpoint: Option<&str>,
         runtime: &'r dyn Runtime,
         order: &WorkOrder,
-    ) -> io::Result<Victim<'r>> {
+    ) -> io::Result<WorkerProcess<'r>> {
         let [program, words @ ..] = words else { return Err(io::ErrorKind::InvalidInput.into()) };
         let mut command = Command::new(program);
         command.args(words).env_remove("BEACH_FAILPOINT");
@@ -40,25 +40,30 @@ impl<'r> Victim<'r> {
         let mut child = ChildProcess::start(&mut command)?;
         // If the worker has already exited, this fails, but its output is still read.
         let _ = child.send(&protocol::line(order));
-        let heard = Arc::new((Mutex::new(Heard::default()), Condvar::new()));
-        let (mut lines, shared) = (child.output.take(), Arc::clone(&heard));
+        let report = Arc::new((Mutex::new(WorkerReport::default()), Condvar::new()));
+        let (mut lines, shared) = (child.output.take(), Arc::clone(&report));
         let step = Box::new(move || listen(&mut lines, &shared));
         let listener = runtime.spawn("listener", Priority::Normal, step);
         listener.wake();
-        Ok(Victim { runtime, child, heard, listener })
+        Ok(WorkerProcess { runtime, child, report, listener })
     }
 
     /// Waits until `done` returns true, the time is up, or `stopping` returns true.
-    pub(super) fn wait(&self, us: u64, stopping: &dyn Fn() -> bool, done: impl Fn(&Heard) -> bool) {
-        let (heard, changed) = &*self.heard;
-        let mut heard = heard.lock();
+    pub(super) fn wait(
+        &self,
+        us: u64,
+        stopping: &dyn Fn() -> bool,
+        done: impl Fn(&WorkerReport) -> bool,
+    ) {
+        let (report, changed) = &*self.report;
+        let mut report = report.lock();
         let until = self.runtime.monotonic_us() + us;
-        while !done(&heard) && !stopping() {
+        while !done(&report) && !stopping() {
             let left = until.saturating_sub(self.runtime.monotonic_us());
             if left == 0 {
                 break;
             }
-            changed.wait_for(&mut heard, Duration::from_micros(left.min(NAP_US)));
+            changed.wait_for(&mut report, Duration::from_micros(left.min(POLL_INTERVAL_US)));
         }
     }
 
@@ -69,21 +74,21 @@ impl<'r> Victim<'r> {
 
     /// Whether the worker has exited by itself.
     pub(super) fn has_ended(&self) -> bool {
-        self.heard.0.lock().ended
+        self.report.0.lock().ended
     }
 
     /// Kills the process, waits for it, and reads the rest of its output.
-    pub(super) fn kill(mut self) -> io::Result<(ExitStatus, Heard)> {
+    pub(super) fn kill(mut self) -> io::Result<(ExitStatus, WorkerReport)> {
         let status = self.child.kill()?;
-        let (heard, changed) = &*self.heard;
-        let mut heard = heard.lock();
+        let (report, changed) = &*self.report;
+        let mut report = report.lock();
         // The pipe closes when the process exits, which ends the listener.
-        changed.wait_while(&mut heard, |heard| !heard.ended);
-        Ok((status, std::mem::take(&mut heard)))
+        changed.wait_while(&mut report, |report| !report.ended);
+        Ok((status, std::mem::take(&mut report)))
     }
 }
 
-impl Drop for Victim<'_> {
+impl Drop for WorkerProcess<'_> {
     fn drop(&mut self) {
         // The worker is already dead unless an error occurred first. If this kill fails, nothing
         // more can be done.
@@ -93,18 +98,21 @@ impl Drop for Victim<'_> {
 }
 
 /// Reads one line of the worker's output, and adds it to the report.
-fn listen(lines: &mut Option<BufReader<ChildStdout>>, shared: &(Mutex<Heard>, Condvar)) -> Step {
+fn listen(
+    lines: &mut Option<BufReader<ChildStdout>>,
+    shared: &(Mutex<WorkerReport>, Condvar),
+) -> Step {
     let mut text = String::new();
     let read = lines.as_mut().map_or(Ok(0), |lines| lines.read_line(&mut text));
-    let mut heard = shared.0.lock();
-    let before = (heard.acked.is_empty(), heard.complaint());
-    heard.ended |= !matches!(read, Ok(1..));
+    let mut report = shared.0.lock();
+    let before = (report.acked.is_empty(), report.failure());
+    report.ended |= !matches!(read, Ok(1..));
     // Ignore a line that the kill truncated.
-    if let Some(said) = protocol::parse(&text) {
-        heard.hear(said);
+    if let Some(message) = protocol::parse(&text) {
+        report.record(message);
     }
-    if heard.ended || before != (heard.acked.is_empty(), heard.complaint()) {
+    if report.ended || before != (report.acked.is_empty(), report.failure()) {
         shared.1.notify_all();
     }
-    if heard.ended { Step::Idle } else { Step::Worked }
+    if report.ended { Step::Idle } else { Step::Worked }
 }

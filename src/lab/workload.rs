@@ -6,7 +6,7 @@
 //! *maintenance* stream writes no keys: it flushes, compacts, syncs, and creates checkpoints.
 
 use super::bank;
-use super::dice::SeededDice;
+use super::dice::SeededRng;
 use super::history::{KeyChange, key_bytes};
 use super::oracle::Pairs;
 use crate::{Attributes, Keyspace, StoredKey, WriteBatch};
@@ -15,14 +15,14 @@ use crate::{Attributes, Keyspace, StoredKey, WriteBatch};
 pub(super) const WRITERS: u64 = 4;
 
 /// The number of the maintenance stream.
-pub(super) const KEEPER: u64 = WRITERS;
+pub(super) const MAINTENANCE_STREAM: u64 = WRITERS;
 
 /// The number of keys per writer and key prefix.
 const KEYS: u64 = 50;
 
 /// The first characters of keys. Every writer uses all of them. The last character selects another
 /// keyspace.
-const SPACES: [char; 4] = ['a', 'h', 'p', '\u{100}'];
+const KEY_PREFIXES: [char; 4] = ['a', 'h', 'p', '\u{100}'];
 
 /// How an operation gets into the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(super) enum WriteVia {
 
 /// An operation of the maintenance stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Upkeep {
+pub(super) enum Maintenance {
     /// Flush the memtable.
     Flush,
     /// Make buffered writes durable.
@@ -47,7 +47,7 @@ pub(super) enum Upkeep {
     /// Make a checkpoint.
     Checkpoint,
     /// Sleep for this many microseconds.
-    Nap(u64),
+    Sleep(u64),
 }
 
 /// The work of an operation.
@@ -58,7 +58,7 @@ pub(super) enum Task {
         /// The changes in order. For an ingest, they are sorted by key.
         changes: Vec<KeyChange>,
         /// Whether the writer then checks a snapshot.
-        look: bool,
+        check_snapshot: bool,
     },
     /// A transfer between two accounts of the bank.
     Transfer {
@@ -70,7 +70,7 @@ pub(super) enum Task {
         amount: u64,
     },
     /// A maintenance operation.
-    Keep(Upkeep),
+    Maintain(Maintenance),
 }
 
 /// A key and its new value; none if it is deleted.
@@ -97,7 +97,7 @@ pub(super) fn counter_key(stream: u64) -> Vec<u8> {
 
 /// The number in a counter's value.
 #[must_use]
-pub(super) fn counted(value: &[u8]) -> Option<u64> {
+pub(super) fn parse_counter(value: &[u8]) -> Option<u64> {
     std::str::from_utf8(value).ok()?.parse().ok()
 }
 
@@ -106,11 +106,11 @@ pub(super) fn counted(value: &[u8]) -> Option<u64> {
 #[must_use]
 pub(super) fn value(stream: u64, n: u64, index: u64, size: u64) -> Vec<u8> {
     let mut value = format!("{stream}.{n}.{index};").into_bytes();
-    let mut dice = SeededDice::new(n, stream << 32 | index);
+    let mut rng = SeededRng::new(n, stream << 32 | index);
     // Half of the values are compressible text, the others are noise.
-    let noise = dice.below(2) == 0;
+    let noise = rng.below(2) == 0;
     while (value.len() as u64) < size {
-        value.push(if noise { dice.below(256) as u8 } else { b'a' + (value.len() % 26) as u8 });
+        value.push(if noise { rng.below(256) as u8 } else { b'a' + (value.len() % 26) as u8 });
     }
     value
 }
@@ -142,8 +142,10 @@ impl StreamOp {
                     (key_bytes(&change.key), value)
                 })
                 .collect(),
-            Task::Transfer { from, to, amount } => bank::moved(before, *from, *to, *amount),
-            Task::Keep(_) => return Vec::new(),
+            Task::Transfer { from, to, amount } => {
+                bank::balances_after_transfer(before, *from, *to, *amount)
+            }
+            Task::Maintain(_) => return Vec::new(),
         };
         effects.push((counter_key(self.stream), Some(self.n.to_string().into_bytes())));
         effects
@@ -183,11 +185,13 @@ impl StreamOp {
 
     /// Whether everything up to the returned sequence number is durable afterwards.
     #[must_use]
-    pub(super) fn is_promise(&self) -> bool {
+    pub(super) fn is_durable(&self) -> bool {
         match &self.task {
             Task::Write { .. } | Task::Transfer { .. } => self.via != WriteVia::Buffered,
-            Task::Keep(Upkeep::Flush | Upkeep::Sync | Upkeep::Compact(..)) => true,
-            Task::Keep(Upkeep::Checkpoint | Upkeep::Nap(_)) => false,
+            Task::Maintain(Maintenance::Flush | Maintenance::Sync | Maintenance::Compact(..)) => {
+                true
+            }
+            Task::Maintain(Maintenance::Checkpoint | Maintenance::Sleep(_)) => false,
         }
     }
 }
@@ -229,11 +233,11 @@ impl Streams {
     /// The streams for the `epoch`th store of a run.
     #[must_use]
     pub(super) fn new(kind: StreamKind, seed: u64, epoch: u64) -> Streams {
-        let mut dice = SeededDice::new(seed, epoch.wrapping_add(1 << 40));
+        let mut rng = SeededRng::new(seed, epoch.wrapping_add(1 << 40));
         let (synced, seed) = match kind {
-            StreamKind::Workload => (dice.one_of(&[0, 1, 22]), dice.0.next_u64()),
-            StreamKind::Bank => (10, SeededDice::new(seed, epoch).below(u64::MAX)),
-            StreamKind::Crowd => (80, dice.0.next_u64()),
+            StreamKind::Workload => (rng.one_of(&[0, 1, 22]), rng.0.next_u64()),
+            StreamKind::Bank => (10, SeededRng::new(seed, epoch).below(u64::MAX)),
+            StreamKind::Crowd => (80, rng.0.next_u64()),
         };
         Streams { kind, seed, synced }
     }
@@ -241,27 +245,29 @@ impl Streams {
     /// The operation with this number, from 1.
     #[must_use]
     pub(super) fn op(self, stream: u64, n: u64) -> StreamOp {
-        let mut dice = SeededDice::new(self.seed, stream << 48 | n);
+        let mut rng = SeededRng::new(self.seed, stream << 48 | n);
         let (via, task) = match self.kind {
-            _ if stream == KEEPER => (WriteVia::Buffered, Task::Keep(upkeep(&mut dice))),
-            StreamKind::Bank => bank::transfer(&mut dice),
-            StreamKind::Workload | StreamKind::Crowd => self.write(&mut dice, stream),
+            _ if stream == MAINTENANCE_STREAM => {
+                (WriteVia::Buffered, Task::Maintain(random_maintenance(&mut rng)))
+            }
+            StreamKind::Bank => bank::transfer(&mut rng),
+            StreamKind::Workload | StreamKind::Crowd => self.write(&mut rng, stream),
         };
         StreamOp { stream, n, via, task }
     }
 
-    fn write(self, dice: &mut SeededDice, stream: u64) -> (WriteVia, Task) {
+    fn write(self, rng: &mut SeededRng, stream: u64) -> (WriteVia, Task) {
         // Writer 0 writes single keys, writer 1 small batches, and writer 3 large batches. Writer 2
         // sometimes ingests.
         let count = match stream {
-            _ if self.kind == StreamKind::Crowd => 1 + dice.below(2),
+            _ if self.kind == StreamKind::Crowd => 1 + rng.below(2),
             0 => 1,
-            1 => 1 + dice.below(8),
-            2 => 1 + dice.below(4),
-            _ => 1 + dice.below(30),
+            1 => 1 + rng.below(8),
+            2 => 1 + rng.below(4),
+            _ => 1 + rng.below(30),
         };
-        let mut changes: Vec<KeyChange> = (0..count).map(|_| self.change(dice, stream)).collect();
-        let via = match dice.below(100) {
+        let mut changes: Vec<KeyChange> = (0..count).map(|_| self.change(rng, stream)).collect();
+        let via = match rng.below(100) {
             0..3 if stream == 2 && self.kind == StreamKind::Workload => WriteVia::Ingest,
             roll if (3..3 + self.synced).contains(&roll) => WriteVia::Synced,
             _ => WriteVia::Buffered,
@@ -270,34 +276,34 @@ impl Streams {
             changes.sort_by_key(|change| key_bytes(&change.key));
             changes.dedup_by(|one, other| one.key == other.key);
         }
-        let look = dice.below(if self.kind == StreamKind::Crowd { 8 } else { 40 }) == 0;
-        (via, Task::Write { changes, look })
+        let check_snapshot = rng.below(if self.kind == StreamKind::Crowd { 8 } else { 40 }) == 0;
+        (via, Task::Write { changes, check_snapshot })
     }
 
-    fn change(self, dice: &mut SeededDice, stream: u64) -> KeyChange {
-        let space = dice.one_of(&SPACES);
-        let key = format!("{space}{:03}-{stream}", dice.below(KEYS));
-        let is_gone = dice.below(4) == 0;
+    fn change(self, rng: &mut SeededRng, stream: u64) -> KeyChange {
+        let space = rng.one_of(&KEY_PREFIXES);
+        let key = format!("{space}{:03}-{stream}", rng.below(KEYS));
+        let is_gone = rng.below(4) == 0;
         let sizes =
             if self.kind == StreamKind::Crowd { [0, 10, 20, 100] } else { [0, 10, 100, 700] };
-        let size = dice.one_of(&sizes) + dice.below(50);
+        let size = rng.one_of(&sizes) + rng.below(50);
         KeyChange::new(key, (!is_gone).then_some(size))
     }
 }
 
-fn upkeep(dice: &mut SeededDice) -> Upkeep {
-    let nap = 500 + dice.below(6_000);
-    match dice.below(20) {
-        0 => Upkeep::Flush,
-        1 => Upkeep::Sync,
-        2 => Upkeep::Compact(String::new(), None),
+fn random_maintenance(rng: &mut SeededRng) -> Maintenance {
+    let sleep_us = 500 + rng.below(6_000);
+    match rng.below(20) {
+        0 => Maintenance::Flush,
+        1 => Maintenance::Sync,
+        2 => Maintenance::Compact(String::new(), None),
         3 => {
-            let space = dice.below(3) as usize;
-            let letter = |index: usize| SPACES[index].to_string();
-            Upkeep::Compact(letter(space), Some(letter(space + 1)))
+            let space = rng.below(3) as usize;
+            let letter = |index: usize| KEY_PREFIXES[index].to_string();
+            Maintenance::Compact(letter(space), Some(letter(space + 1)))
         }
-        4..7 => Upkeep::Checkpoint,
-        _ => Upkeep::Nap(nap),
+        4..7 => Maintenance::Checkpoint,
+        _ => Maintenance::Sleep(sleep_us),
     }
 }
 
@@ -350,7 +356,7 @@ mod tests {
     #[test]
     fn a_seed_gives_one_workload() {
         for kind in [StreamKind::Workload, StreamKind::Bank, StreamKind::Crowd] {
-            for stream in 0..=KEEPER {
+            for stream in 0..=MAINTENANCE_STREAM {
                 let ops = |seed, epoch| {
                     let streams = Streams::new(kind, seed, epoch);
                     (1..50).map(|n| streams.op(stream, n)).collect::<Vec<_>>()
@@ -365,21 +371,26 @@ mod tests {
     /// Each kind of write and of maintenance operation that is checked here occurs within a few
     /// hundred operations.
     #[test]
-    fn a_workload_has_everything_in_it() {
+    fn a_workload_covers_writes_ingests_and_maintenance() {
         let lives = (0..4).map(|epoch| Streams::new(StreamKind::Workload, 1, epoch));
         let all: Vec<StreamOp> = lives
-            .flat_map(|life| (0..=KEEPER).flat_map(move |s| (1..200).map(move |n| life.op(s, n))))
+            .flat_map(|life| {
+                (0..=MAINTENANCE_STREAM).flat_map(move |s| (1..200).map(move |n| life.op(s, n)))
+            })
             .collect();
         let count = |what: &dyn Fn(&Task) -> bool| all.iter().filter(|op| what(&op.task)).count();
-        for wanted in [WriteVia::Buffered, WriteVia::Synced, WriteVia::Ingest] {
-            assert!(all.iter().filter(|op| op.via == wanted).count() > 5);
+        for via in [WriteVia::Buffered, WriteVia::Synced, WriteVia::Ingest] {
+            assert!(all.iter().filter(|op| op.via == via).count() > 5);
         }
-        let keeps = |kept: fn(&Upkeep) -> bool| {
-            count(&|task| matches!(task, Task::Keep(upkeep) if kept(upkeep)))
+        let keeps = |kept: fn(&Maintenance) -> bool| {
+            count(&|task| matches!(task, Task::Maintain(upkeep) if kept(upkeep)))
         };
-        assert!(keeps(|it| *it == Upkeep::Flush) > 5 && keeps(|it| *it == Upkeep::Checkpoint) > 5);
-        assert!(keeps(|it| matches!(it, Upkeep::Compact(_, Some(_)))) > 5);
-        assert!(count(&|task| matches!(task, Task::Write { look: true, .. })) > 5);
+        assert!(
+            keeps(|it| *it == Maintenance::Flush) > 5
+                && keeps(|it| *it == Maintenance::Checkpoint) > 5
+        );
+        assert!(keeps(|it| matches!(it, Maintenance::Compact(_, Some(_)))) > 5);
+        assert!(count(&|task| matches!(task, Task::Write { check_snapshot: true, .. })) > 5);
         let deletes = |change: &KeyChange| change.size.is_none();
         assert!(
             count(
@@ -391,7 +402,7 @@ mod tests {
 
     /// Advancing the model in several steps gives the same result as advancing it in one.
     #[test]
-    fn a_model_advances_from_where_it_is() {
+    fn a_model_advances_incrementally() {
         for kind in [StreamKind::Workload, StreamKind::Bank] {
             let mut one = StreamModel::new(Streams::new(kind, 3, 0));
             let mut two = one.clone();
@@ -406,7 +417,7 @@ mod tests {
 
     /// A value identifies the operation that wrote it, and a key identifies its writer.
     #[test]
-    fn a_value_and_its_key_tell_where_they_come_from() {
+    fn keys_and_values_identify_their_writer() {
         let op = Streams::new(StreamKind::Workload, 5, 0).op(3, 17);
         let effects = op.effects(&Pairs::new());
         let (key, written) = effects.into_iter().find(|it| it.1.is_some()).unwrap();

@@ -15,7 +15,7 @@ use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Options, Strategy, WriteBatch};
 
 use crate::history::{
-    Content, DIR, Shape, TINY, content_of, content_of_snapshot, live_tables, table_files,
+    Content, DIR, TINY, Thresholds, content_of, content_of_snapshot, live_tables, table_files,
 };
 use crate::support::by_tier;
 
@@ -53,11 +53,11 @@ struct Store {
 }
 
 impl Store {
-    fn new(shape: Shape) -> Store {
+    fn new(shape: Thresholds) -> Store {
         Store::with(shape, |options| options)
     }
 
-    fn with(shape: Shape, set: impl FnOnce(Options) -> Options) -> Store {
+    fn with(shape: Thresholds, set: impl FnOnce(Options) -> Options) -> Store {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
         let db = set(shape.on(sim.clone(), &runtime)).open(DIR).expect("a store");
         Store { sim, runtime, db }
@@ -70,9 +70,10 @@ impl Store {
     }
 }
 
-fn trees() -> impl Iterator<Item = Shape> {
-    let shape =
-        |strategy| move |table_size| Shape { strategy, table_size, memtable_size: 1 << 20, ..TINY };
+fn trees() -> impl Iterator<Item = Thresholds> {
+    let shape = |strategy| {
+        move |table_size| Thresholds { strategy, table_size, memtable_size: 1 << 20, ..TINY }
+    };
     (0..3).flat_map(move |strategy| [1, 2000, 32 << 20].map(shape(strategy)))
 }
 
@@ -176,7 +177,7 @@ fn what_is_deleted_and_merged_leaves_nothing() {
 /// number.
 #[test]
 fn what_overlaps_nothing_is_moved() {
-    let tree = Shape { memtable_size: 1 << 20, ..TINY };
+    let tree = Thresholds { memtable_size: 1 << 20, ..TINY };
     let store = Store::new(tree);
     // This value compresses so well that rewriting the SSTable would gain nothing.
     let value = "v".repeat(500);
@@ -198,7 +199,7 @@ fn what_overlaps_nothing_is_moved() {
 #[test]
 fn the_oldest_tables_are_forgotten_first() {
     let strategy = Strategy::Fifo { size_max: 20_000 };
-    let shape = Shape { memtable_size: 1, ..TINY };
+    let shape = Thresholds { memtable_size: 1, ..TINY };
     let store = Store::with(shape, |options| options.strategy(strategy));
     for n in 0..100 {
         write(&store.db, [n], Some(&"v".repeat(1000)));
@@ -221,7 +222,7 @@ fn the_oldest_tables_are_forgotten_first() {
 /// manual compaction of its range terminates.
 #[test]
 fn a_newer_table_above_keeps_no_tombstone_alive() {
-    let store = Store::new(Shape { memtable_size: 1, ..TINY });
+    let store = Store::new(Thresholds { memtable_size: 1, ..TINY });
     let db = &store.db;
     write(db, [0, 5], None);
     write(db, [0], None);
@@ -243,7 +244,7 @@ fn a_newer_table_above_keeps_no_tombstone_alive() {
 #[test]
 fn flushes_between_the_steps_of_a_merge_stay_above_it() {
     for order in (0..1u32 << 12).step_by(by_tier(173, 1)) {
-        let tree = Shape { memtable_size: 1, table_size: 1, ..TINY };
+        let tree = Thresholds { memtable_size: 1, table_size: 1, ..TINY };
         let store = Store::new(tree);
         let mut due = Content::new();
         for step in 0..12 {
@@ -270,7 +271,7 @@ fn flushes_between_the_steps_of_a_merge_stay_above_it() {
 fn the_marks_of_many_jobs_stay_within_the_log() {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let open = |strategy| {
-        let shape = Shape { table_size: 1, memtable_size: 1 << 20, ..TINY };
+        let shape = Thresholds { table_size: 1, memtable_size: 1 << 20, ..TINY };
         shape.on(sim.clone(), &runtime).strategy(strategy).open(DIR).expect("a store")
     };
     let db = open(Strategy::Fifo { size_max: u64::MAX });

@@ -8,12 +8,12 @@ use beachdb::crash::power::{PowerCounts, crash_everywhere};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 
-use crate::history::{DIR, HistoryStep, KeyChange, Setup, Shape, TINY, tiny};
+use crate::history::{DIR, HistoryStep, KeyChange, TINY, TestCase, Thresholds, tiny};
 
 /// Crashes the history at each operation, under every crash plan, and returns the campaign's
 /// counts.
-pub(crate) fn crashed(shape: Shape, steps: &[HistoryStep]) -> PowerCounts {
-    let setup = Setup { seed: 1, shape, steps: steps.to_vec() };
+pub(crate) fn crashed(shape: Thresholds, steps: &[HistoryStep]) -> PowerCounts {
+    let setup = TestCase { seed: 1, shape, steps: steps.to_vec() };
     let counts = crash_everywhere(&setup, 0, &Arc::default());
     let counts = counts.unwrap_or_else(|broken| panic!("{broken:#?}\n{}", broken.to_json()));
     println!("{counts:?}");
@@ -113,8 +113,8 @@ fn a_crash_in_a_compaction_leaves_the_old_tree_or_the_new() {
         HistoryStep::put("a", 50, true),
         HistoryStep::COMPACT_ALL,
     ];
-    let mut seen = crashed(Shape { table_size: 500, ..TINY }, &steps);
-    seen += crashed(Shape { strategy: 1, table_size: 1, ..TINY }, &steps);
+    let mut seen = crashed(Thresholds { table_size: 500, ..TINY }, &steps);
+    seen += crashed(Thresholds { strategy: 1, table_size: 1, ..TINY }, &steps);
     let happened = seen.happened;
     assert!(happened.merges >= 6 && happened.rollovers > 0 && happened.late_iterators > 0);
     assert!(happened.dropped_shadowed > 0 && happened.dropped_tombstones > 0);

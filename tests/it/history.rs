@@ -6,16 +6,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use beachdb::crash::oracle::{self, Broken, get_past_errors, scan_to_error};
+use beachdb::crash::oracle::{self, Violation, get_past_errors, scan_to_error};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error, Options, Snapshot, Strategy};
 
-pub(crate) use beachdb::crash::SeededDice as Dice;
-pub(crate) use beachdb::crash::history::{HistoryStep, KeyChange, Setup, Shape, key_bytes};
+pub(crate) use beachdb::crash::SeededRng as Dice;
+pub(crate) use beachdb::crash::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
 pub(crate) use beachdb::crash::oracle::Pairs as Content;
-pub(crate) use beachdb::crash::player::{DIR, Happened, Player, live_tables};
+pub(crate) use beachdb::crash::player::{DIR, Happened, HistoryRunner, live_tables};
 
 /// Returns the content of the store, and asserts that forward scans, reverse scans and gets agree.
 pub(crate) fn content_of(db: &Db) -> Content {
@@ -32,7 +32,7 @@ pub(crate) fn errors_of(
     db: &Db,
     expected: &Content,
     absent: &[Vec<u8>],
-) -> Result<Vec<Error>, Broken> {
+) -> Result<Vec<Error>, Violation> {
     let shown = db.snapshot();
     let mut errors = get_past_errors(&shown, expected.keys().chain(absent), expected)?;
     errors.extend(scan_to_error(shown.everything(), expected.iter(), "a scan")?);
@@ -44,13 +44,13 @@ pub(crate) fn errors_of(
     Ok(errors)
 }
 
-/// The compaction strategies that never discard live data. A [`Shape`] refers to them by index.
+/// The compaction strategies that never discard live data. A [`Thresholds`] refers to them by index.
 pub(crate) const STRATEGIES: [Strategy; 3] =
     [Strategy::Hybrid, Strategy::Leveled, Strategy::SizeTiered];
 
 /// Thresholds small enough for every kind of job to happen within a few operations. Only the
 /// SSTable size has its usual value.
-pub(crate) const TINY: Shape = Shape {
+pub(crate) const TINY: Thresholds = Thresholds {
     strategy: 0,
     memtable_size: 1500,
     table_size: 32 << 20,
@@ -75,8 +75,8 @@ const TABLES_MAX: u64 = 100_000;
 /// Opens a store and monitors its SSTables. Whenever an SSTable is deleted or renamed, the monitor
 /// simulates a power failure and asserts that the surviving manifest does not list it. Also returns
 /// a counter of these removals.
-pub(crate) fn watched(setup: &Setup) -> (Player, Arc<AtomicU64>) {
-    let mut player = Player::new(setup);
+pub(crate) fn watched(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>) {
+    let mut player = HistoryRunner::new(setup);
     let removals = Arc::<AtomicU64>::default();
     let (counted, made) = (Arc::clone(&removals), Arc::<AtomicU64>::default());
     player.watch(move |disk, _| {
@@ -110,13 +110,13 @@ fn named_tables(disk: &SimVfs) -> BTreeSet<u64> {
 }
 
 /// Runs a step; panics if the store differs from the expected content.
-pub(crate) fn play(player: &mut Player, step: &HistoryStep) {
+pub(crate) fn play(player: &mut HistoryRunner, step: &HistoryStep) {
     player.step(step).unwrap_or_else(|broken| panic!("{step:?}: {broken:?}"));
 }
 
 /// Releases all snapshots and iterators, finishes the background work, and closes the store.
 /// Asserts that the directory holds exactly the live SSTables.
-pub(crate) fn finish(mut player: Player) -> Happened {
+pub(crate) fn finish(mut player: HistoryRunner) -> Happened {
     while player.held_count() > 0 {
         play(&mut player, &HistoryStep::Release);
     }

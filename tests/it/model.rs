@@ -6,7 +6,8 @@ use beachdb::Keyspace;
 use proptest::prelude::*;
 
 use crate::history::{
-    Dice, Happened, HistoryStep, KeyChange, Setup, Shape, TINY, finish, key_bytes, play, watched,
+    Dice, Happened, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish, key_bytes, play,
+    watched,
 };
 use crate::support::by_tier;
 use crate::walk::{Walk, walk};
@@ -69,11 +70,11 @@ fn step() -> impl Strategy<Value = HistoryStep> {
 
 /// Generates a compaction strategy and thresholds. Compaction output ranges from one SSTable per
 /// key to a single SSTable.
-fn shape() -> impl Strategy<Value = Shape> {
+fn shape() -> impl Strategy<Value = Thresholds> {
     let sizes =
         (prop::sample::select(vec![1, 400, 1500]), prop::sample::select(vec![1, 500, 9000]));
     (0u8..3, sizes, any::<bool>()).prop_map(
-        |(strategy, (memtable_size, table_size), compressed)| Shape {
+        |(strategy, (memtable_size, table_size), compressed)| Thresholds {
             strategy,
             memtable_size,
             table_size,
@@ -85,7 +86,7 @@ fn shape() -> impl Strategy<Value = Shape> {
 
 /// Runs the history, and compares all readable data with the model after each step. If `walks` has
 /// an entry for a step, that walk runs after the step too.
-fn played(setup: &Setup, walks: &[Option<Walk>]) {
+fn played(setup: &TestCase, walks: &[Option<Walk>]) {
     let (mut player, _) = watched(setup);
     for (index, step) in setup.steps.iter().enumerate() {
         play(&mut player, step);
@@ -117,7 +118,7 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let (steps, walks): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
-        played(&Setup { seed, shape, steps }, &walks);
+        played(&TestCase { seed, shape, steps }, &walks);
     }
 }
 
@@ -153,7 +154,11 @@ fn what_differed_from_a_map_once_does_not_any_more() {
         ),
     ] {
         played(
-            &Setup { seed: 0, shape: Shape { memtable_size, table_size: 500, ..TINY }, steps },
+            &TestCase {
+                seed: 0,
+                shape: Thresholds { memtable_size, table_size: 500, ..TINY },
+                steps,
+            },
             &[],
         );
     }
@@ -206,8 +211,8 @@ fn long_histories_compact_in_every_way() {
         let (mut happened, mut removals) = (Happened::default(), 0);
         for (seed, table_size) in (0..seeds).flat_map(|n| [1, 900, 32 << 20].map(|size| (n, size)))
         {
-            let shape = Shape { strategy, table_size, ..TINY };
-            let setup = Setup { seed, shape, steps: long_history(seed * 31 + table_size) };
+            let shape = Thresholds { strategy, table_size, ..TINY };
+            let setup = TestCase { seed, shape, steps: long_history(seed * 31 + table_size) };
             let (mut player, removed) = watched(&setup);
             for (index, step) in setup.steps.iter().enumerate() {
                 play(&mut player, step);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use beachdb::crash::mutants::{MUTANTS, Mutant, infect};
+use beachdb::crash::mutants::{MUTANTS, Mutant, insert_mutants};
 
 use crate::inspect::schema::assert_valid;
 
@@ -20,7 +20,7 @@ fn every_mutant_finds_its_code() {
     let files: BTreeSet<&str> = MUTANTS.iter().flat_map(Mutant::files).collect();
     for file in files {
         let source = fs::read_to_string(root().join("src").join(file)).expect(file);
-        let infected = infect(file, &source).unwrap_or_else(|wrong| panic!("{wrong}"));
+        let infected = insert_mutants(file, &source).unwrap_or_else(|wrong| panic!("{wrong}"));
         let here = MUTANTS.iter().filter(|mutant| mutant.files().any(|other| other == file));
         for Mutant { name, .. } in here {
             assert!(infected.contains(&format!("crate::mutant(\"{name}\")")), "{name} in {file}");

@@ -12,7 +12,8 @@
 use std::sync::atomic::Ordering;
 
 use crate::history::{
-    Happened, HistoryStep, KeyChange, Player, Setup, Shape, TINY, finish, play, watched,
+    Happened, HistoryRunner, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish, play,
+    watched,
 };
 use crate::support::by_tier;
 
@@ -81,7 +82,7 @@ impl Do {
 }
 
 /// The next steps that are worth trying.
-fn next_steps(player: &Player, path: &[Do], writes_max: usize) -> Vec<Do> {
+fn next_steps(player: &HistoryRunner, path: &[Do], writes_max: usize) -> Vec<Do> {
     let writes = path.iter().filter(|step| step.is_write()).count();
     let last = path.last().copied();
     let woken = player.runtime.woken_count();
@@ -102,7 +103,7 @@ fn next_steps(player: &Player, path: &[Do], writes_max: usize) -> Vec<Do> {
 
 /// Returns counters of the tree's changes so far. If they are equal before and after a step, the
 /// step did nothing.
-fn progress(player: &Player) -> [u64; 4] {
+fn progress(player: &HistoryRunner) -> [u64; 4] {
     let db = player.db().expect("open");
     let stats = db.stats();
     [stats.flushes, stats.compactions, stats.moves, db.tables().len() as u64]
@@ -111,7 +112,7 @@ fn progress(player: &Player) -> [u64; 4] {
 /// The limits of a search.
 #[derive(Clone, Copy, Debug)]
 struct Search {
-    shape: Shape,
+    shape: Thresholds,
     length: usize,
     writes_max: usize,
 }
@@ -145,7 +146,7 @@ impl Search {
     fn play(&self, open: &mut Vec<Vec<Do>>, found: &mut Found) {
         // Only the last step is new.
         let known = open.len() - 1;
-        let setup = Setup { seed: 1, shape: self.shape, steps: Vec::new() };
+        let setup = TestCase { seed: 1, shape: self.shape, steps: Vec::new() };
         let (mut player, removals) = watched(&setup);
         let mut path: Vec<Do> = Vec::new();
         found.histories += 1;
@@ -177,14 +178,14 @@ impl Search {
         found.removals += removals.load(Ordering::Relaxed);
     }
 
-    fn check(&self, player: &Player, path: &[Do]) {
+    fn check(&self, player: &HistoryRunner, path: &[Do]) {
         let checked = player.check(&mut |_, _| ());
         checked.unwrap_or_else(|broken| panic!("{path:?} with {:?}: {broken:?}", self.shape));
     }
 
     /// Compacts everything, with the snapshots and then without them. The content must not change,
     /// and only live SSTables may remain on disk.
-    fn finish(&self, mut player: Player, path: &[Do], found: &mut Found) {
+    fn finish(&self, mut player: HistoryRunner, path: &[Do], found: &mut Found) {
         for step in [HistoryStep::COMPACT_ALL, HistoryStep::Release, HistoryStep::Release] {
             play(&mut player, &step);
             self.check(&player, path);
@@ -202,7 +203,7 @@ fn length(short: usize) -> usize {
 }
 
 fn search(strategy: u8, table_size: u64, short: usize) -> Found {
-    let shape = Shape { strategy, memtable_size: 1, table_size, ..TINY };
+    let shape = Thresholds { strategy, memtable_size: 1, table_size, ..TINY };
     let found = Search { shape, length: length(by_tier(4, short)), writes_max: 5 }.run();
     println!("{found:?} of {shape:?}");
     assert!(found.histories > by_tier(50, 1000), "{found:?}");

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::lab::artifact::Artifact;
-use crate::lab::oracle::Broken;
+use crate::lab::oracle::Violation;
 use crate::lab::{self, EarlyEnd, minimize};
 use crate::runtime::threads::ThreadRuntime;
 
@@ -18,7 +18,7 @@ use crate::runtime::threads::ThreadRuntime;
 const PREFIX: &str = "beach-crash-";
 
 /// The file name of the artifact that `run` and `bank` write into the test directory.
-const OF_KILLS: &str = "artifact.json";
+const KILL_ARTIFACT: &str = "artifact.json";
 
 /// `replay` and `minimize`.
 #[derive(Clone, Debug, clap::Args)]
@@ -43,24 +43,24 @@ pub(super) fn write(dir: &Path, artifact: &Artifact) -> CliResult<PathBuf> {
 
 fn read(path: &Path) -> CliResult<Value> {
     let text = fs::read_to_string(path).map_err(CommandError::file("read", path))?;
-    serde_json::from_str(&text).map_err(|error| no_artifact(path, error))
+    serde_json::from_str(&text).map_err(|error| invalid_artifact(path, error))
 }
 
-fn no_artifact(path: &Path, why: impl Display) -> CommandError {
+fn invalid_artifact(path: &Path, why: impl Display) -> CommandError {
     CommandError::Usage(format!("{} is not an artifact: {why}", path.display()))
 }
 
 fn parse(path: &Path) -> CliResult<Artifact> {
-    Artifact::from_json(&read(path)?).map_err(|why| no_artifact(path, why))
+    Artifact::from_json(&read(path)?).map_err(|why| invalid_artifact(path, why))
 }
 
 /// Reproduces a failure. The exit status is 7 if it still fails.
-pub(super) fn replay(wanted: &ArtifactArgs, out: &mut Output) -> CliResult {
-    let json = read(&wanted.artifact)?;
-    if is_of_kills(&json) {
-        return replay_kills(&json, home(&wanted.artifact), out);
+pub(super) fn replay(args: &ArtifactArgs, out: &mut Output) -> CliResult {
+    let json = read(&args.artifact)?;
+    if is_kill_artifact(&json) {
+        return replay_kills(&json, parent_dir(&args.artifact), out);
     }
-    let artifact = parse(&wanted.artifact)?;
+    let artifact = parse(&args.artifact)?;
     let broken = artifact.replay().err();
     let (kind, steps) = (artifact.cause.name(), artifact.setup.steps.len());
     out.line(format_args!("{kind}, {}: {}", plural(steps as u64, "step"), artifact.cause))?;
@@ -79,7 +79,7 @@ fn report(
     kind: &str,
     cause: &str,
     steps: usize,
-    broken: Option<Broken>,
+    broken: Option<Violation>,
     out: &mut Output,
 ) -> CliResult {
     let violations = u64::from(broken.is_some());
@@ -94,7 +94,7 @@ fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> CliResult {
     let kind = json["kind"].as_str().unwrap_or_default();
     let cause = format!("seed {}, cycle {}", json["seed"], json["cycle"]);
     let verdict =
-        broken.as_ref().map_or("the store holds what it should".into(), Broken::to_string);
+        broken.as_ref().map_or("the store holds what it should".into(), Violation::to_string);
     out.line(format_args!("{kind}, {cause}: {verdict}"))?;
     report(kind, &cause, 0, broken, out)
 }
@@ -104,7 +104,7 @@ fn replay_kills(json: &Value, dir: &Path, out: &mut Output) -> CliResult {
 pub(super) fn violation(
     ended: Result<(), EarlyEnd>,
     what: &str,
-) -> CliResult<Option<(u64, Broken)>> {
+) -> CliResult<Option<(u64, Violation)>> {
     match ended {
         Ok(()) => Ok(None),
         Err(EarlyEnd::Violation(cycle, broken)) => Ok(Some((cycle, broken))),
@@ -115,29 +115,29 @@ pub(super) fn violation(
 
 /// Returns a file's parent directory. For an artifact of `run` or `bank`, this is the test
 /// directory.
-fn home(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn is_of_kills(json: &Value) -> bool {
+fn is_kill_artifact(json: &Value) -> bool {
     matches!(json["kind"].as_str(), Some("run" | "bank"))
 }
 
 /// Shrinks a failure and prints a test for it.
-pub(super) fn minimize(wanted: &ArtifactArgs, out: &mut Output) -> CliResult {
-    if is_of_kills(&read(&wanted.artifact)?) {
+pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
+    if is_kill_artifact(&read(&args.artifact)?) {
         return Err(CommandError::Usage(
             "a run with real processes cannot be repeated, and so not be shrunk; beach-crash replay \
              checks what it left once more"
                 .to_owned(),
         ));
     }
-    let artifact = parse(&wanted.artifact)?;
+    let artifact = parse(&args.artifact)?;
     let Some(small) = minimize::minimize(&artifact) else {
         out.error("it no longer fails, so there is nothing to shrink");
         return Ok(Status::Negative);
     };
-    let path = write(home(&wanted.artifact), &small.artifact)?;
+    let path = write(parent_dir(&args.artifact), &small.artifact)?;
     let (steps_before, steps) = (artifact.setup.steps.len(), small.artifact.setup.steps.len());
     let (tried, test) = (small.tried, small.artifact.regression_test());
     out.line(format_args!(
@@ -180,7 +180,7 @@ pub(super) fn list(paths: &[PathBuf], out: &mut Output) -> CliResult {
 /// Expands each directory in `paths` to the artifacts in it. Other paths are kept as they are.
 fn files(paths: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     let is_ours =
-        |name: &str| name == OF_KILLS || name.starts_with(PREFIX) && name.ends_with(".json");
+        |name: &str| name == KILL_ARTIFACT || name.starts_with(PREFIX) && name.ends_with(".json");
     let mut files = Vec::new();
     for path in paths {
         if !path.is_dir() {

@@ -12,18 +12,18 @@ use serde::Serialize;
 use super::artifacts;
 use super::run::Profile;
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, waiting};
-use crate::lab::artifact::{Artifact, Trial};
-use crate::lab::history::Setup;
-use crate::lab::oracle::guarded;
+use crate::lab::artifact::{Artifact, FaultScenario};
+use crate::lab::history::TestCase;
+use crate::lab::oracle::catch_panic;
 use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
 
 /// A campaign of at least this many histories must have covered every kind of event that it tests.
-const MANY: u64 = 100;
+const COVERAGE_CYCLES_MIN: u64 = 100;
 
 /// How often the monitoring thread checks the time and the progress.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How much a campaign on the simulated disk does.
 #[derive(Clone, Debug, clap::Args)]
@@ -76,7 +76,7 @@ pub(super) fn expect_empty(dir: &std::path::Path) -> CliResult<()> {
 }
 
 /// The result of the tasks.
-pub(super) struct Ended<T, F> {
+pub(super) struct TaskResults<T, F> {
     /// The sum of the results of the successful tasks.
     pub(super) sum: T,
     /// The failed task with the lowest number, and its failure.
@@ -94,17 +94,17 @@ pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
 
 /// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
 /// task panics, the artifact records `unknown` as the cause.
-pub(super) fn play<T: Default + AddAssign + Send>(
-    wanted: &CampaignArgs,
+pub(super) fn run_histories<T: Default + AddAssign + Send>(
+    args: &CampaignArgs,
     out: &Output,
     tasks: (&'static str, u64),
-    unknown: &Trial,
-    setup: impl Fn(u64) -> Setup + Sync,
-    task: impl Fn(&Setup, u64) -> Result<T, Box<Artifact>> + Sync,
-) -> CliResult<Ended<T, Box<Artifact>>> {
-    run(&wanted.extent, out, tasks, processors(), |number| {
+    unknown: &FaultScenario,
+    setup: impl Fn(u64) -> TestCase + Sync,
+    task: impl Fn(&TestCase, u64) -> Result<T, Box<Artifact>> + Sync,
+) -> CliResult<TaskResults<T, Box<Artifact>>> {
+    run(&args.extent, out, tasks, processors(), |number| {
         let setup = setup(number);
-        guarded(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
+        catch_panic(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
     })
 }
 
@@ -113,12 +113,12 @@ pub(super) fn play<T: Default + AddAssign + Send>(
 /// A signal ends the process immediately, because a task can take minutes and has nothing to clean
 /// up outside the simulated disk.
 pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
-    wanted: &ExtentArgs,
+    args: &ExtentArgs,
     out: &Output,
     (label, count): (&'static str, u64),
     threads: usize,
     task: impl Fn(u64) -> Result<T, F> + Sync,
-) -> CliResult<Ended<T, F>> {
+) -> CliResult<TaskResults<T, F>> {
     let began = waiting::now();
     let mut progress = out.count_bar(label, Some(count));
     let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
@@ -144,9 +144,9 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         while workers.iter().any(|worker| !worker.is_finished()) {
-            waiting::pause(LOOK);
+            waiting::pause(POLL_INTERVAL);
             progress.set(done.load(Ordering::SeqCst));
-            let is_late = wanted.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+            let is_late = args.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
             stop.fetch_or(is_late, Ordering::SeqCst);
         }
     });
@@ -154,37 +154,37 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     let (done, failures) = (done.into_inner(), failures.into_inner());
     let played = done + failures.len() as u64;
     let failure = failures.into_iter().min_by_key(|(number, _)| *number);
-    Ok(Ended { sum: sum.into_inner(), failure, played, is_complete: done == count })
+    Ok(TaskResults { sum: sum.into_inner(), failure, played, is_complete: done == count })
 }
 
 /// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A
 /// campaign of many histories also fails if a count in `coverage` is 0, because it then did not
 /// test what it is meant to.
 pub(super) fn conclude<T>(
-    wanted: &CampaignArgs,
+    args: &CampaignArgs,
     cycles: u64,
-    ended: &Ended<T, Box<Artifact>>,
+    ended: &TaskResults<T, Box<Artifact>>,
     sums: impl Serialize,
-    met: &[(&str, u64)],
+    coverage: &[(&str, u64)],
     out: &mut Output,
 ) -> CliResult {
     let violations = u64::from(ended.failure.is_some());
-    out.summary(fields!(seed: wanted.extent.seed, cycles, ..sums, violations))?;
-    let missing = never_met(met);
-    if ended.is_complete && cycles >= MANY && !missing.is_empty() {
+    out.summary(fields!(seed: args.extent.seed, cycles, ..sums, violations))?;
+    let missing = uncovered(coverage);
+    if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
         out.flush_stdout()?;
         let what = format!("the campaign proves nothing: it met no {}", missing.join(", no "));
         return Err(CommandError::Vacuous(what));
     }
     let Some((_, artifact)) = &ended.failure else { return Ok(Status::Done) };
-    let path = artifacts::write(&wanted.artifacts, artifact)?;
+    let path = artifacts::write(&args.artifacts, artifact)?;
     let Artifact { cause, broken, .. } = &**artifact;
     verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
 }
 
 /// Returns the names of the events that never occurred.
-pub(super) fn never_met(met: &[(&str, u64)]) -> Vec<String> {
-    met.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
+pub(super) fn uncovered(coverage: &[(&str, u64)]) -> Vec<String> {
+    coverage.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
 }
 
 /// Prints the violation, if any, and returns the exit status. Every campaign calls this after its

@@ -3,26 +3,26 @@
 
 use std::sync::Arc;
 
-use super::campaign::{self, CampaignArgs, Ended, ExtentArgs, violations};
+use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults, violations};
 use crate::cli::{CliResult, Output, TextTable, fields, plural};
-use crate::lab::artifact::Trial;
+use crate::lab::artifact::FaultScenario;
 use crate::lab::crowd::{self, CrowdCounts};
 use crate::lab::damage::{self, DamageAnswers, DamageCounts};
-use crate::lab::history::Setup;
-use crate::lab::oracle::guarded;
+use crate::lab::history::TestCase;
+use crate::lab::oracle::catch_panic;
 use crate::lab::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
 /// Corrupts the files that many histories leave, and checks how the store responds.
-pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
+pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
-    let cycles = wanted.extent.cycles(ci, full);
-    let setup = |number| damage::setup(wanted.extent.seed + number);
-    let sweep = |setup: &Setup, _| damage::sweep(setup, every_bit);
-    let unknown = &Trial::Damage { case: 0 };
-    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
-    rows(&ended.sum, out)?;
+    let cycles = args.extent.cycles(ci, full);
+    let setup = |number| damage::setup(args.extent.seed + number);
+    let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
+    let unknown = &FaultScenario::Damage { case: 0 };
+    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
+    print_rows(&ended.sum, out)?;
     let (cycles, sum) = (ended.played, ended.sum.sum());
     let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
     out.line(format_args!(
@@ -34,17 +34,17 @@ pub(super) fn damage(wanted: &CampaignArgs, every_bit: bool, out: &mut Output) -
     let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
         if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
     };
-    let met = [
+    let coverage = [
         ("refusal", refused),
         ("error on reading", on_read),
         ("dropped tail", as_tail),
         ("older log that is promised more", ended.sum.rows().map(promised).sum()),
     ];
-    campaign::conclude(wanted, cycles, &ended, sum, &met, out)
+    campaign::conclude(args, cycles, &ended, sum, &coverage, out)
 }
 
 /// Prints the counts for each kind of corruption in each kind of file.
-fn rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
+fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new(
         "file\tdamage\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
     );
@@ -61,11 +61,12 @@ fn rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
 }
 
 /// Corrupts and repairs the stores that many histories leave.
-pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
-    let cycles = wanted.extent.cycles(100, 2_000);
-    let setup = |number| Setup::churning(wanted.extent.seed + number);
-    let (unknown, sweep) = (&Trial::Repair { case: 0 }, |setup: &Setup, _| repair::sweep(setup));
-    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, sweep)?;
+pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
+    let cycles = args.extent.cycles(100, 2_000);
+    let setup = |number| TestCase::churning(args.extent.seed + number);
+    let (unknown, sweep) =
+        (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep(setup));
+    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
     let cycles = ended.played;
     let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
     out.line(format_args!(
@@ -75,22 +76,23 @@ pub(super) fn repair(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
         plural(cycles, "history"),
         violations(&ended.failure),
     ))?;
-    let met = [
+    let coverage = [
         ("repair without a loss", whole),
         ("repair with losses", reported),
         ("store rebuilt exactly without a manifest", exact),
     ];
-    campaign::conclude(wanted, cycles, &ended, ended.sum, &met, out)
+    campaign::conclude(args, cycles, &ended, ended.sum, &coverage, out)
 }
 
 /// Runs the concurrent-writer test many times.
-pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> CliResult {
-    let (cycles, seed) = (wanted.cycles(100, 5_000), wanted.seed);
+pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
+    let (cycles, seed) = (args.cycles(100, 5_000), args.seed);
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // Run the tests one at a time, because each starts its own threads.
-    let Ended { sum, failure, .. } = campaign::run(wanted, out, ("crowds", cycles), 1, |number| {
-        guarded(|| crowd::run(seed, number, &runtime), |broken| broken)
-    })?;
+    let TaskResults { sum, failure, .. } =
+        campaign::run(args, out, ("crowds", cycles), 1, |number| {
+            catch_panic(|| crowd::run(seed, number, &runtime), |broken| broken)
+        })?;
     let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
     out.line(format_args!(
         "{}: {acknowledged} writes acknowledged, {failed} failed, {shared} shared a sync, {snapshots} \
@@ -100,6 +102,6 @@ pub(super) fn crowd(wanted: &ExtentArgs, out: &mut Output) -> CliResult {
     ))?;
     out.summary(fields!(seed, ..sum, violations: u64::from(failure.is_some())))?;
     let again = format!("to try again: beach-crash crowd --seed {seed}");
-    let told = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");
-    campaign::verdict(failure.map(told), out)
+    let describe = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");
+    campaign::verdict(failure.map(describe), out)
 }

@@ -18,7 +18,7 @@ use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     CliResult, CommandError, Output, ShutdownGuard, Status, TextTable, fields, plural, waiting,
 };
-use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, infect};
+use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, insert_mutants};
 use crate::runtime::processes::ChildProcess;
 
 /// How long the campaigns may take to detect a mutant.
@@ -44,7 +44,7 @@ pub(crate) fn mutant(name: &str) -> bool {
 "#;
 
 /// How often to check whether a campaign has ended.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// `mutants`.
 #[derive(Clone, Debug, clap::Args)]
@@ -70,30 +70,30 @@ pub(crate) struct MutantsArgs {
 struct MutantResult {
     mutant: &'static Mutant,
     /// The campaigns that detected the mutant, and how each failed.
-    caught: Vec<(&'static Campaign, Notice)>,
+    caught: Vec<(&'static Campaign, CampaignFailure)>,
     /// The time until the first campaign detected the mutant.
     took: Duration,
 }
 
 impl MutantResult {
     /// The names of the campaigns that detected the mutant, or `nobody`.
-    fn by(&self) -> String {
+    fn caught_by(&self) -> String {
         let names: Vec<_> = self.caught.iter().map(|(campaign, _)| campaign.name).collect();
         if names.is_empty() { "nobody".to_owned() } else { names.join(", ") }
     }
 }
 
 /// How a campaign failed.
-struct Notice {
+struct CampaignFailure {
     status: u64,
-    said: String,
+    message: String,
 }
 
-impl Notice {
+impl CampaignFailure {
     /// `violation`, `panic` or `failure`.
     fn kind(&self) -> &'static str {
         match self.status {
-            _ if self.said.contains("expected no panic") => "panic",
+            _ if self.message.contains("expected no panic") => "panic",
             7 => "violation",
             101 => "panic",
             _ => "failure",
@@ -102,39 +102,39 @@ impl Notice {
 }
 
 /// Runs the campaigns without a mutant, then with each mutant.
-pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> CliResult {
-    let chosen = chosen(wanted)?;
-    if wanted.list {
+pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
+    let chosen = chosen(args)?;
+    if args.list {
         return list(&chosen, out);
     }
     let sources = require_sources(SOURCES)?;
     out.hint("building this program with the mutants in it");
-    let is_quick = wanted.profile == Profile::Ci && wanted.only.is_empty();
+    let is_quick = args.profile == Profile::Ci && args.only.is_empty();
     let is_wanted = |it: &&Campaign| {
         !(is_quick && it.is_long) && chosen.iter().any(|mutant| it.concerns(mutant))
     };
     let campaigns: Vec<&'static Campaign> = CAMPAIGNS.iter().filter(is_wanted).collect();
     let (program, tests) = build(sources, &campaigns)?;
-    let lab = Lab {
+    let runner = MutantRunner {
         program,
         tests,
         scratch: ScratchDir::create("mutants")?,
-        orderly: ShutdownGuard::begin(),
+        shutdown: ShutdownGuard::begin(),
     };
     let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
     for campaign in campaigns {
         // No time limit: without a mutant, a campaign must run to its end.
-        if let Some(notice) = lab.run(campaign, "", None)? {
+        if let Some(failure) = runner.run(campaign, "", None)? {
             out.error(format_args!(
                 "even without a mutant {} ends with {}, so mutants prove nothing: {}",
-                campaign.name, notice.status, notice.said
+                campaign.name, failure.status, failure.message
             ));
             return Ok(Status::Violated);
         }
     }
     let mut results = Vec::new();
     for mutant in chosen {
-        let result = lab.hunt(mutant, wanted.all)?;
+        let result = runner.test_mutant(mutant, args.all)?;
         if out.is_json() {
             report_one(&result, out)?;
             out.flush_stdout()?;
@@ -143,7 +143,7 @@ pub(super) fn mutants(wanted: &MutantsArgs, out: &mut Output) -> CliResult {
         progress.set(results.len() as u64);
     }
     drop(progress);
-    report(&results, wanted.markdown, out)
+    report(&results, args.markdown, out)
 }
 
 /// Returns the source directory, or an error that explains how to build with mutants.
@@ -153,16 +153,16 @@ fn require_sources(sources: Option<&str>) -> CliResult<&Path> {
     sources.map(Path::new).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
 }
 
-fn chosen(wanted: &MutantsArgs) -> CliResult<Vec<&'static Mutant>> {
-    if wanted.only.is_empty() {
+fn chosen(args: &MutantsArgs) -> CliResult<Vec<&'static Mutant>> {
+    if args.only.is_empty() {
         let all = MUTANTS.iter();
-        return Ok(all.filter(|one| one.quick || wanted.profile == Profile::Full).collect());
+        return Ok(all.filter(|one| one.quick || args.profile == Profile::Full).collect());
     }
     let named = |name: &String| {
         Mutant::named(name)
             .ok_or_else(|| CommandError::Usage(format!("there is no mutant \"{name}\"")))
     };
-    wanted.only.iter().map(named).collect()
+    args.only.iter().map(named).collect()
 }
 
 fn list(chosen: &[&Mutant], out: &mut Output) -> CliResult {
@@ -177,7 +177,7 @@ fn list(chosen: &[&Mutant], out: &mut Output) -> CliResult {
 
 fn report_one(result: &MutantResult, out: &mut Output) -> CliResult<()> {
     let Mutant { name, rule, what, source, .. } = result.mutant;
-    let notice = result.caught.first().map(|(_, notice)| notice);
+    let failure = result.caught.first().map(|(_, failure)| failure);
     out.report(fields!(
         "mutant",
         name,
@@ -185,10 +185,10 @@ fn report_one(result: &MutantResult, out: &mut Output) -> CliResult<()> {
         what,
         source,
         ms: result.took.as_millis() as u64,
-        caught_by: notice.map(|_| result.by()),
-        how: notice.map(Notice::kind),
-        status: notice.map(|notice| notice.status),
-        said: notice.map(|notice| &notice.said),
+        caught_by: failure.map(|_| result.caught_by()),
+        how: failure.map(CampaignFailure::kind),
+        status: failure.map(|failure| failure.status),
+        said: failure.map(|failure| &failure.message),
     ))
 }
 
@@ -201,14 +201,14 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
         for result in results {
             let Mutant { name, rule, what, source, .. } = result.mutant;
             let source = if source.is_empty() { String::new() } else { format!(" ({source})") };
-            let by = result.by();
+            let by = result.caught_by();
             out.line(format_args!("| {rule} | `{name}` | {what}{source} | {by} |"))?;
         }
     } else if !out.is_json() {
         let mut table = TextTable::new("mutant\trule\tcaught by\thow\tseconds");
         for result in results {
-            let how = result.caught.first().map_or("-", |(_, notice)| notice.kind());
-            let (Mutant { name, rule, .. }, by) = (result.mutant, result.by());
+            let how = result.caught.first().map_or("-", |(_, failure)| failure.kind());
+            let (Mutant { name, rule, .. }, by) = (result.mutant, result.caught_by());
             let seconds = result.took.as_secs_f64();
             table.row(format_args!("{name}\t{rule}\t{by}\t{how}\t{seconds:.1}"));
         }
@@ -248,12 +248,12 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> 
         };
         // Capture cargo's output, because warnings about the mutants are of no interest.
         let output = cargo.output().map_err(CommandError::trying("run cargo"))?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let failed = || CommandError::trying("build the mutants")(io::Error::other(said));
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        let failed = || CommandError::trying("build the mutants")(io::Error::other(stderr));
         // The last executable in cargo's JSON messages is the requested binary.
-        let told = String::from_utf8_lossy(&output.stdout).into_owned();
-        let told = told.lines().filter_map(|it| serde_json::from_str::<Value>(it).ok());
-        let mut programs = told.filter_map(|it| it["executable"].as_str().map(PathBuf::from));
+        let messages = String::from_utf8_lossy(&output.stdout).into_owned();
+        let messages = messages.lines().filter_map(|it| serde_json::from_str::<Value>(it).ok());
+        let mut programs = messages.filter_map(|it| it["executable"].as_str().map(PathBuf::from));
         let program = programs.next_back().filter(|_| output.status.success());
         program.ok_or_else(failed)
     };
@@ -278,21 +278,22 @@ fn copy_sources(root: &Path, copy: &Path) -> io::Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let renamed = manifest.replace("name = \"beach-crash\"", &format!("name = \"{PROGRAM}\""));
     write_changed(&copy.join("Cargo.toml"), renamed.as_bytes())?;
-    infect_dir(&root.join("src"), Path::new(""), &copy.join("src"))
+    copy_with_mutants(&root.join("src"), Path::new(""), &copy.join("src"))
 }
 
-fn infect_dir(from: &Path, within: &Path, to: &Path) -> io::Result<()> {
+fn copy_with_mutants(from: &Path, within: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to.join(within))?;
     for entry in fs::read_dir(from.join(within))? {
         let path = within.join(entry?.file_name());
         let source = from.join(&path);
         if source.is_dir() {
-            infect_dir(from, &path, to)?;
+            copy_with_mutants(from, &path, to)?;
             continue;
         }
         let mut bytes = fs::read(source)?;
         if let Ok(text) = str::from_utf8(&bytes) {
-            let infected = infect(&path.to_string_lossy(), text).map_err(io::Error::other)?;
+            let infected =
+                insert_mutants(&path.to_string_lossy(), text).map_err(io::Error::other)?;
             let switch = if path == Path::new("lib.rs") { SWITCH } else { "" };
             bytes = (infected + switch).into_bytes();
         }
@@ -306,18 +307,18 @@ fn write_changed(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// The binaries with the mutants, and a scratch directory for their campaigns.
-struct Lab {
+struct MutantRunner {
     program: PathBuf,
     /// The crate's test binary, also built with the mutants.
     tests: PathBuf,
     scratch: ScratchDir,
-    orderly: ShutdownGuard,
+    shutdown: ShutdownGuard,
 }
 
-impl Lab {
+impl MutantRunner {
     /// Runs the campaigns in turn until one detects the mutant. With `all`, also runs the remaining
     /// short campaigns. The total time until the first detection is limited to [`LIMIT`].
-    fn hunt(&self, mutant: &'static Mutant, all: bool) -> CliResult<MutantResult> {
+    fn test_mutant(&self, mutant: &'static Mutant, all: bool) -> CliResult<MutantResult> {
         let began = waiting::now();
         let (mut caught, mut took) = (Vec::new(), None);
         for campaign in CAMPAIGNS.iter().filter(|campaign| campaign.concerns(mutant)) {
@@ -326,8 +327,8 @@ impl Lab {
             }
             let spent = if caught.is_empty() { began.elapsed() } else { Duration::ZERO };
             let left = LIMIT.saturating_sub(spent);
-            if let Some(notice) = self.run(campaign, mutant.name, Some(left))? {
-                caught.push((campaign, notice));
+            if let Some(failure) = self.run(campaign, mutant.name, Some(left))? {
+                caught.push((campaign, failure));
                 took.get_or_insert(began.elapsed());
             }
         }
@@ -340,9 +341,10 @@ impl Lab {
         campaign: &Campaign,
         mutant: &str,
         limit: Option<Duration>,
-    ) -> CliResult<Option<Notice>> {
-        let prepared = self.prepared(campaign);
-        let (mut command, said) = prepared.map_err(CommandError::trying("make a directory"))?;
+    ) -> CliResult<Option<CampaignFailure>> {
+        let prepared = self.prepare_command(campaign);
+        let (mut command, stderr_path) =
+            prepared.map_err(CommandError::trying("make a directory"))?;
         command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");
         if !mutant.is_empty() && campaign.is_long {
             // Simulate as many clusters as the time limit allows.
@@ -352,36 +354,39 @@ impl Lab {
         let child = command.spawn().map_err(CommandError::trying("run this program"))?;
         let mut child = ChildProcess::from(child);
         while child.is_running() {
-            self.orderly.check()?;
+            self.shutdown.check()?;
             if limit.is_some_and(|limit| began.elapsed() >= limit) {
                 return Ok(None);
             }
-            waiting::pause(LOOK);
+            waiting::pause(POLL_INTERVAL);
         }
         let status = child.wait().map_err(CommandError::trying("wait"))?;
-        Ok((!status.success()).then(|| Notice { status: number(status), said: last_line(&said) }))
+        Ok((!status.success()).then(|| CampaignFailure {
+            status: exit_code(status),
+            message: last_line(&stderr_path),
+        }))
     }
 
     /// Returns the campaign's command, set to run in a fresh directory, and the file that receives
     /// its standard error.
-    fn prepared(&self, campaign: &Campaign) -> io::Result<(Command, PathBuf)> {
+    fn prepare_command(&self, campaign: &Campaign) -> io::Result<(Command, PathBuf)> {
         let dir = self.scratch.0.join("campaign");
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir(&dir)?;
-        let said = dir.join("said");
+        let stderr_path = dir.join("said");
         let program = if campaign.name == SIMULATION { &self.tests } else { &self.program };
         let mut command = Command::new(program);
         command.args(campaign.words).arg("-q").current_dir(&dir);
         if matches!(campaign.words.first(), Some(&("run" | "bank"))) {
             command.arg("--dir").arg(dir.join("store"));
         }
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&said)?);
-        Ok((command, said))
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&stderr_path)?);
+        Ok((command, stderr_path))
     }
 }
 
 /// The exit status; for a killed process, 128 plus the signal.
-fn number(status: ExitStatus) -> u64 {
+fn exit_code(status: ExitStatus) -> u64 {
     use std::os::unix::process::ExitStatusExt;
     let signal = status.signal().map(|signal| 128 + signal);
     status.code().or(signal).map_or(1, |code| u64::from(code.unsigned_abs()))
@@ -403,7 +408,7 @@ mod tests {
 
     /// The tests always run in a build that has the sources, so the other case is passed in.
     #[test]
-    fn a_build_without_mutants_says_how_to_get_them() {
+    fn a_build_without_mutants_explains_how_to_build_them() {
         let Err(CommandError::Usage(message)) = require_sources(None) else {
             panic!("expected a usage error");
         };

@@ -5,48 +5,48 @@ use std::sync::Arc;
 
 use super::campaign::{self, CampaignArgs, violations};
 use crate::cli::{CliResult, Output, TextTable, fields, plural, waiting};
-use crate::lab::artifact::Trial;
+use crate::lab::artifact::FaultScenario;
 use crate::lab::faults::{self, FaultCounts};
-use crate::lab::history::Setup;
+use crate::lab::history::TestCase;
 use crate::lab::metamorphic;
 use crate::lab::mixed::{self, MixedCounts};
 use crate::lab::power::{self, CheckedImages, PowerCounts};
 use crate::runtime::limits::processors;
 
 /// The cause recorded for a panic, whose crash point is unknown.
-const NO_CRASH: Trial = Trial::Power { crashes: Vec::new() };
+const NO_CRASH: FaultScenario = FaultScenario::Power { crashes: Vec::new() };
 
 /// The number of histories with up to `length` steps. Each is counted twice: with synced and with
 /// buffered writes.
 fn short_count(length: u32) -> u64 {
-    2 * (0..=length).map(Setup::exhaustive_count).sum::<u64>()
+    2 * (0..=length).map(TestCase::exhaustive_count).sum::<u64>()
 }
 
 /// Returns the short history with this number. The histories are numbered in order of length.
-fn short_history(number: u64) -> Setup {
+fn short_history(number: u64) -> TestCase {
     let (mut index, mut length) = (number / 2, 0);
-    while index >= Setup::exhaustive_count(length) {
-        index -= Setup::exhaustive_count(length);
+    while index >= TestCase::exhaustive_count(length) {
+        index -= TestCase::exhaustive_count(length);
         length += 1;
     }
-    Setup::exhaustive(length, index, number % 2 == 1)
+    TestCase::exhaustive(length, index, number % 2 == 1)
 }
 
 /// Simulates a power failure at every disk operation of many histories.
-pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output) -> CliResult {
-    let length = length.unwrap_or(wanted.extent.profile.pick(2, 4));
+pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) -> CliResult {
+    let length = length.unwrap_or(args.extent.profile.pick(2, 4));
     let (short, checked) = (short_count(length), Arc::new(CheckedImages::default()));
     let setup = |number: u64| match number.checked_sub(short) {
         None => short_history(number),
-        Some(seeded) => Setup::seeded(wanted.extent.seed + seeded),
+        Some(seeded) => TestCase::seeded(args.extent.seed + seeded),
     };
-    let crash = |setup: &Setup, number| {
+    let crash = |setup: &TestCase, number| {
         // All but the last step of a short history were covered by a shorter one.
         let from = if number < short { setup.steps.len() } else { 0 };
         power::crash_everywhere(setup, from, &checked)
     };
-    let (tasks, began) = (("histories", short + wanted.extent.cycles(30, 400)), waiting::now());
-    let ended = campaign::play(wanted, out, tasks, &NO_CRASH, setup, crash)?;
+    let (tasks, began) = (("histories", short + args.extent.cycles(30, 400)), waiting::now());
+    let ended = campaign::run_histories(args, out, tasks, &NO_CRASH, setup, crash)?;
     let PowerCounts { histories, states, distinct, kills, recoveries_crashed, unclean, .. } =
         ended.sum;
     let PowerCounts { torn_tails, lost_batches, unknown_kept, refused, happened, .. } = ended.sum;
@@ -85,7 +85,7 @@ pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output
         refused,
         ..happened,
     );
-    let met = [
+    let coverage = [
         ("flush", happened.flushes),
         ("compaction", happened.compactions),
         ("manifest rollover", happened.rollovers),
@@ -95,7 +95,7 @@ pub(super) fn power(wanted: &CampaignArgs, length: Option<u32>, out: &mut Output
         ("lost buffered batch", lost_batches),
         ("crash while opening", recoveries_crashed),
     ];
-    campaign::conclude(wanted, histories, &ended, sums, &met, out)
+    campaign::conclude(args, histories, &ended, sums, &coverage, out)
 }
 
 /// The counts for each of [`faults::PLACES`].
@@ -109,20 +109,19 @@ impl AddAssign for ByPlace {
 }
 
 /// Injects a fault into every file system call of many histories.
-pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
-    let cycles = wanted.extent.cycles(4, 100);
+pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
+    let cycles = args.extent.cycles(4, 100);
     // Each fault location is a separate task, so that the threads share the work of one history.
     let places = faults::PLACES.len() as u64;
     let sweep = |number: u64| {
-        let setup = &Setup::seeded(wanted.extent.seed + number / places);
+        let setup = &TestCase::seeded(args.extent.seed + number / places);
         let (mut all, place) = (ByPlace::default(), (number % places) as usize);
         for way in faults::WAYS {
             all.0[place] += faults::sweep(setup, faults::PLACES[place], way)?;
         }
         Ok(all)
     };
-    let ended =
-        campaign::run(&wanted.extent, out, ("places", cycles * places), processors(), sweep)?;
+    let ended = campaign::run(&args.extent, out, ("places", cycles * places), processors(), sweep)?;
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
@@ -136,13 +135,13 @@ pub(super) fn faults(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
     ))?;
     // Each run checks two disk states: one after a kill, and one after a power failure.
     let sums = fields!(states: 2 * runs, kills: runs, ..sum);
-    let met = [
+    let coverage = [
         ("error", told),
         ("poisoned handle", poisoned),
         ("batch of unknown outcome", unknown),
         ("call of some kind", ended.sum.0.iter().all(|tally| tally.runs > 0).into()),
     ];
-    campaign::conclude(wanted, cycles, &ended, sums, &met, out)
+    campaign::conclude(args, cycles, &ended, sums, &coverage, out)
 }
 
 /// Prints the counts for each fault location.
@@ -160,34 +159,36 @@ fn fault_rows(places: &ByPlace, out: &mut Output) -> CliResult<()> {
 }
 
 /// Runs histories under many sets of options, and compares the results.
-pub(super) fn variants(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
-    let (cycles, seed) = (wanted.extent.cycles(20, 2_000), wanted.extent.seed);
+pub(super) fn variants(args: &CampaignArgs, out: &mut Output) -> CliResult {
+    let (cycles, seed) = (args.extent.cycles(20, 2_000), args.extent.seed);
     // Alternate between general histories and histories that test which versions a compaction may
     // drop.
     let setup = |number| match number % 2 {
-        0 => Setup::seeded(seed + number),
-        _ => Setup::layered(seed + number),
+        0 => TestCase::seeded(seed + number),
+        _ => TestCase::layered(seed + number),
     };
-    let compare = |setup: &Setup, _| metamorphic::compare(setup);
-    let unknown = &Trial::Metamorphic { variant: 0 };
-    let ended = campaign::play(wanted, out, ("histories", cycles), unknown, setup, compare)?;
+    let compare = |setup: &TestCase, _| metamorphic::compare(setup);
+    let unknown = &FaultScenario::Metamorphic { variant: 0 };
+    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, compare)?;
     let (cycles, answers, variants) = (ended.played, ended.sum, metamorphic::VARIANTS);
     out.line(format_args!(
         "{answers} answers compared in {}, each under {variants} sets of options, {}",
         plural(cycles, "history"),
         violations(&ended.failure),
     ))?;
-    campaign::conclude(wanted, cycles, &ended, fields!(variants, answers), &[], out)
+    campaign::conclude(args, cycles, &ended, fields!(variants, answers), &[], out)
 }
 
 /// Runs histories that mix all kinds of steps.
-pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
+pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     // With `--duration`, the default number of histories is unlimited.
-    let (ci, full) = wanted.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
-    let (tasks, seed) = (("histories", wanted.extent.cycles(ci, full)), wanted.extent.seed);
-    let setup = |number| Setup::mixed(seed + number);
+    let (ci, full) = args.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
+    let (tasks, seed) = (("histories", args.extent.cycles(ci, full)), args.extent.seed);
+    let setup = |number| TestCase::mixed(seed + number);
     let ended =
-        campaign::play(wanted, out, tasks, &Trial::Mixed {}, setup, |it, _| mixed::run(it))?;
+        campaign::run_histories(args, out, tasks, &FaultScenario::Mixed {}, setup, |it, _| {
+            mixed::run(it)
+        })?;
     let MixedCounts { histories, steps, happened } = ended.sum;
     out.line(format_args!(
         "{} with {steps} steps: {} flushes, {} compactions, {} checkpoints, {}",
@@ -201,11 +202,11 @@ pub(super) fn mixed(wanted: &CampaignArgs, out: &mut Output) -> CliResult {
         let seed = seed + number;
         out.line(format_args!("to try again: beach-crash mixed --seed {seed} --cycles 1"))?;
     }
-    let met = [
+    let coverage = [
         ("flush", happened.flushes),
         ("compaction", happened.merges),
         ("checkpoint", happened.checkpoints),
         ("iterator older than a compaction", happened.late_iterators),
     ];
-    campaign::conclude(wanted, histories, &ended, fields!(steps, ..happened), &met, out)
+    campaign::conclude(args, histories, &ended, fields!(steps, ..happened), &coverage, out)
 }

@@ -21,13 +21,13 @@ use crate::cli::{
     CliResult, CommandError, Output, ShutdownGuard, deadlines, fields, parse_duration, plural,
     quoted, waiting,
 };
-use crate::lab::SeededDice;
+use crate::lab::SeededRng;
 use crate::runtime::Runtime;
 use crate::runtime::processes::Supervisor;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Error, Options};
-use life::{CommandPipes, KillPlanner, KillPoint, KillSite, KillTrigger, ProgramLife};
-use transcript::{Holdings, NamedKey, ValueDigest, WrongKey};
+use life::{CommandPipes, KillPlanner, KillPoint, KillSite, KillTrigger, ProgramExecution};
+use transcript::{NamedKey, StoreContents, ValueDigest, WrongKey};
 
 /// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;
@@ -80,63 +80,62 @@ struct ProgramCounts {
 /// Why a run ends before its last cycle.
 enum ProgramFailure {
     /// The store's content violates a guarantee.
-    Wrong(Vec<WrongKey>, String),
+    Violation(Vec<WrongKey>, String),
     /// The test is inconclusive, for the given reason.
     Undecided(String),
 }
 
-struct ProgramTrial<'a> {
-    wanted: &'a ProgramArgs,
+struct ProgramTest<'a> {
+    args: &'a ProgramArgs,
     source: ContentSource,
     supervisor: Supervisor,
-    orderly: ShutdownGuard,
+    shutdown: ShutdownGuard,
     counts: ProgramCounts,
     /// The content after the previous execution.
-    held: Holdings,
+    contents: StoreContents,
 }
 
 /// Runs the cycles and prints the result.
-pub(super) fn run(wanted: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> CliResult {
-    let mut trial = ProgramTrial::begin(wanted, out)?;
+pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> CliResult {
+    let mut test = ProgramTest::begin(args, out)?;
     let first_seed = campaign::seed_or_random(extent.seed);
-    let usual = if wanted.kill_at.is_some() { 10 } else { extent.profile.pick(100, 2000) };
+    let usual = if args.kill_at.is_some() { 10 } else { extent.profile.pick(100, 2000) };
     let cycles = extent.cycles.or(extent.duration.is_none().then_some(usual));
     let (began, mut progress) = (waiting::now(), out.count_bar("cycles", cycles));
     let (mut planner, mut failure) = (KillPlanner::default(), None);
     for cycle in 1..=cycles.unwrap_or(u64::MAX) {
         let seed = first_seed.wrapping_add(cycle - 1);
-        let planned =
-            planner.plan(cycle, &mut SeededDice::new(seed, 0), trial.supervisor.is_tracing);
-        let life = trial.live(seed, planned)?;
+        let planned = planner.plan(cycle, &mut SeededRng::new(seed, 0), test.supervisor.is_tracing);
+        let execution = test.execute(seed, planned)?;
         progress.set(cycle);
-        let site = life.site.as_ref();
-        out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: life.transcript.confirmed, ..site: site.map(site_fields)))?;
+        let site = execution.site.as_ref();
+        out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: execution.transcript.confirmed, ..site: site.map(site_fields)))?;
         out.flush_stdout()?;
-        let judged = trial.judge(&life)?;
-        planner.learn(&life, trial.counts.unchanged > trial.counts.changed / 4);
-        failure = judged.map(|failure| (failure, life, seed));
+        let judged = test.check(&execution)?;
+        planner.learn(&execution, test.counts.unchanged > test.counts.changed / 4);
+        failure = judged.map(|failure| (failure, execution, seed));
         if failure.is_some() || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it) {
             break;
         }
     }
     drop(progress);
-    let cycle = trial.counts.cycles;
-    let ending = |life: &ProgramLife| match &life.site {
+    let cycle = test.counts.cycles;
+    let ending = |execution: &ProgramExecution| match &execution.site {
         Some(site) => format!("cycle {cycle}, killed {site}"),
         None => format!("cycle {cycle}, which the program ended by itself"),
     };
     match failure {
-        None => trial.conclude(first_seed, out),
-        Some((ProgramFailure::Undecided(why), life, _)) => {
-            Err(CommandError::Vacuous(format!("no verdict: {}: {why}", ending(&life))))
+        None => test.conclude(first_seed, out),
+        Some((ProgramFailure::Undecided(why), execution, _)) => {
+            Err(CommandError::Vacuous(format!("no verdict: {}: {why}", ending(&execution))))
         }
-        Some((ProgramFailure::Wrong(keys, what), life, seed)) => {
+        Some((ProgramFailure::Violation(keys, what), execution, seed)) => {
             list(&keys, out)?;
-            let (site, again) = (life.site.as_ref(), trial.again(seed, &life));
+            let (site, again) = (execution.site.as_ref(), test.repeat_command(seed, &execution));
             out.report(fields!("violation", cycle, seed, what: &what, ..site: site.map(site_fields), again: &again))?;
-            trial.summarize(first_seed, 1, out)?;
+            test.summarize(first_seed, 1, out)?;
             campaign::verdict(
-                Some(format!("{}: {what}; to do the same again: {again}", ending(&life))),
+                Some(format!("{}: {what}; to do the same again: {again}", ending(&execution))),
                 out,
             )
         }
@@ -157,10 +156,10 @@ fn list(keys: &[WrongKey], out: &mut Output) -> CliResult<()> {
     }
 }
 
-impl ProgramTrial<'_> {
-    fn begin<'a>(wanted: &'a ProgramArgs, out: &mut Output) -> CliResult<ProgramTrial<'a>> {
-        let named = wanted.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
-        let source = match (&wanted.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
+impl ProgramTest<'_> {
+    fn begin<'a>(args: &'a ProgramArgs, out: &mut Output) -> CliResult<ProgramTest<'a>> {
+        let named = args.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
+        let source = match (&args.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
             (Some(command), _) => ContentSource::Command(command.clone()),
             (None, Some(dir)) => ContentSource::Store(dir),
             (None, None) => {
@@ -171,67 +170,71 @@ impl ProgramTrial<'_> {
         let this = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
         let mut probe = Command::new(this);
         probe.arg("--version").stdout(Stdio::piped());
-        let supervisor = Supervisor::new((!wanted.no_trace).then_some(probe));
+        let supervisor = Supervisor::new((!args.no_trace).then_some(probe));
         if !supervisor.is_tracing {
-            if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = wanted.kill_at {
+            if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = args.kill_at {
                 return Err(CommandError::Usage(
                     "--kill-at names a system call, but those cannot be followed without ptrace"
                         .to_owned(),
                 ));
-            } else if !wanted.no_trace {
+            } else if !args.no_trace {
                 out.warn("system calls cannot be followed here (that needs ptrace, on Linux 5.3 or later): kills come only at random moments");
             }
         }
-        let (orderly, counts, held) =
-            (ShutdownGuard::begin(), ProgramCounts::default(), Holdings::default());
-        let mut trial = ProgramTrial { wanted, source, supervisor, orderly, counts, held };
-        match trial.read() {
-            Ok(held) => trial.held = held.unwrap_or_default(),
+        let (shutdown, counts, contents) =
+            (ShutdownGuard::begin(), ProgramCounts::default(), StoreContents::default());
+        let mut test = ProgramTest { args, source, supervisor, shutdown, counts, contents };
+        match test.read() {
+            Ok(contents) => test.contents = contents.unwrap_or_default(),
             Err(CommandError::Vacuous(why)) => {
                 out.hint(format_args!("the database is taken to be empty at first, since {why}"))
             }
             Err(other) => return Err(other),
         }
-        Ok(trial)
+        Ok(test)
     }
 
-    fn live(&mut self, seed: u64, planned: KillPoint) -> CliResult<ProgramLife> {
-        let ProgramArgs { program, kill_at, wait, .. } = self.wanted;
+    fn execute(&mut self, seed: u64, planned: KillPoint) -> CliResult<ProgramExecution> {
+        let ProgramArgs { program, kill_at, wait, .. } = self.args;
         let mut command = Command::new(&program[0]);
         command.args(&program[1..]).env("BEACH_SEED", seed.to_string());
         if let ContentSource::Store(dir) = &self.source {
             command.env("BEACH_DB", dir);
         }
         let point = (kill_at.unwrap_or(planned), kill_at.is_some());
-        let life = ProgramLife::run((self.supervisor, &self.orderly), command, point, *wait)?;
+        let execution =
+            ProgramExecution::run((self.supervisor, &self.shutdown), command, point, *wait)?;
         self.counts.cycles += 1;
-        self.counts.kills += u64::from(life.site.is_some());
+        self.counts.kills += u64::from(execution.site.is_some());
         self.counts.kills_at_calls +=
-            u64::from(life.site.as_ref().is_some_and(KillSite::is_at_call));
-        self.counts.operations += life.transcript.confirmed;
-        Ok(life)
+            u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
+        self.counts.operations += execution.transcript.confirmed;
+        Ok(execution)
     }
 
     /// Checks the content that an execution left. Returns the failure that ends the run, if any.
-    fn judge(&mut self, life: &ProgramLife) -> CliResult<Option<ProgramFailure>> {
-        let ProgramLife { transcript, site, status, errors, point, .. } = life;
+    fn check(&mut self, execution: &ProgramExecution) -> CliResult<Option<ProgramFailure>> {
+        let ProgramExecution { transcript, site, status, errors, point, .. } = execution;
         let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));
         let found = match self.read() {
             Ok(found) => found,
             // The database may not have been created yet.
-            Err(CommandError::Vacuous(_)) if self.held.pairs.is_empty() && transcript.oks == 0 => {
+            Err(CommandError::Vacuous(_))
+                if self.contents.pairs.is_empty() && transcript.oks == 0 =>
+            {
                 None
             }
             Err(CommandError::Vacuous(why)) => return undecided(why),
             Err(CommandError::Engine(error @ Error::Corruption(_))) => {
-                return Ok(Some(ProgramFailure::Wrong(Vec::new(), error.to_string())));
+                return Ok(Some(ProgramFailure::Violation(Vec::new(), error.to_string())));
             }
             Err(other) => return Err(other),
         };
         let is_missing = found.is_none();
-        let found = found.unwrap_or_else(|| Holdings { now_ms: now_ms(), ..Holdings::default() });
-        let judgement = transcript.judge(&self.held, &found);
-        self.held = found;
+        let found =
+            found.unwrap_or_else(|| StoreContents { now_ms: now_ms(), ..StoreContents::default() });
+        let judgement = transcript.check(&self.contents, &found);
+        self.contents = found;
         if !judgement.wrong.is_empty() {
             let unprinted = judgement.wrong.iter().find(|key| key.kind == "unprinted");
             if let Some(key) = unprinted.filter(|_| transcript.seems_buffered()) {
@@ -248,7 +251,7 @@ impl ProgramTrial<'_> {
                     dir.display()
                 );
             }
-            return Ok(Some(ProgramFailure::Wrong(judgement.wrong, what)));
+            return Ok(Some(ProgramFailure::Violation(judgement.wrong, what)));
         }
         if site.is_some() {
             self.counts.changed += judgement.changed;
@@ -268,9 +271,9 @@ impl ProgramTrial<'_> {
 
     /// Reads the current content, or returns `None` if there is no store. A failing `--dump`
     /// command gives [`CommandError::Vacuous`].
-    fn read(&self) -> CliResult<Option<Holdings>> {
+    fn read(&self) -> CliResult<Option<StoreContents>> {
         match &self.source {
-            ContentSource::Command(command) => self.ask(command).map(Some),
+            ContentSource::Command(command) => self.run_dump_command(command).map(Some),
             ContentSource::Store(dir) => match waiting::retry_while_moved(|| read_store(dir)) {
                 Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => {
                     Ok(None)
@@ -285,26 +288,26 @@ impl ProgramTrial<'_> {
 
     /// Runs the `--dump` command and parses its output. Any server that the command starts is
     /// stopped when the command ends.
-    fn ask(&self, text: &str) -> CliResult<Holdings> {
+    fn run_dump_command(&self, text: &str) -> CliResult<StoreContents> {
         let (mut command, failed) = (Command::new("sh"), CommandError::trying("run --dump"));
         let pipes = CommandPipes::of(command.args(["-c", text])).map_err(&failed)?;
         let mut printed = Vec::new();
         let mut listen = || {
             pipes.wait(Duration::MAX);
             pipes.take(|bytes| printed.extend_from_slice(bytes));
-            self.orderly.check().is_ok()
+            self.shutdown.check().is_ok()
         };
         let status =
             self.supervisor.untraced().run(command, |_| true, &mut listen).map_err(&failed)?;
         listen();
-        self.orderly.check()?;
+        self.shutdown.check()?;
         if !status.success() {
             return Err(CommandError::Vacuous(format!(
                 "--dump failed ({status}){}",
                 pipes.errors()
             )));
         }
-        let mut found = Holdings { now_ms: now_ms(), ..Holdings::default() };
+        let mut found = StoreContents { now_ms: now_ms(), ..StoreContents::default() };
         if printed.trim_ascii().is_empty() {
             return Ok(found);
         }
@@ -327,13 +330,13 @@ impl ProgramTrial<'_> {
     }
 
     /// Returns the command line that repeats an execution on the store in its current state.
-    fn again(&self, seed: u64, life: &ProgramLife) -> String {
-        let ProgramArgs { no_trace, wait, program, .. } = self.wanted;
+    fn repeat_command(&self, seed: u64, execution: &ProgramExecution) -> String {
+        let ProgramArgs { no_trace, wait, program, .. } = self.args;
         let source = match &self.source {
             ContentSource::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
             ContentSource::Command(command) => format!("--dump {}", quoted(command)),
         };
-        let point = life.site.as_ref().map_or(life.point, |site| site.point);
+        let point = execution.site.as_ref().map_or(execution.point, |site| site.point);
         let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {point}");
         line.extend(no_trace.then_some(" --no-trace"));
         line.extend((wait.as_secs() > 30).then(|| format!(" --wait {}", wait.as_secs())));
@@ -380,7 +383,7 @@ impl ProgramTrial<'_> {
     }
 }
 
-fn read_store(dir: &Path) -> crate::Result<Holdings> {
+fn read_store(dir: &Path) -> crate::Result<StoreContents> {
     let db = Options::new().filters(false).open_read_only(dir)?;
     let (snapshot, ahead_ms, mut pairs) = (db.snapshot(), db.ahead_ms(), Vec::new());
     for (name, keyspace) in snapshot.keyspaces()? {
@@ -390,7 +393,7 @@ fn read_store(dir: &Path) -> crate::Result<Holdings> {
             pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
         }
     }
-    Ok(Holdings { pairs: pairs.into_iter().collect(), now_ms: now_ms(), has_attributes: true })
+    Ok(StoreContents { pairs: pairs.into_iter().collect(), now_ms: now_ms(), has_attributes: true })
 }
 
 fn now_ms() -> u64 {

@@ -12,7 +12,7 @@ use super::{artifacts, campaign};
 use crate::cli::{
     ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
 };
-use crate::lab::{self, Config, Duty, FAILPOINTS, Report, StreamKind};
+use crate::lab::{self, Config, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
@@ -85,63 +85,63 @@ pub(crate) struct KillArgs {
 /// Runs the worker process that the test kills.
 pub(super) fn work(dir: &Path, bank: bool) -> CliResult {
     let readers = if bank { READERS } else { 0 };
-    let mut duty = Duty { bank, readers, ..Duty::new(dir) };
+    let mut config = WorkerConfig { bank, readers, ..WorkerConfig::new(dir) };
     if let Ok(failpoint) = std::env::var("BEACH_FAILPOINT") {
-        duty.vfs = lab::armed(&failpoint, Arc::clone(&duty.vfs), &duty.closing)?;
+        config.vfs = lab::with_failpoint(&failpoint, Arc::clone(&config.vfs), &config.closing)?;
     }
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
-    lab::work(&duty, &runtime, &mut io::stdin().lock(), Box::new(io::stdout()))?;
+    lab::work(&config, &runtime, &mut io::stdin().lock(), Box::new(io::stdout()))?;
     Ok(Status::Done)
 }
 
 /// `run`: runs the cycles and prints the result.
-pub(super) fn run(wanted: &RunArgs, out: &mut Output) -> CliResult {
-    let Some(dir) = &wanted.dir else { return program::run(&wanted.own, &wanted.kills, out) };
-    if !wanted.own.program.is_empty() {
+pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
+    let Some(dir) = &args.dir else { return program::run(&args.own, &args.kills, out) };
+    if !args.own.program.is_empty() {
         let what = "--dir is for the built-in writers; name your program's store with --db DIR";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if wanted.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
+    if args.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
         let how = "cargo build --release --features failpoints";
         return Err(CommandError::Usage(format!(
             "this build has no failpoints; build one that has: {how}"
         )));
     }
-    kill_and_verify(dir, &wanted.kills, StreamKind::Workload, wanted.failpoints, out)
+    kill_and_verify(dir, &args.kills, StreamKind::Workload, args.failpoints, out)
 }
 
 /// `bank`: like `run`, but the workers transfer money between accounts.
-pub(super) fn bank(wanted: &BankArgs, out: &mut Output) -> CliResult {
-    kill_and_verify(&wanted.dir, &wanted.kills, StreamKind::Bank, false, out)
+pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
+    kill_and_verify(&args.dir, &args.kills, StreamKind::Bank, false, out)
 }
 
 fn kill_and_verify(
     dir: &Path,
-    wanted: &KillArgs,
+    args: &KillArgs,
     kind: StreamKind,
     failpoints: bool,
     out: &mut Output,
 ) -> CliResult {
     let runtime = ThreadRuntime::default();
-    let seed = campaign::seed_or_random(wanted.seed);
-    let kills = wanted.profile.pick(100, 2000);
+    let seed = campaign::seed_or_random(args.seed);
+    let kills = args.profile.pick(100, 2000);
     // About one worker in fourteen finishes before it is killed.
     let by_profile = kills + kills / 8;
-    let cycles = wanted.cycles.or(wanted.duration.is_none().then_some(by_profile));
+    let cycles = args.cycles.or(args.duration.is_none().then_some(by_profile));
     let config = Config {
         dir: dir.to_owned(),
         kind,
         seed,
         cycles,
-        duration_ms: wanted.duration.map(|seconds| seconds.saturating_mul(1000)),
+        duration_ms: args.duration.map(|seconds| seconds.saturating_mul(1000)),
         failpoints,
         remove_dir: |dir| std::fs::remove_dir(dir),
-        worker: worker_words(dir, kind)?,
+        worker: worker_command(dir, kind)?,
     };
-    let orderly = ShutdownGuard::begin();
+    let shutdown = ShutdownGuard::begin();
     let mut progress = out.count_bar("cycles", cycles);
     let (mut printed, mut killed, mut slowest_us) = (Ok(()), 0, 0);
-    let stopping = || orderly.check().is_err();
+    let stopping = || shutdown.check().is_err();
     let (report, ended) = lab::run(&config, &runtime, &stopping, &mut |cycle| {
         killed += u64::from(cycle.killed);
         slowest_us = cycle.reopen_us.max(slowest_us);
@@ -157,7 +157,7 @@ fn kill_and_verify(
     });
     drop(progress);
     printed?;
-    orderly.check()?;
+    shutdown.check()?;
     let violation = artifacts::violation(ended, "run the worker")?;
     let artifact = dir.join("artifact.json");
     if let Some((cycle, broken)) = &violation {
@@ -165,8 +165,8 @@ fn kill_and_verify(
         out.report(fields!("violation", cycle, seed, ..broken, artifact))?;
     }
     let mut missing = Vec::new();
-    if violation.is_none() && wanted.profile == Profile::Full {
-        missing = never_met(&report, kind, failpoints);
+    if violation.is_none() && args.profile == Profile::Full {
+        missing = uncovered(&report, kind, failpoints);
         let is_short = cycles >= Some(by_profile) && report.kills < kills;
         missing.extend(is_short.then(|| format!("{kills} kills")));
     }
@@ -178,12 +178,13 @@ fn kill_and_verify(
     }
     let left = "the store is left as the kill left it; to check it again: beach-crash replay";
     let artifact = artifact.display();
-    let told = |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");
-    campaign::verdict(violation.map(told), out)
+    let describe =
+        |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");
+    campaign::verdict(violation.map(describe), out)
 }
 
 /// The command line that runs this program as the worker.
-fn worker_words(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
+fn worker_command(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
     let program = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
     let mut words = vec![program.into(), "worker".into(), "--dir".into(), dir.into()];
     words.extend((kind == StreamKind::Bank).then(|| "--bank".into()));
@@ -191,7 +192,7 @@ fn worker_words(dir: &Path, kind: StreamKind) -> CliResult<Vec<OsString>> {
 }
 
 /// Returns the events that a full campaign must cover but that did not occur.
-fn never_met(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String> {
+fn uncovered(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String> {
     let is_run = kind == StreamKind::Workload;
     let edits = ["flush", "compaction", "rotate", "grow", "rollover", "recovery"];
     let edits = edits.into_iter().chain(is_run.then_some("ingest"));
@@ -206,7 +207,7 @@ fn never_met(report: &Report, kind: StreamKind, failpoints: bool) -> Vec<String>
         ("a checkpoint cut short", report.checkpoints_again),
         ("a second store", report.stores - 1),
     ]);
-    let mut missing = campaign::never_met(&counts);
+    let mut missing = campaign::uncovered(&counts);
     if failpoints {
         missing.extend(never_fired(report).map(|name| format!("failpoint {name}")));
     }

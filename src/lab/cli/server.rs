@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::campaign;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
-use crate::lab::{SeededDice, tiny_options};
+use crate::lab::{SeededRng, tiny_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Answer, Caller, Server, ServerOptions};
 
@@ -58,7 +58,7 @@ pub(super) fn serve(dir: &Path) -> CliResult {
 
 /// One client's record of its writes.
 #[derive(Clone, Debug, Default)]
-struct ClientBooks {
+struct ClientRecord {
     /// For each key, the numbers of the last acknowledged write and the last sent write. 0 means
     /// none.
     keys: Vec<(u64, u64)>,
@@ -108,76 +108,83 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 /// A description of a violated guarantee.
-type BrokenPromise = String;
+type ViolationMessage = String;
 
 /// Sends writes until the connection to the server fails.
 fn write(
     client: u64,
     address: SocketAddr,
-    books: &mut ClientBooks,
-    dice: &mut SeededDice,
-) -> Result<(), BrokenPromise> {
-    books.keys.resize(KEYS as usize, (0, 0));
-    let Ok(mut caller) = Caller::connect(address) else { return Ok(()) };
+    records: &mut ClientRecord,
+    rng: &mut SeededRng,
+) -> Result<(), ViolationMessage> {
+    records.keys.resize(KEYS as usize, (0, 0));
+    let Ok(mut connection) = Caller::connect(address) else { return Ok(()) };
     loop {
         let mut sent = Vec::new();
-        for _ in 0..1 + dice.below(PIPELINE) {
-            books.number += 1;
-            let number = books.number;
-            match dice.below(10) {
+        for _ in 0..1 + rng.below(PIPELINE) {
+            records.number += 1;
+            let number = records.number;
+            match rng.below(10) {
                 0 | 1 => {
-                    caller.add(&["MULTI"]);
+                    connection.add(&["MULTI"]);
                     for half in ["left", "right"] {
-                        caller.add(&["SET", &format!("client{client}:{half}"), &value(number)]);
+                        connection.add(&["SET", &format!("client{client}:{half}"), &value(number)]);
                     }
-                    caller.add(&["EXEC"]);
-                    books.pair.1 = number;
+                    connection.add(&["EXEC"]);
+                    records.pair.1 = number;
                     sent.extend([Sent::Begun; 3]);
                     sent.push(Sent::Pair { number });
                 }
                 2 | 3 => {
-                    caller.add(&["INCR", "counter"]);
-                    books.added += 1;
+                    connection.add(&["INCR", "counter"]);
+                    records.added += 1;
                     sent.push(Sent::Add);
                 }
                 4 => {
                     // All clients race for the same keys.
-                    caller.add(&["SET", &format!("race{number:08}"), &client.to_string(), "NX"]);
+                    connection.add(&[
+                        "SET",
+                        &format!("race{number:08}"),
+                        &client.to_string(),
+                        "NX",
+                    ]);
                     sent.push(Sent::Race { number });
                 }
                 _ => {
-                    let at = dice.below(KEYS);
-                    caller.add(&["SET", &key(client, at), &value(number)]);
-                    books.keys[at as usize].1 = number;
+                    let at = rng.below(KEYS);
+                    connection.add(&["SET", &key(client, at), &value(number)]);
+                    records.keys[at as usize].1 = number;
                     sent.push(Sent::Set { key: at, number });
                 }
             }
         }
-        if caller.send().is_err() {
+        if connection.send().is_err() {
             return Ok(());
         }
         for sent in sent {
-            let Ok(answer) = caller.answer() else { return Ok(()) };
-            books.answered += 1;
-            let is_ok = answer == Answer::Word("OK".to_owned());
-            match (sent, &answer) {
+            let Ok(reply) = connection.answer() else { return Ok(()) };
+            records.answered += 1;
+            let is_ok = reply == Answer::Word("OK".to_owned());
+            match (sent, &reply) {
                 (Sent::Begun, Answer::Word(_)) => {}
-                (Sent::Set { key, number }, _) if is_ok => books.keys[key as usize].0 = number,
-                (Sent::Pair { number }, Answer::List(Some(_))) => books.pair.0 = number,
-                (Sent::Add, Answer::Number(sum)) if *sum > books.counter => books.counter = *sum,
-                (Sent::Race { number }, Answer::Bytes(None) | Answer::Word(_)) => {
-                    books.race = number;
+                (Sent::Set { key, number }, _) if is_ok => records.keys[key as usize].0 = number,
+                (Sent::Pair { number }, Answer::List(Some(_))) => records.pair.0 = number,
+                (Sent::Add, Answer::Number(sum)) if *sum > records.counter => {
+                    records.counter = *sum
                 }
-                _ => return Err(format!("{sent:?} was answered {answer:?}")),
+                (Sent::Race { number }, Answer::Bytes(None) | Answer::Word(_)) => {
+                    records.race = number;
+                }
+                _ => return Err(format!("{sent:?} was answered {reply:?}")),
             }
         }
     }
 }
 
 /// Checks a restarted server against all clients' records.
-fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPromise> {
-    let mut caller = Caller::connect(address).map_err(|error| error.to_string())?;
-    let mut get = |key: &str| match caller.ask(&["GET", key]) {
+fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), ViolationMessage> {
+    let mut connection = Caller::connect(address).map_err(|error| error.to_string())?;
+    let mut get = |key: &str| match connection.ask(&["GET", key]) {
         Ok(Answer::Bytes(value)) => Ok(value),
         other => Err(format!("GET {key} was answered {other:?}")),
     };
@@ -187,8 +194,8 @@ fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPro
             format!("{what}: write {answered} was acknowledged, {sent} sent, but {found} is there")
         })
     };
-    for (client, books) in (0..).zip(&mut *books) {
-        for (at, known) in (0..).zip(&mut books.keys) {
+    for (client, records) in (0..).zip(&mut *records) {
+        for (at, known) in (0..).zip(&mut records.keys) {
             let key = key(client, at);
             let found = get(&key)?.map_or(0, |value| number(&value));
             fits(&key, found, *known)?;
@@ -200,22 +207,22 @@ fn check(address: SocketAddr, books: &mut [ClientBooks]) -> Result<(), BrokenPro
             return Err(format!("half a MULTI of client {client}"));
         }
         let found = left.map_or(0, |value| number(&value));
-        fits(&format!("the pair of client {client}"), found, books.pair)?;
-        books.pair = (found, found);
-        if books.race > 0 && get(&format!("race{:08}", books.race))?.is_none() {
-            return Err(format!("the key of race {} is gone", books.race));
+        fits(&format!("the pair of client {client}"), found, records.pair)?;
+        records.pair = (found, found);
+        if records.race > 0 && get(&format!("race{:08}", records.race))?.is_none() {
+            return Err(format!("the key of race {} is gone", records.race));
         }
     }
     let counter = get("counter")?.map_or(0, |value| number(&value) as i64);
-    let said = books.iter().map(|books| books.counter).max().unwrap_or(0);
-    let added = books.iter().map(|books| books.added).sum::<i64>();
-    if !(said..=added).contains(&counter) {
+    let acknowledged = records.iter().map(|records| records.counter).max().unwrap_or(0);
+    let added = records.iter().map(|records| records.added).sum::<i64>();
+    if !(acknowledged..=added).contains(&counter) {
         return Err(format!(
-            "the counter was {said}, was incremented {added} times, and is {counter}"
+            "the counter was {acknowledged}, was incremented {added} times, and is {counter}"
         ));
     }
     // The value just read must survive later kills, too.
-    books.iter_mut().for_each(|books| books.counter = counter);
+    records.iter_mut().for_each(|records| records.counter = counter);
     Ok(())
 }
 
@@ -228,32 +235,32 @@ fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
 }
 
 /// Repeatedly kills and restarts a server, and checks its data each time.
-pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> CliResult {
-    campaign::expect_empty(&wanted.dir)?;
-    let seed = campaign::seed_or_random(wanted.seed);
-    let mut books = vec![ClientBooks::default(); CLIENTS as usize];
-    let (orderly, began) = (ShutdownGuard::begin(), waiting::now());
-    let mut progress = out.count_bar("servers", Some(wanted.cycles));
+pub(super) fn kill_servers(args: &ServerKillArgs, out: &mut Output) -> CliResult {
+    campaign::expect_empty(&args.dir)?;
+    let seed = campaign::seed_or_random(args.seed);
+    let mut records = vec![ClientRecord::default(); CLIENTS as usize];
+    let (shutdown, began) = (ShutdownGuard::begin(), waiting::now());
+    let mut progress = out.count_bar("servers", Some(args.cycles));
     let mut kills = 0;
     let wrong = loop {
-        let is_late = wanted.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
-        let started = start(&wanted.dir);
+        let is_late = args.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
+        let started = start(&args.dir);
         // Ctrl-C also stops the server. Do not report that as a server failure.
-        orderly.check()?;
-        let (victim, address) = started.map_err(CommandError::trying("run the server"))?;
-        let wrong = check(address, &mut books).err();
-        if wrong.is_some() || kills == wanted.cycles || is_late {
+        shutdown.check()?;
+        let (server, address) = started.map_err(CommandError::trying("run the server"))?;
+        let wrong = check(address, &mut records).err();
+        if wrong.is_some() || kills == args.cycles || is_late {
             break wrong;
         }
-        let delay = Duration::from_micros(SeededDice::new(seed, kills).below(60_000));
+        let delay = Duration::from_micros(SeededRng::new(seed, kills).below(60_000));
         let broken = std::thread::scope(|scope| {
             let mut clients = Vec::new();
-            for (client, books) in (0..).zip(&mut books) {
-                let mut dice = SeededDice::new(seed, (kills + 1) * 1000 + client);
-                clients.push(scope.spawn(move || write(client, address, books, &mut dice).err()));
+            for (client, records) in (0..).zip(&mut records) {
+                let mut rng = SeededRng::new(seed, (kills + 1) * 1000 + client);
+                clients.push(scope.spawn(move || write(client, address, records, &mut rng).err()));
             }
             waiting::pause(delay);
-            drop(victim);
+            drop(server);
             clients.into_iter().find_map(|client| client.join().ok().flatten())
         });
         kills += 1;
@@ -263,11 +270,11 @@ pub(super) fn kill_servers(wanted: &ServerKillArgs, out: &mut Output) -> CliResu
         }
     };
     drop(progress);
-    orderly.check()?;
-    let answered: u64 = books.iter().map(|books| books.answered).sum();
+    shutdown.check()?;
+    let answered: u64 = records.iter().map(|records| records.answered).sum();
     let (killed, violated) = (plural(kills, "kill"), campaign::violations(&wrong));
     out.line(format_args!("{killed}, {answered} answers, {violated}, seed {seed}"))?;
     out.summary(fields!(seed, kills, answered, violations: u64::from(wrong.is_some())))?;
-    let dir = wanted.dir.display();
+    let dir = args.dir.display();
     campaign::verdict(wrong.map(|what| format!("{what}; the store is kept in {dir}")), out)
 }

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::used;
+use super::used_len;
 use crate::format::header::HEADER_SIZE;
-use crate::lab::dice::SeededDice;
-use crate::lab::oracle::{Broken, failing};
+use crate::lab::dice::SeededRng;
+use crate::lab::oracle::{Violation, expect_ok};
 use crate::lab::player::StoreFiles;
 use crate::vfs::Vfs;
 use crate::vfs::sim::SimVfs;
@@ -16,7 +16,7 @@ const SECTOR_SIZE: usize = 512;
 
 /// One way to corrupt a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::lab) enum Harm {
+pub(in crate::lab) enum DamageKind {
     Missing,
     Cut(usize),
     Flip {
@@ -47,58 +47,58 @@ pub(in crate::lab) enum Harm {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::lab) struct DamagedFile {
     pub(in crate::lab) path: PathBuf,
-    pub(in crate::lab) harm: Harm,
+    pub(in crate::lab) kind: DamageKind,
 }
 
 impl fmt::Display for DamagedFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        write!(f, "{name}: {:?}", self.harm)
+        write!(f, "{name}: {:?}", self.kind)
     }
 }
 
 /// Returns a sample of corruptions of each kind for a file, plus one for each distinct older copy
 /// in `older`.
-pub(in crate::lab) fn harms(
+pub(in crate::lab) fn sample_kinds(
     path: &PathBuf,
     bytes: &[u8],
     older: &[StoreFiles],
-    dice: &mut SeededDice,
-) -> Vec<Harm> {
-    let mut harms = vec![Harm::Missing, Harm::Cut(0), Harm::Cut(bytes.len() / 2)];
+    rng: &mut SeededRng,
+) -> Vec<DamageKind> {
+    let mut kinds = vec![DamageKind::Missing, DamageKind::Cut(0), DamageKind::Cut(bytes.len() / 2)];
     // Put most corruptions in the used part of the file, and only a few in the trailing zeros.
-    let used = used(bytes);
-    let mut within = |size: usize| dice.below(size.max(1) as u64) as usize;
-    harms.push(Harm::Cut(bytes.len().saturating_sub(1)));
-    harms.extend((0..4).map(|_| Harm::Cut(within(used))));
+    let used = used_len(bytes);
+    let mut within = |size: usize| rng.below(size.max(1) as u64) as usize;
+    kinds.push(DamageKind::Cut(bytes.len().saturating_sub(1)));
+    kinds.extend((0..4).map(|_| DamageKind::Cut(within(used))));
     for _ in 0..40 {
-        harms.push(Harm::Flip { at: within(used), bit: within(8) as u8 });
+        kinds.push(DamageKind::Flip { at: within(used), bit: within(8) as u8 });
     }
-    harms.extend((0..4).map(|_| Harm::Flip { at: within(bytes.len()), bit: 3 }));
+    kinds.extend((0..4).map(|_| DamageKind::Flip { at: within(bytes.len()), bit: 3 }));
     for _ in 0..24 {
         let size = [2, 13, 64, SECTOR_SIZE][within(4)];
         let byte = [0x00, 0xff, 0x5a][within(3)];
-        harms.push(Harm::Fill { at: within(used), size, byte });
+        kinds.push(DamageKind::Fill { at: within(used), size, byte });
     }
-    harms.push(Harm::Twin { at: 0, size: bytes.len() });
-    harms.push(Harm::Twin { at: HEADER_SIZE, size: bytes.len() });
+    kinds.push(DamageKind::Twin { at: 0, size: bytes.len() });
+    kinds.push(DamageKind::Twin { at: HEADER_SIZE, size: bytes.len() });
     for _ in 0..4 {
         let at = within(used) / SECTOR_SIZE * SECTOR_SIZE;
-        harms.push(Harm::Twin { at, size: SECTOR_SIZE });
+        kinds.push(DamageKind::Twin { at, size: SECTOR_SIZE });
     }
     for _ in 0..4 {
         let [from, to] = [within(used), within(used)].map(|at| at / 8 * 8);
-        harms.push(Harm::Moved { from, to, size: 8 * (1 + within(30)) });
+        kinds.push(DamageKind::Moved { from, to, size: 8 * (1 + within(30)) });
     }
     let mut last: Option<&Vec<u8>> = None;
-    for (moment, files) in older.iter().enumerate() {
+    for (step, files) in older.iter().enumerate() {
         let Some(copy) = files.get(path).filter(|copy| *copy != bytes) else { continue };
         if last != Some(copy) {
-            harms.push(Harm::Older(moment));
+            kinds.push(DamageKind::Older(step));
         }
         last = Some(copy);
     }
-    harms
+    kinds
 }
 
 /// Corrupts a file on the disk. `older` and `twin` supply the replacement bytes.
@@ -107,45 +107,45 @@ pub(in crate::lab) fn damage(
     case: &DamagedFile,
     older: &[StoreFiles],
     twin: &StoreFiles,
-) -> Result<(), Broken> {
+) -> Result<(), Violation> {
     let path = &case.path;
-    let harmed = match case.harm {
-        Harm::Missing => disk.remove(path),
-        Harm::Older(moment) => match older.get(moment).and_then(|files| files.get(path)) {
+    let harmed = match case.kind {
+        DamageKind::Missing => disk.remove(path),
+        DamageKind::Older(step) => match older.get(step).and_then(|files| files.get(path)) {
             Some(copy) => disk.install(path, copy),
             None => Ok(()),
         },
-        _ => disk.corrupt(path, |bytes| apply(&case.harm, bytes, twin.get(path))),
+        _ => disk.corrupt(path, |bytes| apply(&case.kind, bytes, twin.get(path))),
     };
-    failing("a damage", harmed)
+    expect_ok("a damage", harmed)
 }
 
 /// Corrupts a file's bytes in place. `twin` is the content of the twin's file. The caller handles
 /// deleting and replacing the file.
-fn apply(harm: &Harm, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
+fn apply(kind: &DamageKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
     let within = |at: usize, size: usize, all: usize| at.min(all)..(at + size).min(all);
-    match *harm {
-        Harm::Cut(size) => bytes.truncate(size),
-        Harm::Flip { at, bit } => {
+    match *kind {
+        DamageKind::Cut(size) => bytes.truncate(size),
+        DamageKind::Flip { at, bit } => {
             if let Some(byte) = bytes.get_mut(at) {
                 *byte ^= 1 << bit;
             }
         }
-        Harm::Fill { at, size, byte } => {
+        DamageKind::Fill { at, size, byte } => {
             let range = within(at, size, bytes.len());
             bytes[range].fill(byte);
         }
-        Harm::Twin { at, size } => {
+        DamageKind::Twin { at, size } => {
             let Some(twin) = twin else { return };
             let range = within(at, size, bytes.len().min(twin.len()));
             bytes[range.clone()].copy_from_slice(&twin[range]);
         }
-        Harm::Moved { from, to, size } => {
-            let piece = bytes[within(from, size, bytes.len())].to_vec();
+        DamageKind::Moved { from, to, size } => {
+            let chunk = bytes[within(from, size, bytes.len())].to_vec();
             // The file may already have been truncated through another hard link.
-            let range = within(to, piece.len(), bytes.len());
-            bytes[range.clone()].copy_from_slice(&piece[..range.len()]);
+            let range = within(to, chunk.len(), bytes.len());
+            bytes[range.clone()].copy_from_slice(&chunk[..range.len()]);
         }
-        Harm::Missing | Harm::Older(_) => {}
+        DamageKind::Missing | DamageKind::Older(_) => {}
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use super::harm::Harm;
+use super::harm::DamageKind;
 use crate::lab::counts::counts;
 
 /// The kinds of files. `history` stands for manifests older than the current one, which the store
@@ -15,7 +15,7 @@ pub const HARMS: [&str; 9] =
 
 /// Where corruption was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CameToLight {
+pub(super) enum DetectionPoint {
     AtOpen,
     OnRead,
     AsTail,
@@ -72,17 +72,17 @@ impl DamageCounts {
 
     /// Returns the counters for this kind of file and corruption. `size` is the file's original
     /// size.
-    pub(super) fn at(&mut self, file: usize, size: usize, harm: &Harm) -> &mut DamageAnswers {
+    pub(super) fn at(&mut self, file: usize, size: usize, harm: &DamageKind) -> &mut DamageAnswers {
         let harm = match harm {
-            Harm::Flip { .. } => "flip",
-            Harm::Fill { .. } => "fill",
-            Harm::Cut(0) => "emptied",
-            Harm::Cut(to) if *to == size / 2 => "halved",
-            Harm::Cut(_) => "cut",
-            Harm::Missing => "missing",
-            Harm::Twin { .. } => "twin",
-            Harm::Moved { .. } => "moved",
-            Harm::Older(_) => "older",
+            DamageKind::Flip { .. } => "flip",
+            DamageKind::Fill { .. } => "fill",
+            DamageKind::Cut(0) => "emptied",
+            DamageKind::Cut(to) if *to == size / 2 => "halved",
+            DamageKind::Cut(_) => "cut",
+            DamageKind::Missing => "missing",
+            DamageKind::Twin { .. } => "twin",
+            DamageKind::Moved { .. } => "moved",
+            DamageKind::Older(_) => "older",
         };
         let harm = HARMS.iter().position(|&name| name == harm).unwrap_or_default();
         &mut self.0[file][harm]
@@ -90,15 +90,15 @@ impl DamageCounts {
 }
 
 impl DamageAnswers {
-    pub(super) fn note(&mut self, found: CameToLight, must_refuse: bool, is_earlier: bool) {
+    pub(super) fn record(&mut self, found: DetectionPoint, must_refuse: bool, is_earlier: bool) {
         self.damages += 1;
         self.must_refuse += u64::from(must_refuse);
         self.earlier += u64::from(is_earlier);
         match found {
-            CameToLight::AtOpen => self.refused += 1,
-            CameToLight::OnRead => self.on_read += 1,
-            CameToLight::AsTail => self.as_tail += 1,
-            CameToLight::Never => self.harmless += 1,
+            DetectionPoint::AtOpen => self.refused += 1,
+            DetectionPoint::OnRead => self.on_read += 1,
+            DetectionPoint::AsTail => self.as_tail += 1,
+            DetectionPoint::Never => self.harmless += 1,
         }
     }
 }

@@ -24,7 +24,7 @@ const SEARCHES_MAX: usize = 64;
 
 pub(super) fn frame(bytes: &[u8]) {
     let at = HEADER_SIZE as u64;
-    for bytes in &seal::both(bytes, |it| seal::frames(it, ID, 0, at)) {
+    for bytes in &seal::raw_and_sealed(bytes, |it| seal::frames(it, ID, 0, at)) {
         let head = frame::head(bytes, ID, at);
         if let Decoded::Frame { payload, size, .. } = frame::decode(bytes, ID, at) {
             assert!(size <= bytes.len() && payload.len() < size);
@@ -34,7 +34,7 @@ pub(super) fn frame(bytes: &[u8]) {
 }
 
 pub(super) fn header(bytes: &[u8]) {
-    for bytes in &seal::both(bytes, seal::header) {
+    for bytes in &seal::raw_and_sealed(bytes, seal::header) {
         for kind in [FileKind::Wal, FileKind::Manifest] {
             if let Ok(header) = Header::decode(bytes, kind) {
                 assert_eq!(header.encode()[..], bytes[..HEADER_SIZE]);
@@ -102,7 +102,7 @@ pub(super) fn edit(bytes: &[u8]) {
 
 pub(super) fn sealed_block(bytes: &[u8]) {
     let mut content = Vec::new();
-    for bytes in &seal::both(bytes, |it| seal::block(it, ID, 0)) {
+    for bytes in &seal::raw_and_sealed(bytes, |it| seal::block(it, ID, 0)) {
         for kind in 1..=4 {
             let Some(kind) = block::BlockKind::from_repr(kind) else { continue };
             let whole = block::unseal(kind, bytes.to_vec(), ID, 0);
@@ -163,7 +163,7 @@ pub(super) fn root(bytes: &[u8]) {
 }
 
 pub(super) fn footer(bytes: &[u8]) {
-    for bytes in &seal::both(bytes, |it| seal::footer(it, 0)) {
+    for bytes in &seal::raw_and_sealed(bytes, |it| seal::footer(it, 0)) {
         let _ = Footer::is_intact_but_for_magic(bytes, 0);
         let Ok(footer) = Footer::decode(bytes, 0) else { continue };
         for size in [0, FOOTER_SIZE as u64, u64::MAX] {

@@ -24,10 +24,10 @@ use crate::vfs::{Access, File, Vfs};
 const PATH: &str = "/hostile/000003.any";
 
 /// How many offsets to query, spread over the file.
-const PLACES: u64 = 16;
+const OFFSET_COUNT: u64 = 16;
 
 pub(super) fn log(bytes: &[u8]) {
-    both_ways(bytes, &|_, file| {
+    with_raw_and_sealed(bytes, &|_, file| {
         for expect in expectations(bytes.len() as u64) {
             let _ = read_log(&**file, &expect, &mut |item: LogItem<'_>| {
                 let _ = (item.extent().0, item.finding().map(ToString::to_string));
@@ -43,7 +43,7 @@ pub(super) fn log(bytes: &[u8]) {
 }
 
 pub(super) fn manifest(bytes: &[u8]) {
-    both_ways(bytes, &|_, file| {
+    with_raw_and_sealed(bytes, &|_, file| {
         for expect in expectations(bytes.len() as u64) {
             let _ = read_manifest(&**file, &expect, &mut |item| {
                 let _ = item.finding().map(ToString::to_string);
@@ -52,26 +52,26 @@ pub(super) fn manifest(bytes: &[u8]) {
             regions(&**file, FileKind::Manifest, &expect);
         }
         let Ok(history) = ManifestHistory::of_file(Arc::clone(file)) else { return };
-        let (mut story, mut summary) = (FileHistory::of(FileNumber(1)), Summary::default());
-        let _ = history.read(&mut |moment| {
-            story.add_event(&moment);
-            summary.add_event(&moment);
+        let (mut file_history, mut summary) = (FileHistory::of(FileNumber(1)), Summary::default());
+        let _ = history.read(&mut |event| {
+            file_history.add_event(&event);
+            summary.add_event(&event);
             Ok::<(), Error>(())
         });
-        let _ = (summary.width_ms(), story.is_known());
+        let _ = (summary.width_ms(), file_history.is_known());
     });
 }
 
 pub(super) fn table(bytes: &[u8]) {
-    both_ways(bytes, &|vfs, file| {
+    with_raw_and_sealed(bytes, &|vfs, file| {
         let _ = read_whole(vfs);
         let _ = table_reports(&**file);
     });
 }
 
 /// Runs on the bytes as they are and with correct checksums, and checks that the file stays unchanged.
-fn both_ways(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
-    for bytes in &seal::both(bytes, seal::file) {
+fn with_raw_and_sealed(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
+    for bytes in &seal::raw_and_sealed(bytes, seal::file) {
         let vfs = SimVfs::new();
         let opened =
             vfs.install(PATH, bytes).and_then(|()| vfs.open(Path::new(PATH), Access::Read));
@@ -96,15 +96,15 @@ fn expectations(size: u64) -> [FileExpectation; 2] {
 
 fn regions(file: &dyn File, kind: FileKind, expect: &FileExpectation) {
     let _ = frames::layout(file, kind, expect, &mut |_| Ok::<(), Error>(()));
-    for offset in places(file) {
+    for offset in sample_offsets(file) {
         let _ = frames::region_at(file, kind, expect, offset);
     }
 }
 
 /// Returns evenly spaced offsets in the file, its end, and `u64::MAX`.
-fn places(file: &dyn File) -> impl Iterator<Item = u64> {
+fn sample_offsets(file: &dyn File) -> impl Iterator<Item = u64> {
     let size = file.size().unwrap_or(0);
-    (0..=PLACES).map(move |part| size / PLACES * part).chain([size, u64::MAX])
+    (0..=OFFSET_COUNT).map(move |part| size / OFFSET_COUNT * part).chain([size, u64::MAX])
 }
 
 /// Exercises the engine's SSTable reader.
@@ -119,7 +119,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
     while iter.valid() {
         let (user, trailer) = iter.key();
         let _ = iter.value();
-        if keys.len() < PLACES as usize {
+        if keys.len() < OFFSET_COUNT as usize {
             keys.push((user.to_vec(), trailer));
         }
         iter.next()?;
@@ -153,7 +153,7 @@ fn table_reports(file: &dyn File) -> Result<()> {
     for name in parts.into_iter().chain([PartName::Data(0), PartName::Data(u64::MAX)]) {
         table::part(file, name)?;
     }
-    for offset in places(file) {
+    for offset in sample_offsets(file) {
         table::at(file, offset)?;
     }
     let diagnoses = table::doctor::doctor(file, &[file])?;

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::plan::{self, HostileFiles};
-use super::{DIR, installed};
+use super::plan::{self, FuzzFiles};
+use super::{DIR, install_files};
 use crate::format::coding::ByteReader;
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
@@ -65,9 +65,9 @@ pub(super) fn content(bytes: &[u8]) {
 /// Reads the bytes as a single SSTable, and as the only WAL of a store.
 pub(super) fn file(bytes: &[u8]) {
     let Some((first, bytes)) = bytes.split_first() else { return };
-    let only = |name: &str| HostileFiles::from([(name.to_owned(), bytes.to_vec())]);
-    let _ = read_table(&installed(&prepared(only(TABLE), *first)));
-    read(&prepared(only("000004.log"), *first));
+    let only = |name: &str| FuzzFiles::from([(name.to_owned(), bytes.to_vec())]);
+    let _ = read_table(&install_files(&prepare_files(only(TABLE), *first)));
+    read(&prepare_files(only("000004.log"), *first));
 }
 
 /// Reads a store whose files are unpacked from the bytes.
@@ -80,26 +80,26 @@ pub(super) fn store(bytes: &[u8]) {
         3 => format!("{number:06}.sst"),
         _ => format!("{number:06}.blob"),
     };
-    read(&prepared(plan::listed(bytes, name), *first));
+    read(&prepare_files(plan::parse_files(bytes, name), *first));
 }
 
 /// Adds the marker file of the engine that the first input byte selects. If that byte is below 128,
 /// also corrects the checksums.
-fn prepared(mut files: HostileFiles, first: u8) -> HostileFiles {
+fn prepare_files(mut files: FuzzFiles, first: u8) -> FuzzFiles {
     for (name, bytes) in files.iter_mut().filter(|_| first < 128) {
         let _ = match name.rsplit_once('.').map(|it| it.1) {
             Some("sst") => seal_table(bytes),
             Some("blob") => seal_blobs(bytes),
-            _ => seal_pieces(bytes),
+            _ => seal_fragments(bytes),
         };
     }
-    let sign = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(first) % 3];
-    files.insert(sign.to_owned(), Vec::new());
+    let marker = ["LOCK", "IDENTITY", "marker.format-version.000001.002"][usize::from(first) % 3];
+    files.insert(marker.to_owned(), Vec::new());
     files
 }
 
-fn read(files: &HostileFiles) {
-    let vfs = installed(files);
+fn read(files: &FuzzFiles) {
+    let vfs = install_files(files);
     for name in files.keys() {
         let _ = read_records(&vfs, &Path::new(DIR).join(name));
     }
@@ -130,8 +130,8 @@ fn read_store(vfs: &SimVfs) -> Result<u64> {
     let _ = (store.keyspaces(), store.survey(&mut |_, _| {}));
     let mut range = KeyRange::default();
     for _ in 0..2 {
-        let wanted = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
-        let mut versions = Versions::of_foreign(&store, wanted)?;
+        let query = VersionQuery { range: range.clone(), values: true, ..VersionQuery::default() };
+        let mut versions = Versions::of_foreign(&store, query)?;
         while let Some(version) = versions.next()? {
             range = KeyRange::key(version.key);
         }
@@ -144,7 +144,7 @@ fn crc(bytes: &[u8]) -> [u8; 4] {
 }
 
 /// Corrects the checksums of the record fragments in a WAL or manifest, up to the first padding.
-fn seal_pieces(mut bytes: &mut [u8]) -> Option<()> {
+fn seal_fragments(mut bytes: &mut [u8]) -> Option<()> {
     loop {
         let [.., low, high, kind] = *bytes.first_chunk::<{ record::HEADER_SIZE }>()?;
         let header = match kind {
@@ -154,9 +154,9 @@ fn seal_pieces(mut bytes: &mut [u8]) -> Option<()> {
             _ => record::HEADER_SIZE,
         };
         let size = header + usize::from(u16::from_le_bytes([low, high]));
-        let (piece, rest) = bytes.split_at_mut_checked(size)?;
-        let sum = crc(&piece[6..]);
-        piece[..4].copy_from_slice(&sum);
+        let (fragment, rest) = bytes.split_at_mut_checked(size)?;
+        let sum = crc(&fragment[6..]);
+        fragment[..4].copy_from_slice(&sum);
         bytes = rest;
     }
 }
@@ -196,9 +196,9 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
     let (meta, mut encoding) = (ForeignProperties::decode(seal(meta)?)?, IndexEncoding::default());
     for name in meta.0.keys().take(SEALED_MAX) {
         let block = meta.handle(name).and_then(&mut seal).filter(|_| name == "rocksdb.properties");
-        let said =
+        let declared =
             block.and_then(ForeignProperties::decode).and_then(|it| it.index_encoding().ok());
-        encoding = said.unwrap_or(encoding);
+        encoding = declared.unwrap_or(encoding);
     }
     let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];
     for _ in 0..=u8::from(encoding.has_two_levels) {
@@ -228,14 +228,14 @@ mod tests {
             (fixture!("leveldb/small/000005.ldb"), seal_table, 0x67b - 2),
             (fixture!("rocksdb/10.5-v7/000026.sst"), seal_table, 1893 - 48),
             (fixture!("rocksdb/base/000013.blob"), seal_blobs, 30 + 29),
-            (fixture!("rocksdb/base/000014.log"), seal_pieces, 1),
-            (fixture!("rocksdb/recycled-log/000014.log"), seal_pieces, 1),
+            (fixture!("rocksdb/base/000014.log"), seal_fragments, 1),
+            (fixture!("rocksdb/recycled-log/000014.log"), seal_fragments, 1),
         ];
-        for (sound, seal, at) in files {
-            let mut bytes = sound.to_vec();
+        for (intact, seal, at) in files {
+            let mut bytes = intact.to_vec();
             bytes[at] ^= 0x55;
             seal(&mut bytes);
-            assert!(bytes.iter().zip(sound).take(8000).all(|(a, b)| a == b), "{at}");
+            assert!(bytes.iter().zip(intact).take(8000).all(|(a, b)| a == b), "{at}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::seal;
 
 /// The files of a store by name.
-pub(super) type HostileFiles = BTreeMap<String, Vec<u8>>;
+pub(super) type FuzzFiles = BTreeMap<String, Vec<u8>>;
 
 /// An embedded file of a store.
 macro_rules! embedded {
@@ -29,40 +29,40 @@ const STORES: &[&[(&str, &[u8])]] = &[
 const LENGTHS: [u32; 8] = [0, 1, 0x7f, 0xff, 0x7fff_ffff, 0x8000_0000, 0xffff_fff0, 0xffff_ffff];
 
 /// The maximum number of mutations to one store.
-const HARMS_MAX: usize = 32;
+const MUTATIONS_MAX: usize = 32;
 
 /// The largest size that a file may grow to.
 const FILE_SIZE_MAX: usize = 1 << 16;
 
 /// Returns a store from `fixtures/v1`, corrupted according to the input. The first byte selects the
 /// store and whether to correct the checksums at the end. The remaining bytes encode the mutations.
-pub(super) fn damaged(bytes: &[u8]) -> HostileFiles {
+pub(super) fn damaged(bytes: &[u8]) -> FuzzFiles {
     let mut input = Input(bytes);
     let first = input.u8();
     let store = STORES[usize::from(first) % STORES.len()];
-    let mut files: HostileFiles =
+    let mut files: FuzzFiles =
         store.iter().map(|(name, bytes)| ((*name).to_owned(), bytes.to_vec())).collect();
-    for _ in 0..HARMS_MAX {
+    for _ in 0..MUTATIONS_MAX {
         if input.0.is_empty() {
             break;
         }
-        harm(&mut files, &mut input);
+        mutate(&mut files, &mut input);
     }
     sealed(files, first & 0x80 != 0)
 }
 
 /// Unpacks files from the input with [`parse_files`]. The first byte selects whether to correct the
 /// checksums.
-pub(super) fn unpacked(bytes: &[u8]) -> HostileFiles {
+pub(super) fn unpacked(bytes: &[u8]) -> FuzzFiles {
     let mut input = Input(bytes);
     let first = input.u8();
-    sealed(listed(input.0, name), first & 0x80 != 0)
+    sealed(parse_files(input.0, name), first & 0x80 != 0)
 }
 
 /// Parses a sequence of files. Each has one byte for its kind, one for its number, two for its
 /// size, and then its content.
-pub(super) fn listed(bytes: &[u8], name: fn(u8, u8) -> String) -> HostileFiles {
-    let (mut input, mut files) = (Input(bytes), HostileFiles::new());
+pub(super) fn parse_files(bytes: &[u8], name: fn(u8, u8) -> String) -> FuzzFiles {
+    let (mut input, mut files) = (Input(bytes), FuzzFiles::new());
     while !input.0.is_empty() {
         let (kind, number) = (input.u8(), input.u8());
         let size = usize::from(input.u16());
@@ -82,7 +82,7 @@ fn name(kind: u8, number: u8) -> String {
     }
 }
 
-fn sealed(mut files: HostileFiles, seal: bool) -> HostileFiles {
+fn sealed(mut files: FuzzFiles, seal: bool) -> FuzzFiles {
     if seal {
         files.values_mut().for_each(|bytes| seal::file(bytes));
     }
@@ -90,7 +90,7 @@ fn sealed(mut files: HostileFiles, seal: bool) -> HostileFiles {
 }
 
 /// Applies the next mutation in the input to one file.
-fn harm(files: &mut HostileFiles, input: &mut Input<'_>) {
+fn mutate(files: &mut FuzzFiles, input: &mut Input<'_>) {
     let (what, whose) = (input.u8(), input.u8());
     let Some(path) = nth(files, whose) else { return };
     let mut bytes = files.remove(&path).unwrap_or_default();
@@ -127,7 +127,7 @@ fn harm(files: &mut HostileFiles, input: &mut Input<'_>) {
     files.insert(path, bytes);
 }
 
-fn nth(files: &HostileFiles, index: u8) -> Option<String> {
+fn nth(files: &FuzzFiles, index: u8) -> Option<String> {
     files.keys().nth(usize::from(index) % files.len().max(1)).cloned()
 }
 

@@ -19,7 +19,7 @@ const FOOTER_CHECKED_SIZE: usize = 52;
 const BLOCKS_MAX: usize = 64;
 
 /// Returns two copies of the bytes: one unchanged, and one with checksums corrected by `seal`.
-pub(super) fn both(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> [Vec<u8>; 2] {
+pub(super) fn raw_and_sealed(bytes: &[u8], seal: impl FnOnce(&mut [u8])) -> [Vec<u8>; 2] {
     let mut sealed = bytes.to_vec();
     seal(&mut sealed);
     [bytes.to_vec(), sealed]

@@ -13,7 +13,7 @@ const STRIDE: usize = by_tier(293, 29);
 
 /// Creates a closed store with two SSTables above a bottom level of several blocks. Returns the
 /// disk, the content and the live SSTable numbers.
-fn closed_store(tree: Shape) -> (SimVfs, Content, BTreeSet<u64>) {
+fn closed_store(tree: Thresholds) -> (SimVfs, Content, BTreeSet<u64>) {
     let store = Store::new(tree);
     let value = |round: u32| format!("{round}").repeat(250);
     write(&store.db, 0..100, Some(&value(0)));
@@ -40,7 +40,7 @@ fn read_what_is_left(db: &Db, content: &Content, what: &str) {
 /// returned. In particular, no corrupt block is copied under a valid checksum.
 #[test]
 fn damage_stops_a_compaction_and_is_never_copied() {
-    let tree = Shape { memtable_size: 1 << 20, table_size: 9000, ..TINY };
+    let tree = Thresholds { memtable_size: 1 << 20, table_size: 9000, ..TINY };
     let (sim, content, tables) = closed_store(tree);
     let (mut refused, mut harmless, mut copied) = (0, 0, 0);
     for number in &tables {
@@ -83,7 +83,7 @@ fn damage_stops_a_compaction_and_is_never_copied() {
 /// returns the corruption error, and so does the next call.
 #[test]
 fn whoever_waits_for_compactions_is_told_of_damage() {
-    let store = Store::new(Shape { memtable_size: 1 << 20, ..TINY });
+    let store = Store::new(Thresholds { memtable_size: 1 << 20, ..TINY });
     for round in 0..4 {
         write(&store.db, 0..100, Some(&format!("{round}")));
         store.db.flush().expect("flush");

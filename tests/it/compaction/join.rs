@@ -25,7 +25,9 @@ fn write_keys(db: &Db, keys: impl Iterator<Item = String>) {
 }
 
 fn store() -> Store {
-    Store::with(Shape { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY }, |options| options)
+    Store::with(Thresholds { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY }, |options| {
+        options
+    })
 }
 
 /// Adds two thousand small SSTables, either as one-key ingests in scattered order or as flushes of
@@ -79,7 +81,7 @@ fn tiny_ingests_do_not_outrun_merges() {
 fn a_store_that_has_many_small_tables_gets_rid_of_them() {
     for requested in [true, false] {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
-        let shape = Shape { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY };
+        let shape = Thresholds { memtable_size: 1 << 20, table_size: 1 << 20, ..TINY };
         let open = || shape.on(sim.clone(), &runtime).open(DIR).expect("a store");
         // Nothing is compacted until the workers run.
         let db = open();

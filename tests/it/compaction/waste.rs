@@ -29,7 +29,9 @@ fn fill(db: &Db, numbers: std::ops::Range<u64>, round: u64) {
 }
 
 fn store() -> Store {
-    Store::with(Shape { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY }, |options| options)
+    Store::with(Thresholds { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY }, |options| {
+        options
+    })
 }
 
 /// Returns the total size of all SSTables in bytes.
@@ -70,7 +72,7 @@ fn what_was_overwritten_under_a_snapshot_goes_after_it() {
             "compact" => compact_all(&store.db),
             _ => {
                 store.db.close().expect("close");
-                let shape = Shape { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
+                let shape = Thresholds { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
                 let options = shape.on(store.sim.clone(), &store.runtime);
                 store.db = options.open(DIR).expect("a store");
                 compact_all(&store.db);
@@ -137,7 +139,7 @@ fn a_deleted_range_is_flushed_by_itself() {
             } else {
                 drop(store.db)
             }
-            let shape = Shape { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
+            let shape = Thresholds { memtable_size: 4 << 20, table_size: 2 << 20, ..TINY };
             store.db = shape.on(store.sim.clone(), &store.runtime).open(DIR).expect("a store");
         }
         if way != "closed" {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::history::{Content, Shape, TINY, live_tables, table_files};
+use crate::history::{Content, TINY, Thresholds, live_tables, table_files};
 use crate::support::by_tier;
 
-const TREE: Shape = Shape { memtable_size: 1 << 20, table_size: 1500, ..TINY };
+const TREE: Thresholds = Thresholds { memtable_size: 1 << 20, table_size: 1500, ..TINY };
 
 /// Returns the disk of a killed store with overlapping SSTables in L0 and some in lower levels.
 fn killed_store() -> SimVfs {

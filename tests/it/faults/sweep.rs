@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use beachdb::crash::faults::{PLACES, WAYS, sweep};
 
-use crate::history::{HistoryStep, Player, Setup, TINY, play};
+use crate::history::{HistoryRunner, HistoryStep, TINY, TestCase, play};
 
 /// Returns a history that covers creation, synced and buffered writes, WAL growth and rotation,
 /// flushes, a manifest rollover, reads, closing and dropping. A final close forces every earlier
 /// failure to be reported.
-fn history() -> Setup {
+fn history() -> TestCase {
     let put = HistoryStep::put;
     // With no snapshot or iterator held, `Release` reads the store.
     let read = || HistoryStep::Release;
@@ -42,7 +42,7 @@ fn history() -> Setup {
         HistoryStep::Flush,
         put("k", 80, false),
     ];
-    Setup { seed: 1, shape: TINY, steps }
+    TestCase { seed: 1, shape: TINY, steps }
 }
 
 /// Returns whether this fault must be reported. Cleanup and manifest rollovers may fail silently.
@@ -81,7 +81,7 @@ fn a_fault_anywhere_is_told_and_loses_nothing() {
 #[test]
 fn the_swept_history_flushes_rotates_and_rolls_over() {
     let setup = history();
-    let mut player = Player::new(&setup);
+    let mut player = HistoryRunner::new(&setup);
     player.open().expect("open");
     setup.steps.iter().for_each(|step| play(&mut player, step));
     let happened = player.finish().expect("close");

@@ -13,7 +13,7 @@ use beachdb::{Db, Error, Result};
 
 use super::assert_no_orphans;
 use crate::crash::crashed;
-use crate::history::{DIR, HistoryStep, KeyChange, Shape, TINY, content_of, tiny};
+use crate::history::{DIR, HistoryStep, KeyChange, TINY, Thresholds, content_of, tiny};
 use crate::support::by_tier;
 
 fn open(vfs: impl Vfs + 'static) -> Result<Db> {
@@ -50,7 +50,7 @@ fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
             ingest("f", 3, &[]),
             put("e", false),
         ];
-        let seen = crashed(Shape { table_size: 900, ..TINY }, &steps);
+        let seen = crashed(Thresholds { table_size: 900, ..TINY }, &steps);
         assert!(seen.distinct > 500 && seen.orphans > 0 && seen.unknown_kept > 0, "{seen:?}");
     }
 }

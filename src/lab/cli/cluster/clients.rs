@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Complaint, HEALED_MAX, Histories};
+use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT};
 use crate::cli::crew::RequestOutcome::{self, Refused, Replied, Unknown};
 use crate::cli::waiting;
-use crate::lab::SeededDice;
+use crate::lab::SeededRng;
 use crate::lab::linear::{ClientAction, KeyAction};
 use crate::server::{Answer, Caller};
 
@@ -27,16 +27,16 @@ const ACCOUNTS: u64 = 6;
 const MONEY: i64 = 600;
 
 /// How long a client waits for a reply.
-const PATIENCE: Duration = Duration::from_secs(6);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A key, which is only used during one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct KeyOfRound {
+pub(super) struct RoundKey {
     round: u64,
     key: u64,
 }
 
-impl fmt::Display for KeyOfRound {
+impl fmt::Display for RoundKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "r{}:k{}", self.round, self.key)
     }
@@ -44,34 +44,34 @@ impl fmt::Display for KeyOfRound {
 
 /// The state shared by all clients.
 #[derive(Debug)]
-pub(super) struct Game {
+pub(super) struct ClientWorkload {
     addresses: Vec<SocketAddr>,
     began: Instant,
     actions: AtomicU64,
     unknown: AtomicU64,
     is_over: AtomicBool,
     histories: Mutex<Histories>,
-    complaint: Mutex<Option<String>>,
+    violation: Mutex<Option<String>>,
 }
 
-fn number(answer: &Answer) -> Option<i64> {
-    match answer {
+fn number(reply: &Answer) -> Option<i64> {
+    match reply {
         Answer::Bytes(Some(bytes)) => str::from_utf8(bytes).ok()?.parse().ok(),
         Answer::Number(number) => Some(*number),
         _ => None,
     }
 }
 
-impl Game {
-    pub(super) fn new(addresses: Vec<SocketAddr>) -> Game {
-        Game {
+impl ClientWorkload {
+    pub(super) fn new(addresses: Vec<SocketAddr>) -> ClientWorkload {
+        ClientWorkload {
             addresses,
             began: waiting::now(),
             actions: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
             histories: Mutex::default(),
-            complaint: Mutex::default(),
+            violation: Mutex::default(),
         }
     }
 
@@ -92,50 +92,50 @@ impl Game {
         (self.actions.load(Ordering::Acquire), self.unknown.load(Ordering::Acquire))
     }
 
-    pub(super) fn complaint(&self) -> Option<String> {
-        self.complaint.lock().take()
+    pub(super) fn take_violation(&self) -> Option<String> {
+        self.violation.lock().take()
     }
 
     /// Removes and returns the histories of the keys of all rounds before `round`.
     pub(super) fn take_before(&self, round: u64) -> Histories {
         let mut histories = self.histories.lock();
-        let later = histories.split_off(&KeyOfRound { round, key: 0 });
+        let later = histories.split_off(&RoundKey { round, key: 0 });
         std::mem::replace(&mut histories, later)
     }
 
-    fn connect(&self, dice: &mut SeededDice) -> Option<Caller> {
-        let address = self.addresses[dice.below(self.addresses.len() as u64) as usize];
-        let caller = Caller::connect_with_patience(address, PATIENCE);
+    fn connect(&self, rng: &mut SeededRng) -> Option<Caller> {
+        let address = self.addresses[rng.below(self.addresses.len() as u64) as usize];
+        let connection = Caller::connect_with_patience(address, REPLY_TIMEOUT);
         // If this server is down, another may be up.
-        caller.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
+        connection.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
     }
 
     /// Sends requests until the workload is stopped.
-    pub(super) fn play(&self, client: u64, mut dice: SeededDice) {
-        let mut caller = None;
+    pub(super) fn run_client(&self, client: u64, mut rng: SeededRng) {
+        let mut connection = None;
         while !self.is_over.load(Ordering::Acquire) {
-            caller = caller.or_else(|| self.connect(&mut dice));
-            let Some(asked) = &mut caller else { continue };
-            let goes_on = match dice.below(12) {
-                0 => self.move_money(asked, &mut dice),
-                1 => self.count_money(asked),
-                _ => self.ask_for_key(client, asked, &mut dice),
+            connection = connection.or_else(|| self.connect(&mut rng));
+            let Some(connected) = &mut connection else { continue };
+            let is_usable = match rng.below(12) {
+                0 => self.transfer(connected, &mut rng),
+                1 => self.check_total(connected),
+                _ => self.request_key(client, connected, &mut rng),
             };
             // Occasionally switch to another server.
-            if !goes_on || dice.below(200) == 0 {
-                caller = None;
+            if !is_usable || rng.below(200) == 0 {
+                connection = None;
             }
         }
     }
 
     /// Sends a request for a random key, and records it. Returns whether the connection is still
     /// usable.
-    fn ask_for_key(&self, client: u64, caller: &mut Caller, dice: &mut SeededDice) -> bool {
+    fn request_key(&self, client: u64, connection: &mut Caller, rng: &mut SeededRng) -> bool {
         let count = self.actions.fetch_add(1, Ordering::AcqRel);
-        let key = KeyOfRound { round: count / (KEYS * ACTIONS), key: dice.below(KEYS) };
+        let key = RoundKey { round: count / (KEYS * ACTIONS), key: rng.below(KEYS) };
         let (name, value) = (key.to_string(), count as i64);
         let text = value.to_string();
-        let (words, action) = match dice.below(10) {
+        let (words, action) = match rng.below(10) {
             0..4 => (vec!["GET", &name], KeyAction::Read(None)),
             4..7 => (vec!["SET", &name, &text], KeyAction::Write(Some(value))),
             7 => (vec!["DEL", &name], KeyAction::Write(None)),
@@ -143,21 +143,21 @@ impl Game {
             _ => (vec!["INCR", &name], KeyAction::Increment(None)),
         };
         let began = self.now();
-        let outcome = RequestOutcome::of(caller.ask(&words));
+        let outcome = RequestOutcome::of(connection.ask(&words));
         let ended = self.now();
         let action = match (&outcome, action) {
             (Refused, _) => return true,
             // A read without a reply does not constrain the history.
             (Unknown, KeyAction::Read(_)) => return false,
-            (Replied(answer), KeyAction::Read(_)) => KeyAction::Read(number(answer)),
-            (Replied(answer), KeyAction::Increment(_)) => KeyAction::Increment(number(answer)),
-            (Replied(answer), KeyAction::WriteNew(value, _)) => {
-                KeyAction::WriteNew(value, Some(*answer == Answer::Word("OK".to_owned())))
+            (Replied(reply), KeyAction::Read(_)) => KeyAction::Read(number(reply)),
+            (Replied(reply), KeyAction::Increment(_)) => KeyAction::Increment(number(reply)),
+            (Replied(reply), KeyAction::WriteNew(value, _)) => {
+                KeyAction::WriteNew(value, Some(*reply == Answer::Word("OK".to_owned())))
             }
             (_, action) => action,
         };
         if let Replied(Answer::Refusal(why)) = &outcome {
-            *self.complaint.lock() = Some(format!("{words:?} was refused: {why}"));
+            *self.violation.lock() = Some(format!("{words:?} was refused: {why}"));
         }
         let ended = matches!(outcome, Replied(_)).then_some(ended);
         self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
@@ -167,45 +167,50 @@ impl Game {
     }
 
     /// Transfers money between two accounts, unless another client changes one of them meanwhile.
-    fn move_money(&self, caller: &mut Caller, dice: &mut SeededDice) -> bool {
-        let from = dice.below(ACCOUNTS);
-        let to = (from + 1 + dice.below(ACCOUNTS - 1)) % ACCOUNTS;
+    fn transfer(&self, connection: &mut Caller, rng: &mut SeededRng) -> bool {
+        let from = rng.below(ACCOUNTS);
+        let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
         let [from, to] = [from, to].map(|account| format!("account{account}"));
-        if !matches!(caller.ask(&["WATCH", &from, &to]), Ok(Answer::Word(_))) {
+        if !matches!(connection.ask(&["WATCH", &from, &to]), Ok(Answer::Word(_))) {
             return false;
         }
-        let Ok(Answer::List(Some(held))) = caller.ask(&["MGET", &from, &to]) else { return false };
+        let Ok(Answer::List(Some(held))) = connection.ask(&["MGET", &from, &to]) else {
+            return false;
+        };
         let [Some(left), Some(right)] = [number(&held[0]), number(&held[1])] else { return false };
-        let sum = 1 + dice.below(20) as i64;
-        caller.add(&["MULTI"]);
-        caller.add(&["SET", &from, &(left - sum).to_string()]);
-        caller.add(&["SET", &to, &(right + sum).to_string()]);
-        caller.add(&["EXEC"]);
-        caller.send().is_ok() && (0..4).all(|_| caller.answer().is_ok())
+        let sum = 1 + rng.below(20) as i64;
+        connection.add(&["MULTI"]);
+        connection.add(&["SET", &from, &(left - sum).to_string()]);
+        connection.add(&["SET", &to, &(right + sum).to_string()]);
+        connection.add(&["EXEC"]);
+        connection.send().is_ok() && (0..4).all(|_| connection.answer().is_ok())
     }
 
-    fn count_money(&self, caller: &mut Caller) -> bool {
+    fn check_total(&self, connection: &mut Caller) -> bool {
         let accounts = (0..ACCOUNTS).map(|account| format!("account{account}"));
         let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(accounts).collect();
-        let Ok(Answer::List(Some(held))) = caller.ask(&words) else { return false };
+        let Ok(Answer::List(Some(held))) = connection.ask(&words) else { return false };
         let sum: i64 = held.iter().filter_map(number).sum();
         if sum != MONEY {
-            *self.complaint.lock() =
+            *self.violation.lock() =
                 Some(format!("the accounts hold {sum} instead of {MONEY}: {held:?}"));
         }
         true
     }
 
     /// Sends a request to random servers, until one of them answers it.
-    fn insist<W: AsRef<[u8]>>(&self, words: &[W]) -> Result<Answer, Complaint> {
-        let (mut dice, began) = (SeededDice::new(0, 0), waiting::now());
+    fn retry_until_reply<W: AsRef<[u8]>>(&self, words: &[W]) -> Result<Answer, ClusterTestError> {
+        let (mut rng, began) = (SeededRng::new(0, 0), waiting::now());
         loop {
-            let asked =
-                self.connect(&mut dice).map(|mut caller| RequestOutcome::of(caller.ask(words)));
-            match asked {
-                Some(Replied(answer)) => return Ok(answer),
-                _ if began.elapsed() > HEALED_MAX => {
-                    return Err(format!("no server leads after {} s", HEALED_MAX.as_secs()).into());
+            let outcome = self
+                .connect(&mut rng)
+                .map(|mut connection| RequestOutcome::of(connection.ask(words)));
+            match outcome {
+                Some(Replied(reply)) => return Ok(reply),
+                _ if began.elapsed() > RECOVERY_TIMEOUT => {
+                    return Err(
+                        format!("no server leads after {} s", RECOVERY_TIMEOUT.as_secs()).into()
+                    );
                 }
                 _ => waiting::pause(Duration::from_millis(10)),
             }
@@ -213,12 +218,12 @@ impl Game {
     }
 
     /// Repeats a request until it succeeds.
-    pub(super) fn insist_on(&self, words: &[&str]) -> Result<(), Complaint> {
+    pub(super) fn retry_until_ok(&self, words: &[&str]) -> Result<(), ClusterTestError> {
         let began = waiting::now();
         loop {
-            match self.insist(words)? {
+            match self.retry_until_reply(words)? {
                 Answer::Word(_) => return Ok(()),
-                other if began.elapsed() > HEALED_MAX => {
+                other if began.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("{words:?} was answered {other:?}").into());
                 }
                 _ => waiting::pause(Duration::from_millis(50)),
@@ -227,31 +232,34 @@ impl Game {
     }
 
     /// Sends a command to one server, if it is up.
-    pub(super) fn tell(&self, number: u64, words: &[&str]) {
+    pub(super) fn send_to(&self, number: u64, words: &[&str]) {
         let address = self.addresses[number as usize];
-        let _ = Caller::connect_with_patience(address, PATIENCE).map(|mut it| it.ask(words));
+        let _ = Caller::connect_with_patience(address, REPLY_TIMEOUT).map(|mut it| it.ask(words));
     }
 
-    pub(super) fn wait_for_leader(&self) -> Result<(), Complaint> {
-        self.insist(&["SET", "healed", "yes"]).map(drop)
+    pub(super) fn wait_for_leader(&self) -> Result<(), ClusterTestError> {
+        self.retry_until_reply(&["SET", "healed", "yes"]).map(drop)
     }
 
-    pub(super) fn open_accounts(&self) -> Result<(), Complaint> {
+    pub(super) fn open_accounts(&self) -> Result<(), ClusterTestError> {
         for account in 0..ACCOUNTS {
             let money = (MONEY / ACCOUNTS as i64).to_string();
-            self.insist(&["SET", &format!("account{account}"), &money])?;
+            self.retry_until_reply(&["SET", &format!("account{account}"), &money])?;
         }
         Ok(())
     }
 
     /// Reads the current values of these keys.
-    pub(super) fn read_all(&self, keys: &[KeyOfRound]) -> Result<Vec<ClientAction>, Complaint> {
+    pub(super) fn read_all(
+        &self,
+        keys: &[RoundKey],
+    ) -> Result<Vec<ClientAction>, ClusterTestError> {
         let mut found = Vec::new();
         for keys in keys.chunks(100) {
-            let names = keys.iter().map(KeyOfRound::to_string);
+            let names = keys.iter().map(RoundKey::to_string);
             let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
             let began = self.now();
-            let Answer::List(Some(held)) = self.insist(&words)? else {
+            let Answer::List(Some(held)) = self.retry_until_reply(&words)? else {
                 return Err("MGET got an unexpected answer".into());
             };
             let ended = Some(self.now());

@@ -41,7 +41,7 @@ impl ServerNetworks {
     ///
     /// # Errors
     /// When an `ip` command fails, or `ip` is not installed.
-    pub(super) fn make(count: u64) -> io::Result<ServerNetworks> {
+    pub(super) fn create(count: u64) -> io::Result<ServerNetworks> {
         let networks = ServerNetworks { count, cut: Vec::new() };
         let bridge = name("b", 0);
         ip(&["link", "add", &bridge, "type", "bridge"])?;
@@ -73,7 +73,7 @@ impl ServerNetworks {
     }
 
     /// Drops everything that one server sends to another.
-    pub(super) fn cut(&mut self, from: u64, to: u64) -> io::Result<()> {
+    pub(super) fn partition(&mut self, from: u64, to: u64) -> io::Result<()> {
         self.cut.push((from, to));
         ip(&["-n", &name("n", from), "route", "add", "blackhole", &address(to).to_string()])
     }

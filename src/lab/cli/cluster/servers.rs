@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::Complaint;
+use super::ClusterTestError;
 use super::network::ServerNetworks;
 use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::crew::{LocalCluster, free_addresses};
@@ -23,7 +23,7 @@ use crate::vfs::os::OsVfs;
 use crate::{Clock, Db, Error, Key, Keyspace};
 
 /// How long after the last write the servers may still differ.
-const ALIKE_MAX: Duration = Duration::from_secs(10);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of a server of the campaign.
 #[derive(Clone, Debug, clap::Args)]
@@ -50,25 +50,25 @@ pub(crate) struct MemberArgs {
 
 /// A fault to inject into a server's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DiskTrouble {
+pub(super) enum DiskFault {
     Slow,
     Full,
 }
 
 /// The path of the control file next to a store, which names the disk fault to inject.
-fn trouble_file(dir: &Path) -> PathBuf {
+fn fault_file(dir: &Path) -> PathBuf {
     dir.with_extension("disk")
 }
 
 /// Makes a server's disk slow or full from now on, or heals it.
-pub(super) fn trouble_disk(dir: &Path, trouble: Option<DiskTrouble>) -> io::Result<()> {
-    std::fs::write(trouble_file(dir), trouble.map(|it| format!("{it:?}")).unwrap_or_default())
+pub(super) fn set_disk_fault(dir: &Path, fault: Option<DiskFault>) -> io::Result<()> {
+    std::fs::write(fault_file(dir), fault.map(|it| format!("{it:?}")).unwrap_or_default())
 }
 
 /// Returns a file system that injects the fault named in the control file. It sets `was_full` when
 /// it fails a call.
-fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
-    let file = trouble_file(dir);
+fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
+    let file = fault_file(dir);
     Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
             return Ok(());
@@ -86,27 +86,27 @@ fn troubled_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
 }
 
 /// Runs one server of the cluster until it receives a signal.
-pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> CliResult {
-    let start = match &wanted.join {
+pub(in crate::lab::cli) fn run_member(args: &MemberArgs) -> CliResult {
+    let start = match &args.join {
         Some(other) => NodeStart::Join(other.clone()),
-        None if wanted.bootstrap => NodeStart::Bootstrap,
+        None if args.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
     let was_full = Arc::new(AtomicBool::new(false));
-    let store_options = tiny_options().vfs(troubled_disk(&wanted.dir, Arc::clone(&was_full)));
+    let store_options = tiny_options().vfs(faulty_disk(&args.dir, Arc::clone(&was_full)));
     let cluster = NodeOptions {
-        number: Some(wanted.node),
+        number: Some(args.node),
         // The Raft log is so small that a server that was down for a while needs a snapshot.
         log_size: 64 << 10,
         log_options: store_options.clone(),
-        ..NodeOptions::new(wanted.peer_listen, start)
+        ..NodeOptions::new(args.peer_listen, start)
     };
-    let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(wanted.listen) };
-    let db = store_options.clock(Clock::Written).open(&wanted.dir)?;
-    let server = Server::bind(db, &wanted.dir, &options)?;
+    let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(args.listen) };
+    let db = store_options.clock(Clock::Written).open(&args.dir)?;
+    let server = Server::bind(db, &args.dir, &options)?;
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
-    let _orderly = ShutdownGuard::begin();
+    let _shutdown = ShutdownGuard::begin();
     println!("{}", server.address());
     match server.run() {
         // The campaign filled the disk on purpose, and restarts this server. An error message would
@@ -117,7 +117,7 @@ pub(in crate::lab::cli) fn be_member(wanted: &MemberArgs) -> CliResult {
 }
 
 /// Starts a cluster of `count` servers, each in its own network namespace if `networks` is given.
-pub(super) fn begin_cluster(
+pub(super) fn start_cluster(
     dir: &Path,
     count: u64,
     networks: Option<&ServerNetworks>,
@@ -137,11 +137,11 @@ pub(super) fn begin_cluster(
 }
 
 /// Waits until all servers have caught up, kills them, and checks that they hold the same data.
-pub(super) fn compare(crew: &LocalCluster) -> Result<(), Complaint> {
-    crew.wait_until_ready(ALIKE_MAX, true)?;
-    (0..crew.count()).for_each(|number| crew.kill(number));
+pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
+    cluster.wait_until_ready(CONVERGENCE_TIMEOUT, true)?;
+    (0..cluster.count()).for_each(|number| cluster.kill(number));
     let read = |number| -> crate::Result<Vec<_>> {
-        let db = Db::open_read_only(crew.dir(number))?;
+        let db = Db::open_read_only(cluster.dir(number))?;
         let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
         // Ignore the Raft metadata, because the servers' log positions may differ.
         let own = Keyspace::SYSTEM.key("raft ");
@@ -149,12 +149,12 @@ pub(super) fn compare(crew: &LocalCluster) -> Result<(), Complaint> {
         Ok(pairs)
     };
     let first = read(0)?;
-    for number in 1..crew.count() {
+    for number in 1..cluster.count() {
         let found = read(number)?;
         if found != first {
             let differs = first.iter().zip(&found).find(|(a, b)| a != b);
             let sizes = format!("{} pairs and the first {}", found.len(), first.len());
-            let dir = crew.dir(number).display();
+            let dir = cluster.dir(number).display();
             return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
         }
     }

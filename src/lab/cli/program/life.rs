@@ -13,17 +13,17 @@ use parking_lot::Mutex;
 
 use super::transcript::Transcript;
 use crate::cli::{CliResult, CommandError, ShutdownGuard, waiting};
-use crate::lab::SeededDice;
+use crate::lab::SeededRng;
 use crate::runtime::processes::{Supervisor, SystemCall};
 use crate::runtime::streams::{await_any, impatient_pipe};
 
 /// How often to check for signals and timeouts.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Executions are extended until they last this long after their first `ok`. Also the longest wait
 /// for a planned system call.
-const LONG: Duration = Duration::from_millis(500);
+const LONG_EXECUTION: Duration = Duration::from_millis(500);
 /// A program that repeats the same writes is killed after each `ok` in turn, up to this many.
-const STEPS: u64 = 40;
+const STEPWISE_OKS_MAX: u64 = 40;
 /// The maximum capacity of a pipe, so that one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
 /// The number of bytes kept from the end of standard error.
@@ -117,10 +117,10 @@ pub(super) struct KillPlanner {
 }
 
 impl KillPlanner {
-    pub(super) fn plan(&self, cycle: u64, dice: &mut SeededDice, is_tracing: bool) -> KillPoint {
+    pub(super) fn plan(&self, cycle: u64, rng: &mut SeededRng, is_tracing: bool) -> KillPoint {
         // A repeating program makes each write for the first time only once, so kill it after each
         // of the first `ok` lines in turn.
-        if self.is_repeating && !self.has_end && self.furthest < STEPS {
+        if self.is_repeating && !self.has_end && self.furthest < STEPWISE_OKS_MAX {
             let at_once = KillTrigger::Delay(Duration::ZERO);
             let trigger =
                 if is_tracing && cycle % 2 == 1 { KillTrigger::Call(None, 1) } else { at_once };
@@ -129,26 +129,27 @@ impl KillPlanner {
         let oks = match (cycle % 12, self.was_long || self.has_end) {
             // Kill the program while it starts and recovers from the previous kill.
             (0 | 5 | 11, _) => 0,
-            (_, true) => 1 + dice.below(self.furthest.max(1)),
-            (_, false) => self.furthest + 1 + dice.below(self.furthest / 4 + 1),
+            (_, true) => 1 + rng.below(self.furthest.max(1)),
+            (_, false) => self.furthest + 1 + rng.below(self.furthest / 4 + 1),
         };
         let OkGap { length, calls } = self.gaps[usize::from(oks > 0)];
         let trigger = match cycle % 6 {
-            1 | 3 | 5 if is_tracing => KillTrigger::Call(None, 1 + dice.below(calls.max(1))),
+            1 | 3 | 5 if is_tracing => KillTrigger::Call(None, 1 + rng.below(calls.max(1))),
             1 | 2 => KillTrigger::Delay(Duration::ZERO),
             _ => KillTrigger::Delay(Duration::from_micros(
-                dice.below(length.min(LONG).as_micros() as u64 + 1),
+                rng.below(length.min(LONG_EXECUTION).as_micros() as u64 + 1),
             )),
         };
         KillPoint { oks, trigger }
     }
 
-    pub(super) fn learn(&mut self, life: &ProgramLife, is_repeating: bool) {
+    pub(super) fn learn(&mut self, execution: &ProgramExecution, is_repeating: bool) {
         self.is_repeating = is_repeating;
-        self.furthest = self.furthest.max(life.transcript.oks);
-        self.was_long |= life.first_ok.is_some_and(|first| life.last_ok - first > LONG);
-        self.has_end |= life.transcript.oks < life.point.oks;
-        self.gaps.iter_mut().zip(life.gaps).for_each(|(known, seen)| known.widen(seen));
+        self.furthest = self.furthest.max(execution.transcript.oks);
+        self.was_long |=
+            execution.first_ok.is_some_and(|first| execution.last_ok - first > LONG_EXECUTION);
+        self.has_end |= execution.transcript.oks < execution.point.oks;
+        self.gaps.iter_mut().zip(execution.gaps).for_each(|(known, seen)| known.widen(seen));
     }
 }
 
@@ -219,7 +220,7 @@ impl CommandPipes {
 
     /// Waits briefly for output on either pipe, then reads any available standard error.
     pub(super) fn wait(&self, longest: Duration) {
-        await_any(&self.pipes, longest.min(LOOK));
+        await_any(&self.pipes, longest.min(POLL_INTERVAL));
         let (buffer, errors) = &mut *self.read.lock();
         let size = (&self.pipes[1]).read(buffer).unwrap_or(0);
         errors.extend_from_slice(&buffer[..size]);
@@ -227,10 +228,10 @@ impl CommandPipes {
     }
 
     /// Passes the available bytes of standard output to `consume`.
-    pub(super) fn take<T>(&self, hear: impl FnOnce(&[u8]) -> T) -> T {
+    pub(super) fn take<T>(&self, consume: impl FnOnce(&[u8]) -> T) -> T {
         let (buffer, _) = &mut *self.read.lock();
         let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
-        hear(&buffer[..size])
+        consume(&buffer[..size])
     }
 
     /// Returns the end of standard error, formatted for appending to an error message.
@@ -245,7 +246,7 @@ impl CommandPipes {
 
 /// One execution of the program, from its start to its exit or kill.
 #[derive(Debug)]
-pub(super) struct ProgramLife {
+pub(super) struct ProgramExecution {
     pub(super) transcript: Transcript,
     /// Where the program was killed. `None` if it exited by itself.
     pub(super) site: Option<KillSite>,
@@ -255,7 +256,7 @@ pub(super) struct ProgramLife {
     pub(super) point: KillPoint,
     /// How long to wait for the next `ok`, and how long to wait for the kill point's system call
     /// after the last required `ok`.
-    patience: [Duration; 2],
+    timeouts: [Duration; 2],
     bad_line: Option<String>,
     first_ok: Option<Instant>,
     /// The time of the last `ok`, or of the start. The next field counts the system calls since
@@ -269,25 +270,25 @@ pub(super) struct ProgramLife {
     armed: Option<(Instant, u64)>,
 }
 
-impl ProgramLife {
+impl ProgramExecution {
     /// Runs the command until the kill point, or until it has printed no `ok` for the duration
     /// `wait`. A kill point that the user did not give (`is_given` is false) may never be reached,
     /// so it gets a short timeout.
     pub(super) fn run(
-        (supervisor, orderly): (Supervisor, &ShutdownGuard),
+        (supervisor, shutdown): (Supervisor, &ShutdownGuard),
         mut command: Command,
         (point, is_given): (KillPoint, bool),
         wait: Duration,
-    ) -> CliResult<ProgramLife> {
+    ) -> CliResult<ProgramExecution> {
         let failed = CommandError::trying(format!("start {}", command.get_program().display()));
         let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
-        let life = Mutex::new(ProgramLife {
+        let execution = Mutex::new(ProgramExecution {
             transcript: Transcript::default(),
             site: None,
             status: ExitStatus::default(),
             errors: String::new(),
             point,
-            patience: [wait, if is_given { wait } else { LONG }],
+            timeouts: [wait, if is_given { wait } else { LONG_EXECUTION }],
             bad_line: None,
             first_ok: None,
             last_ok: waiting::now(),
@@ -298,31 +299,31 @@ impl ProgramLife {
         });
         // Read the output while the calling thread is stopped, so that the same system calls follow
         // the same `ok` in each execution.
-        let at_call = |call| life.lock().goes_on(&pipes, call);
+        let at_call = |call| execution.lock().may_continue(&pipes, call);
         let meanwhile = || {
-            let left = life.lock().time_left();
+            let left = execution.lock().time_left();
             pipes.wait(left);
-            life.lock().goes_on(&pipes, None) && orderly.check().is_ok()
+            execution.lock().may_continue(&pipes, None) && shutdown.check().is_ok()
         };
         let status = supervisor.run(command, at_call, meanwhile).map_err(&failed)?;
-        orderly.check()?;
-        let mut life = life.into_inner();
-        life.listen(&pipes);
-        if let Some(why) = life.bad_line {
+        shutdown.check()?;
+        let mut execution = execution.into_inner();
+        execution.read_output(&pipes);
+        if let Some(why) = execution.bad_line {
             return Err(CommandError::Usage(why));
         }
         // The program may have exited just before the kill.
-        life.site.take_if(|_| status.signal() != Some(libc::SIGKILL));
-        if life.site.is_none() {
-            life.end_gap(life.transcript.oks);
+        execution.site.take_if(|_| status.signal() != Some(libc::SIGKILL));
+        if execution.site.is_none() {
+            execution.end_gap(execution.transcript.oks);
         }
-        Ok(ProgramLife { status, errors: pipes.errors(), ..life })
+        Ok(ProgramExecution { status, errors: pipes.errors(), ..execution })
     }
 
-    fn listen(&mut self, pipes: &CommandPipes) {
+    fn read_output(&mut self, pipes: &CommandPipes) {
         let oks = self.transcript.oks;
-        let heard = pipes.take(|bytes| self.transcript.hear(bytes));
-        self.bad_line = self.bad_line.take().or(heard.err());
+        let parsed = pipes.take(|bytes| self.transcript.feed(bytes));
+        self.bad_line = self.bad_line.take().or(parsed.err());
         if self.transcript.oks > oks {
             self.end_gap(oks);
             (self.last_ok, self.calls) = (waiting::now(), BTreeMap::new());
@@ -340,18 +341,18 @@ impl ProgramLife {
     /// The time until the program is killed, unless an `ok` or a system call comes first.
     fn time_left(&self) -> Duration {
         match (self.armed, self.point.trigger) {
-            (None, _) => self.patience[0].saturating_sub(self.last_ok.elapsed()),
+            (None, _) => self.timeouts[0].saturating_sub(self.last_ok.elapsed()),
             (Some((at, _)), KillTrigger::Delay(delay)) => delay.saturating_sub(at.elapsed()),
-            (Some((at, _)), KillTrigger::Call(..)) => self.patience[1].saturating_sub(at.elapsed()),
+            (Some((at, _)), KillTrigger::Call(..)) => self.timeouts[1].saturating_sub(at.elapsed()),
         }
     }
 
     /// Returns whether the program may keep running and make `call`.
-    fn goes_on(&mut self, pipes: &CommandPipes, call: Option<SystemCall>) -> bool {
+    fn may_continue(&mut self, pipes: &CommandPipes, call: Option<SystemCall>) -> bool {
         if self.site.is_some() {
             return false;
         }
-        self.listen(pipes);
+        self.read_output(pipes);
         let trigger = match call {
             Some(call) => self.count(call),
             None if self.time_left().is_zero() => Some(match self.point.trigger {
@@ -372,12 +373,12 @@ impl ProgramLife {
     fn count(&mut self, call: SystemCall) -> Option<KillTrigger> {
         let name = self.last_call.insert(call).name;
         *self.calls.entry(name).or_default() += 1;
-        let (KillTrigger::Call(wanted, number), Some((_, counted))) =
+        let (KillTrigger::Call(target, number), Some((_, counted))) =
             (self.point.trigger, &mut self.armed)
         else {
             return None;
         };
-        *counted += u64::from(wanted.is_none_or(|wanted| wanted == name));
+        *counted += u64::from(target.is_none_or(|target| target == name));
         (*counted == number).then_some(KillTrigger::Call(Some(name), self.calls[name]))
     }
 }

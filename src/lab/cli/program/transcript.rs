@@ -85,7 +85,7 @@ fn shown(value: Option<&ValueDigest>) -> String {
 
 /// What a store held when it was read.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
+pub(super) struct StoreContents {
     pub(super) pairs: BTreeMap<NamedKey, ValueDigest>,
     /// When the read ended, in milliseconds since 1970.
     pub(super) now_ms: u64,
@@ -93,10 +93,10 @@ pub(super) struct Holdings {
     pub(super) has_attributes: bool,
 }
 
-impl Holdings {
+impl StoreContents {
     /// Returns whether `found` matches `written`, allowing for expiry. The stored expiry time may
     /// be later than the printed one, because the store may have started the TTL later.
-    fn fits(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
+    fn matches(&self, written: Option<&ValueDigest>, found: Option<&ValueDigest>) -> bool {
         let Some(written) = written else { return found.is_none() };
         let Some(found) = found else { return written.attributes.is_expired(self.now_ms) };
         let (asked, kept) = (written.attributes, found.attributes);
@@ -111,7 +111,7 @@ impl Holdings {
 /// A printed operation. It sets each key in `from..to` to `value`, or deletes the keys if `value`
 /// is `None`.
 #[derive(Debug)]
-struct Announcement {
+struct PrintedOp {
     from: NamedKey,
     to: NamedKey,
     value: Option<ValueDigest>,
@@ -125,7 +125,7 @@ struct Announcement {
 
 /// A writer's operations that await their `ok`, and how many of them a `commit` line has covered.
 #[derive(Debug, Default)]
-struct OpenAnnouncements {
+struct UnconfirmedOps {
     writer: usize,
     indexes: Vec<usize>,
     committed: usize,
@@ -134,8 +134,8 @@ struct OpenAnnouncements {
 /// The parsed standard output of one execution.
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
-    operations: Vec<Announcement>,
-    writers: HashMap<String, OpenAnnouncements>,
+    operations: Vec<PrintedOp>,
+    writers: HashMap<String, UnconfirmedOps>,
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
@@ -181,7 +181,7 @@ impl fmt::Display for WrongKey {
 
 /// The result of checking a store against a transcript.
 #[derive(Debug, Default)]
-pub(super) struct Judgement {
+pub(super) struct CheckResult {
     pub(super) wrong: Vec<WrongKey>,
     /// The number of keys with a confirmed operation whose value changed, and (next field) whose
     /// value did not. A lost write is undetectable in an unchanged key.
@@ -191,7 +191,7 @@ pub(super) struct Judgement {
 
 impl Transcript {
     /// Parses the bytes of one read. Fails on a line that looks like an operation but is invalid.
-    pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let earlier = self.operations.len();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
@@ -237,7 +237,7 @@ impl Transcript {
             let name = fields.as_ref().and_then(|fields| fields.get("writer"));
             let name =
                 name.map(|name| name.as_str().map_or_else(|| name.to_string(), str::to_owned));
-            self.announce(name.unwrap_or_default(), parse_operation(line)?)?;
+            self.add_operation(name.unwrap_or_default(), parse_operation(line)?)?;
         }
         Ok(())
     }
@@ -255,10 +255,10 @@ impl Transcript {
         }
     }
 
-    fn announce(&mut self, name: String, operation: Operation) -> Result<(), String> {
+    fn add_operation(&mut self, name: String, operation: Operation) -> Result<(), String> {
         let (writer, line) = (self.writers.len(), self.lines);
         let open =
-            self.writers.entry(name).or_insert(OpenAnnouncements { writer, ..Default::default() });
+            self.writers.entry(name).or_insert(UnconfirmedOps { writer, ..Default::default() });
         let only = |key: Vec<u8>| (key.clone(), Some([key, vec![0]].concat()));
         let (keyspace, (from, to), value) = match operation {
             Operation::Put(it, _) => {
@@ -283,7 +283,7 @@ impl Transcript {
         let to = to
             .map_or_else(|| NamedKey::joined(keyspace, 1, b""), |to| NamedKey::new(keyspace, &to));
         open.indexes.push(self.operations.len());
-        self.operations.push(Announcement {
+        self.operations.push(PrintedOp {
             from,
             to,
             value,
@@ -297,17 +297,17 @@ impl Transcript {
 
     /// Checks the content `after` the execution against the printed operations and the content
     /// `before` it.
-    pub(super) fn judge(&self, before: &Holdings, after: &Holdings) -> Judgement {
+    pub(super) fn check(&self, before: &StoreContents, after: &StoreContents) -> CheckResult {
         let puts = self.operations.iter().filter(|it| it.value.is_some()).map(|it| &it.from);
         let keys: BTreeSet<&NamedKey> =
             before.pairs.keys().chain(after.pairs.keys()).chain(puts).collect();
-        let mut waiting: Vec<&Announcement> =
+        let mut waiting: Vec<&PrintedOp> =
             self.operations.iter().filter(|it| it.from < it.to).collect();
         waiting.sort_by(|one, other| other.from.cmp(&one.from));
         // `covering` holds the operations on the current key, in order of confirmation. `ends`
         // holds the ends of their key ranges.
         let (mut covering, mut ends) = (BTreeMap::new(), BTreeSet::new());
-        let mut judge = KeyJudge::default();
+        let mut checker = KeyChecker::default();
         for key in keys {
             while let Some(it) = waiting.pop_if(|it| it.from <= *key) {
                 covering.insert((it.confirmed, it.line), it);
@@ -317,9 +317,9 @@ impl Transcript {
                 covering.remove(place);
                 ends.pop_first();
             }
-            judge.key(key, covering.values().rev().copied(), before.pairs.get(key), after);
+            checker.check_key(key, covering.values().rev().copied(), before.pairs.get(key), after);
         }
-        let KeyJudge { mut judgement, present, absent } = judge;
+        let KeyChecker { mut judgement, present, absent } = checker;
         let torn = absent.into_iter().filter(|(batch, _)| present.contains(batch));
         judgement.wrong.extend(torn.map(|(_, wrong)| wrong));
         judgement
@@ -328,29 +328,29 @@ impl Transcript {
 
 /// Checks keys one at a time, and accumulates the result.
 #[derive(Default)]
-struct KeyJudge {
-    judgement: Judgement,
+struct KeyChecker {
+    judgement: CheckResult,
     /// The unconfirmed batches that some key proves present, and (next field) the keys that prove a
     /// batch absent.
     present: BTreeSet<u64>,
     absent: Vec<(u64, WrongKey)>,
 }
 
-impl KeyJudge {
+impl KeyChecker {
     /// Checks one key. `covering` yields the unconfirmed operations on it first, then the confirmed
     /// operations, latest confirmation first.
-    fn key<'a>(
+    fn check_key<'a>(
         &mut self,
         key: &NamedKey,
-        mut covering: impl Iterator<Item = &'a Announcement> + Clone,
+        mut covering: impl Iterator<Item = &'a PrintedOp> + Clone,
         old: Option<&ValueDigest>,
-        after: &Holdings,
+        after: &StoreContents,
     ) {
-        let (standing, found) = (standing(covering.clone()), after.pairs.get(key));
-        let fits = |it: &&Announcement| after.fits(it.value.as_ref(), found);
+        let (standing, found) = (candidate_ops(covering.clone()), after.pairs.get(key));
+        let fits = |it: &&PrintedOp| after.matches(it.value.as_ref(), found);
         let last = standing.iter().copied().find(|it| it.confirmed != UNCONFIRMED);
-        let is_old = after.fits(old, found);
-        let wrong = |kind, by: Option<&Announcement>| {
+        let is_old = after.matches(old, found);
+        let wrong = |kind, by: Option<&PrintedOp>| {
             let expected = shown(by.map_or(old, |it| it.value.as_ref()));
             WrongKey {
                 kind,
@@ -362,7 +362,7 @@ impl KeyJudge {
         };
         self.judgement.changed += u64::from(last.is_some() && !is_old);
         self.judgement.unchanged += u64::from(last.is_some() && is_old && found.is_some());
-        let fitting: Vec<&Announcement> = standing.iter().copied().filter(fits).collect();
+        let fitting: Vec<&PrintedOp> = standing.iter().copied().filter(fits).collect();
         if last.is_some() || !is_old {
             let Some(first) = fitting.first() else {
                 let source = covering.find(fits);
@@ -379,7 +379,7 @@ impl KeyJudge {
             }
         }
         for it in standing.iter().filter(|it| it.confirmed == UNCONFIRMED && it.batch != it.line) {
-            let is_earlier = |other: &&Announcement| {
+            let is_earlier = |other: &&PrintedOp| {
                 other.confirmed < it.line || (other.writer == it.writer && other.line < it.line)
             };
             if fitting.iter().all(is_earlier) {
@@ -390,7 +390,7 @@ impl KeyJudge {
 }
 
 /// Returns the operations on a key that are not known to be superseded.
-fn standing<'a>(covering: impl Iterator<Item = &'a Announcement>) -> Vec<&'a Announcement> {
+fn candidate_ops<'a>(covering: impl Iterator<Item = &'a PrintedOp>) -> Vec<&'a PrintedOp> {
     let (mut standing, mut newest_line) = (Vec::new(), 0);
     let (mut writers, mut batches) = (BTreeSet::new(), BTreeSet::new());
     for it in covering {
@@ -426,7 +426,7 @@ mod tests {
         format!("{{\"writer\":\"{writer}\",\"op\":{fields}}}\n")
     }
 
-    fn holdings(pairs: &str) -> Holdings {
+    fn holdings(pairs: &str) -> StoreContents {
         let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
         let pairs = pairs.map(|(key, value)| {
             (
@@ -434,13 +434,13 @@ mod tests {
                 ValueDigest::new(value.as_bytes(), Attributes::default()),
             )
         });
-        Holdings { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
+        StoreContents { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
     }
 
-    fn wrong(before: &Holdings, text: &str, after: &Holdings) -> String {
+    fn wrong(before: &StoreContents, text: &str, after: &StoreContents) -> String {
         let mut transcript = Transcript::default();
-        text.as_bytes().chunks(7).for_each(|part| transcript.hear(part).unwrap());
-        let wrong = transcript.judge(before, after).wrong;
+        text.as_bytes().chunks(7).for_each(|part| transcript.feed(part).unwrap());
+        let wrong = transcript.check(before, after).wrong;
         wrong
             .iter()
             .map(|it| format!("{} {}", it.kind, it.key).replace('"', ""))
@@ -491,19 +491,19 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_and_half_lines_say_nothing() {
+    fn unrelated_and_truncated_lines_are_ignored() {
         let (empty, put) = (holdings(""), line("a=1"));
         for rest in ["OK\n", "okay\n", "ok", "ok 7\n", "{\"t\":\"ack\"}\n", "{\"op\":\"pu"] {
             assert_eq!(wrong(&empty, &format!("{put}{rest}"), &empty), "", "{rest}");
         }
         assert_eq!(wrong(&empty, &format!("hello\n{put}\nok\r\n"), &empty), "lost a");
-        let why = Transcript::default().hear(b"\n{\"op\":\"set\"}\n").unwrap_err();
+        let why = Transcript::default().feed(b"\n{\"op\":\"set\"}\n").unwrap_err();
         assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
     }
 
     /// The current time is 100 ms.
     #[test]
-    fn deadlines_and_keyspaces_count() {
+    fn expiry_times_and_keyspaces_are_checked() {
         let put =
             |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
         let (empty, mut kept) = (holdings(""), holdings("a=1"));
