@@ -8,8 +8,10 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::broadcast::Receiver;
 
 use super::plug::{PowerLoss, SyncPoint, SyncPoints};
-use crate::live::practice::{self, Beginning, ENTRIES, Ledger, SHOP, VALUE_SIZE_MAX, shaped};
-use crate::live::{EventFeed, FeedItem, Picture, ShownFiles, traced};
+use crate::live::practice::{
+    self, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, practice_options,
+};
+use crate::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::runtime::Runtime;
 use crate::runtime::host::{HostRuntime, HostStream};
 use crate::text::json::{fields, object};
@@ -40,7 +42,7 @@ struct SimProcess {
     opened_us: u64,
     feed: Arc<EventFeed>,
     events: Receiver<Arc<FeedItem>>,
-    observer: Picture,
+    observer: ObserverState,
 }
 
 fn on(disk: &SimVfs) -> Options {
@@ -58,7 +60,7 @@ fn key_in(address: &str, path: &str) -> Option<Vec<u8>> {
 }
 
 impl SimProcess {
-    fn of_new_store(earlier: u64, beginning: Beginning) -> Result<SimProcess> {
+    fn of_new_store(earlier: u64, beginning: InitialContent) -> Result<SimProcess> {
         let disk = SimVfs::new();
         beginning.create(on(&disk), practice::name(earlier).as_ref())?;
         SimProcess::begin(earlier, disk)
@@ -69,17 +71,17 @@ impl SimProcess {
         let (runtime, feed) = (HostRuntime::default(), Arc::new(EventFeed::default()));
         let options = on(&disk).runtime(Arc::new(runtime.clone())).listener(Arc::clone(&feed) as _);
         let began_us = runtime.monotonic_us();
-        let db = shaped(options).create(false).open(&files.dir)?;
+        let db = practice_options(options).create(false).open(&files.dir)?;
         let opened_us = runtime.monotonic_us() - began_us;
-        let (events, observer) = (feed.watch(), Picture::new(files.clone()));
+        let (events, observer) = (feed.watch(), ObserverState::new(files.clone()));
         Ok(SimProcess { disk, files, runtime, db, opened_us, feed, events, observer })
     }
 
     /// Sends the full state to the page.
     fn emit_state(&mut self) -> Result<()> {
-        (self.events, self.observer) = (self.feed.watch(), Picture::new(self.files.clone()));
+        (self.events, self.observer) = (self.feed.watch(), ObserverState::new(self.files.clone()));
         emit(&self.observer.hello(&self.db, &self.feed)?);
-        emit(&Picture::opened(&self.db));
+        emit(&ObserverState::opened(&self.db));
         self.tick()
     }
 
@@ -117,7 +119,7 @@ impl PracticeStore {
         PracticeStore::new(0, SHOP)
     }
 
-    fn new(earlier: u64, beginning: Beginning) -> Result<PracticeStore> {
+    fn new(earlier: u64, beginning: InitialContent) -> Result<PracticeStore> {
         let process = SimProcess::of_new_store(earlier, beginning)?;
         Ok(PracticeStore { process, ledger: Ledger::of(beginning), earlier })
     }
@@ -140,7 +142,7 @@ impl PracticeStore {
         let db = &self.process.db;
         if let Some(key) = key_in(path, "/v1/explain/") {
             let (trace, value) = db.get_traced(&key);
-            return Ok(Some(traced(
+            return Ok(Some(trace_line(
                 &crate::Key::stored(&key),
                 None,
                 &trace,
@@ -148,7 +150,7 @@ impl PracticeStore {
             )));
         }
         if let Some(name) = path.strip_prefix("/v1/files/") {
-            return self.process.files.explained(name, param("part"), param("at")).map(Some);
+            return self.process.files.explain(name, param("part"), param("at")).map(Some);
         }
         match (method, key_in(path, KEYS), path) {
             ("GET", Some(key), _) => return Ok(db.get(key)?.map(|value| value.to_vec())),
@@ -169,7 +171,7 @@ impl PracticeStore {
                 self.process.tick()?;
             }
             ("POST", None, "/practice/begin") => {
-                *self = PracticeStore::new(self.earlier + 1, Beginning::asked(query))?;
+                *self = PracticeStore::new(self.earlier + 1, InitialContent::from_query(query))?;
                 self.process.emit_state()?;
             }
             ("POST", None, "/practice/kill") => self.recover(self.process.disk.kill(), None)?,
@@ -239,7 +241,7 @@ impl PracticeStore {
         };
         self.process.emit_events(events);
         if during == "put" {
-            self.ledger.doubt((path, Some(value.to_vec())));
+            self.ledger.record_unknown((path, Some(value.to_vec())));
         }
         let kept = cut.apply(&disk);
         // Recovery modifies the disk, so give it a copy.

@@ -49,7 +49,7 @@ impl KeyAxis {
 
     pub(crate) fn table<'t>(&self, table: &'t TableMeta) -> DrawnTable<'t> {
         let (first, last) = (&table.smallest.user, &table.largest.user);
-        let (lo, hi) = (self.place(first), self.place(last));
+        let (lo, hi) = (self.position(first), self.position(last));
         let even = (hi - lo).max(1e-6) * self.total.max(1) as f64;
         DrawnTable {
             n: table.number.0,
@@ -78,7 +78,7 @@ impl KeyAxis {
     }
 
     /// The position of a key, from 0 to 1.
-    pub(super) fn place(&self, key: &[u8]) -> f64 {
+    pub(super) fn position(&self, key: &[u8]) -> f64 {
         let index = self.tables.partition_point(|(_, to, _)| to.as_slice() < key);
         let Some((from, to, before)) = self.tables.get(index) else { return 1.0 };
         let end = self.tables.get(index + 1).map_or(self.total, |(_, _, before)| *before);
@@ -114,14 +114,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_lie_where_their_data_is() {
+    fn key_positions_follow_the_distribution_of_data() {
         let table = |from: &str, to: &str, before| (from.into(), to.into(), before);
         let tables = vec![table("a0", "a8", 0), table("m", "q", 300)];
         let axis = KeyAxis { tables, total: 400 };
-        let places =
-            ["", "a0", "a4", "a8", "b", "m", "o", "q", "z"].map(|key| axis.place(key.as_bytes()));
+        let places = ["", "a0", "a4", "a8", "b", "m", "o", "q", "z"]
+            .map(|key| axis.position(key.as_bytes()));
         assert_eq!(places, [0.0, 0.0, 0.375, 0.75, 0.75, 0.75, 0.875, 1.0, 1.0]);
-        assert_eq!(KeyAxis::default().place(b"a"), 1.0);
+        assert_eq!(KeyAxis::default().position(b"a"), 1.0);
         let place = fraction(b"key:0995393", b"key:1499910", b"key:1335454");
         assert!((place - 0.674).abs() < 0.001, "{place}");
     }

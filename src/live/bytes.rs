@@ -51,7 +51,7 @@ impl ShownFiles {
     /// # Errors
     /// [`Error::InvalidArgument`] if the file is neither an SSTable nor a WAL; an I/O error if it
     /// cannot be read.
-    pub(crate) fn explained(
+    pub(crate) fn explain(
         &self,
         name: &str,
         part: Option<&str>,
@@ -74,19 +74,21 @@ impl ShownFiles {
             }
         };
         match lines {
-            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(end(0)),
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                Ok(summary_line(0))
+            }
             lines => lines,
         }
     }
 }
 
 fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
-    let Some(part) = table::part(file, name)? else { return Ok(end(0)) };
+    let Some(part) = table::part(file, name)? else { return Ok(summary_line(0)) };
     let packed = part.content.iter().flat_map(|(_, regions)| regions);
     let regions: Vec<_> = part.regions.iter().chain(packed).take(REGIONS_MAX).collect();
     let mut lines: Vec<u8> =
-        regions.iter().flat_map(|region| told(region, part.bytes_of(region))).collect();
-    lines.extend(end(regions.len()));
+        regions.iter().flat_map(|region| region_line(region, part.bytes_of(region))).collect();
+    lines.extend(summary_line(regions.len()));
     Ok(lines)
 }
 
@@ -97,17 +99,17 @@ fn log_record(file: &dyn File, at: u64) -> Result<Vec<u8>> {
     for region in &regions {
         let mut bytes = vec![0; (region.size as usize).min(SHOWN_MAX)];
         let read = file.read_at(&mut bytes, region.offset)?;
-        lines.extend(told(region, &bytes[..read]));
+        lines.extend(region_line(region, &bytes[..read]));
     }
-    lines.extend(end(regions.len()));
+    lines.extend(summary_line(regions.len()));
     Ok(lines)
 }
 
-fn told(region: &Region, bytes: &[u8]) -> Vec<u8> {
+fn region_line(region: &Region, bytes: &[u8]) -> Vec<u8> {
     let hex = hex::encode(&bytes[..bytes.len().min(SHOWN_MAX)]);
     line(&fields!("region", ..region, packed: region.is_packed, hex))
 }
 
-fn end(regions: usize) -> Vec<u8> {
+fn summary_line(regions: usize) -> Vec<u8> {
     line(&fields!("summary", regions, complete: regions < REGIONS_MAX))
 }

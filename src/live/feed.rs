@@ -39,7 +39,7 @@ pub struct EventFeed {
     watchers: Sender<Arc<FeedItem>>,
     /// How many writes may still be shown before the next tick, and how many were not shown.
     writes_left: AtomicU32,
-    untold: AtomicU64,
+    skipped_writes: AtomicU64,
     /// The duration of the slowest read in nanoseconds, and its time in milliseconds.
     slowest_ns: AtomicU64,
     slowest_ms: AtomicU64,
@@ -58,7 +58,7 @@ impl Default for EventFeed {
         EventFeed {
             watchers: Sender::new(BEHIND_MAX),
             writes_left: AtomicU32::new(0),
-            untold: AtomicU64::new(0),
+            skipped_writes: AtomicU64::new(0),
             slowest_ns: AtomicU64::new(0),
             slowest_ms: AtomicU64::new(0),
             recent: Mutex::default(),
@@ -86,7 +86,7 @@ impl EventFeed {
 
     /// Reports a read that had to wait for the disk.
     pub(crate) fn read(&self, key: &[u8], trace: Trace) {
-        self.tell(FeedItem::Read(key.to_vec(), trace));
+        self.broadcast(FeedItem::Read(key.to_vec(), trace));
     }
 
     /// Subscribes to all events from here on.
@@ -101,8 +101,8 @@ impl EventFeed {
     }
 
     /// Returns the number of writes that were not shown individually.
-    pub(super) fn untold(&self) -> u64 {
-        self.untold.load(Ordering::Relaxed)
+    pub(super) fn skipped_writes(&self) -> u64 {
+        self.skipped_writes.load(Ordering::Relaxed)
     }
 
     /// Returns the running jobs, and the finished jobs with the latest first.
@@ -119,7 +119,7 @@ impl EventFeed {
         at(50).zip(at(99))
     }
 
-    fn tell(&self, item: FeedItem) {
+    fn broadcast(&self, item: FeedItem) {
         // Fails if there are no observers.
         let _ = self.watchers.send(Arc::new(item));
     }
@@ -153,7 +153,7 @@ impl Listener for EventFeed {
                 return;
             }
         }
-        self.tell(FeedItem::Store(event.clone()));
+        self.broadcast(FeedItem::Store(event.clone()));
     }
 
     fn wants_writes(&self) -> bool {
@@ -162,10 +162,10 @@ impl Listener for EventFeed {
         if !self.is_watched() {
             return false;
         }
-        let is_told = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
-        if !is_told {
-            self.untold.fetch_add(1, Ordering::Relaxed);
+        let is_shown = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_ok();
+        if !is_shown {
+            self.skipped_writes.fetch_add(1, Ordering::Relaxed);
         }
-        is_told
+        is_shown
     }
 }

@@ -27,4 +27,4 @@ pub use feed::EventFeed;
 #[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) use feed::FeedItem;
 #[cfg(any(feature = "server", feature = "browser"))]
-pub(crate) use picture::{Picture, traced};
+pub(crate) use picture::{ObserverState, trace_line};

@@ -36,7 +36,7 @@ const VALUE_SHOWN: usize = 100;
 
 /// Tracks the state that an observer has been sent, and turns further changes into lines of JSON.
 #[derive(Debug, Default)]
-pub(crate) struct Picture {
+pub(crate) struct ObserverState {
     files: ShownFiles,
     axis: KeyAxis,
     /// The jobs that were running, and the recent jobs that had finished, when the full state was
@@ -52,7 +52,7 @@ pub(crate) struct Picture {
     merged_us: Option<u64>,
     /// The number of writes that the feed has skipped, and whether a large batch was skipped since
     /// the last tick.
-    untold: u64,
+    skipped_writes: u64,
     was_large: bool,
     /// The number of events lost because the observer was too slow. The next full state reports it.
     pub(crate) missed: u64,
@@ -120,7 +120,7 @@ impl Serialize for StoredKeyFields {
 }
 
 /// Returns the start of a value as text, replacing invalid UTF-8.
-fn shown(value: &[u8]) -> String {
+fn value_preview(value: &[u8]) -> String {
     let text = String::from_utf8_lossy(&value[..value.len().min(VALUE_SHOWN)]).into_owned();
     if value.len() > VALUE_SHOWN {
         format!("{}…", text.trim_end_matches('\u{fffd}'))
@@ -144,7 +144,7 @@ fn entries(mut versions: Versions) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>
             keyspace,
             key: key.0.to_vec(),
             to: to.map(|to| RangeEnd(to.to_vec())),
-            value: Nullable((!version.kind.is_tombstone()).then(|| shown(version.value))),
+            value: Nullable((!version.kind.is_tombstone()).then(|| value_preview(version.value))),
             seq: version.seqno.0,
             at,
             size,
@@ -154,10 +154,10 @@ fn entries(mut versions: Versions) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>
     Ok(entries)
 }
 
-impl Picture {
+impl ObserverState {
     /// Creates the state of a new observer.
-    pub(crate) fn new(files: ShownFiles) -> Picture {
-        Picture { files, ..Picture::default() }
+    pub(crate) fn new(files: ShownFiles) -> ObserverState {
+        ObserverState { files, ..ObserverState::default() }
     }
 
     /// Returns the full current state. Afterwards only changes need to be sent.
@@ -165,7 +165,7 @@ impl Picture {
     /// # Errors
     /// As [`StoreView::take`].
     pub(crate) fn hello(&mut self, db: &Db, feed: &EventFeed) -> Result<Vec<u8>> {
-        (self.untold, self.is_behind) = (feed.untold(), false);
+        (self.skipped_writes, self.is_behind) = (feed.skipped_writes(), false);
         // Read the jobs and statistics before the view, so that the view includes the SSTables of
         // the finished jobs and all writes up to `last_seqno`.
         let (running, ended) = feed.jobs();
@@ -182,8 +182,8 @@ impl Picture {
         let is_small = count + stats.memtable_entries <= LISTED_MAX * 4 && bytes <= LISTED_SIZE_MAX;
         let mut lists = match is_small {
             true => {
-                let wanted = VersionQuery { values: true, ..VersionQuery::default() };
-                Some(entries(Versions::of_store(&*self.files.vfs, &view, wanted)?)?)
+                let query = VersionQuery { values: true, ..VersionQuery::default() };
+                Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?)?)
             }
             false => None,
         };
@@ -239,13 +239,13 @@ impl Picture {
     pub(crate) fn change(&mut self, item: &FeedItem, db: &Db, now_us: u64) -> Vec<Vec<u8>> {
         let event = match item {
             FeedItem::Read(key, trace) => {
-                return vec![traced(key, Some(self.axis.place(key)), trace, None)];
+                return vec![trace_line(key, Some(self.axis.position(key)), trace, None)];
             }
             FeedItem::Store(event) => event,
         };
-        let is_told =
+        let is_reported =
             |job| self.ended.contains(&job) || is_begun(event) && self.running.contains(&job);
-        if job_of(event).is_some_and(is_told) {
+        if job_of(event).is_some_and(is_reported) {
             return Vec::new();
         }
         match event {
@@ -260,7 +260,7 @@ impl Picture {
                     return Vec::new();
                 }
                 let place = (log.0, *offset, *size);
-                (first.0..).zip(excerpt.ops()).map(|(seq, op)| written(seq, op, place)).collect()
+                (first.0..).zip(excerpt.ops()).map(|(seq, op)| write_line(seq, op, place)).collect()
             }
             Event::Synced { log, upto, seqno, us } => {
                 vec![object(&fields!("synced", log: log.0, upto, seq: seqno.0, us))]
@@ -270,13 +270,13 @@ impl Picture {
                 self.job_begun(event).into_iter().collect()
             }
             Event::Merging { .. }
-                if self.merged_us.is_some_and(|told| now_us < told + MERGED_US) =>
+                if self.merged_us.is_some_and(|reported_us| now_us < reported_us + MERGED_US) =>
             {
                 Vec::new()
             }
             Event::Merging { job, key, dropped_shadowed, dropped_tombstones } => {
                 self.merged_us = Some(now_us);
-                let (p, key) = (self.axis.place(key), key_fields(key));
+                let (p, key) = (self.axis.position(key), key_fields(key));
                 let (older, tombstones) = (dropped_shadowed, dropped_tombstones);
                 vec![object(&fields!("merged", job, ..key, p, older, tombstones))]
             }
@@ -340,7 +340,8 @@ impl Picture {
             let is_over = self.is_behind && stats.memtable_entries <= LISTED_MAX;
             return is_over.then(|| self.hello(db, feed)).into_iter().collect();
         }
-        let untold = feed.untold() != std::mem::replace(&mut self.untold, feed.untold())
+        let untold = feed.skipped_writes()
+            != std::mem::replace(&mut self.skipped_writes, feed.skipped_writes())
             || std::mem::take(&mut self.was_large);
         self.is_behind |= untold;
         let fullest = stats.levels.iter().skip(1).map(|it| it.bytes).max().unwrap_or(0);
@@ -407,7 +408,7 @@ impl Picture {
 
 /// Encodes the trace of a get as JSON. `answer` is the result of the get, if the observer may see
 /// it.
-pub(crate) fn traced(
+pub(crate) fn trace_line(
     key: &[u8],
     place: Option<f64>,
     trace: &Trace,
@@ -439,14 +440,14 @@ pub(crate) fn traced(
         fields!(place, n, level, outcome, seq, size, deleted, block, from, opened: step.was_opened.then_some(true), us: step.ns as f64 / 1000.0, ..more)
     }).collect();
     let last = trace.steps.last().map(|step| step.outcome);
-    let is_there = matches!(last, Some(TraceOutcome::Found { kind, .. }) if !kind.is_some_and(ValueKind::is_tombstone));
-    let is_expired = is_there && trace.deleted_by.is_none() && answer == Some(None);
+    let is_found = matches!(last, Some(TraceOutcome::Found { kind, .. }) if !kind.is_some_and(ValueKind::is_tombstone));
+    let is_expired = is_found && trace.deleted_by.is_none() && answer == Some(None);
     let key = key_fields(key);
     object(&fields!(
         "get",
         ..key,
         p: place,
-        value: answer.flatten().map(shown),
+        value: answer.flatten().map(value_preview),
         expired: is_expired.then_some(true),
         deleted_by: trace.deleted_by.filter(|_| answer.is_some()),
         seq: trace.seqno.0,
@@ -470,9 +471,11 @@ fn in_detail(step: &crate::TraceStep) -> impl Serialize {
     fields!(immutable, tables, kind, ..block, bytes_read: step.bytes_read)
 }
 
-fn written(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8> {
+fn write_line(seq: u64, op: Op<'_>, (log, at, size): (u64, u64, u64)) -> Vec<u8> {
     let value = match op {
-        Op::Put { .. } | Op::PutWith { .. } => Some(shown(Attributes::of(op.kind(), op.value()).1)),
+        Op::Put { .. } | Op::PutWith { .. } => {
+            Some(value_preview(Attributes::of(op.kind(), op.value()).1))
+        }
         Op::Delete { .. } | Op::DeleteRange { .. } => None,
     };
     let to = match op {

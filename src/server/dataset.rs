@@ -13,7 +13,7 @@ use super::large::MemoryClaim;
 use super::state::{self, DATABASES, Databases, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
-use crate::live::traced;
+use crate::live::trace_line;
 use crate::{
     Attributes, Db, Error, KEY_SIZE_MAX, Keyspace, Result, Snapshot, StoredKey, Transaction,
     VALUE_SIZE_MAX, Value,
@@ -290,7 +290,7 @@ impl<'a> Dataset<'a> {
         let keyspace = self.keyspace(database).unwrap_or(Keyspace::NONEXISTENT);
         let key = keyspace.key_ref(key);
         let (trace, value) = self.server.db.get_traced(key);
-        Ok(traced(&key.stored(), None, &trace, Some(value?.as_deref())))
+        Ok(trace_line(&key.stored(), None, &trace, Some(value?.as_deref())))
     }
 
     /// Stores a pair.

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Beginning, shop};
+use super::{InitialContent, shop};
 
 /// A key's URL path, and its value; `None` if it was deleted.
-pub(crate) type AnsweredWrite = (String, Option<Vec<u8>>);
+pub(crate) type LedgerWrite = (String, Option<Vec<u8>>);
 
 /// Acknowledged writes, and writes with an unknown outcome.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     acked: u64,
     last: BTreeMap<String, Option<Vec<u8>>>,
-    unsure: Vec<AnsweredWrite>,
+    unsure: Vec<LedgerWrite>,
 }
 
 /// The result of comparing the ledger with the store after a kill.
@@ -31,9 +31,9 @@ pub(crate) struct Verdict {
 
 impl Ledger {
     /// The ledger of a new store with this content.
-    pub(crate) fn of(beginning: Beginning) -> Ledger {
+    pub(crate) fn of(beginning: InitialContent) -> Ledger {
         let mut ledger = Ledger::default();
-        let Beginning::Shop(tables) = beginning else { return ledger };
+        let InitialContent::Shop(tables) = beginning else { return ledger };
         for (key, value) in shop::writes(tables) {
             ledger.acknowledge((format!("/v1/keys/{key}"), value.map(Vec::from)));
         }
@@ -41,13 +41,13 @@ impl Ledger {
     }
 
     /// Records an acknowledged write.
-    pub(crate) fn acknowledge(&mut self, (key, value): AnsweredWrite) {
+    pub(crate) fn acknowledge(&mut self, (key, value): LedgerWrite) {
         self.acked += 1;
         self.last.insert(key, value);
     }
 
     /// Records a write whose outcome is unknown, because the store was killed before it replied.
-    pub(crate) fn doubt(&mut self, written: AnsweredWrite) {
+    pub(crate) fn record_unknown(&mut self, written: LedgerWrite) {
         self.unsure.push(written);
     }
 
@@ -80,15 +80,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_counted() {
+    fn lost_and_unacknowledged_writes_are_counted() {
         let written = |key: &str, value: &'static str| (key.to_owned(), Some(Vec::from(value)));
         let mut ledger = Ledger::default();
         for one in [written("a", "1"), written("a", "2"), written("b", "3")] {
             ledger.acknowledge(one);
         }
         ledger.acknowledge(("c".to_owned(), None));
-        ledger.doubt(written("b", "4"));
-        ledger.doubt(written("d", "5"));
+        ledger.record_unknown(written("b", "4"));
+        ledger.record_unknown(written("d", "5"));
         let mut found =
             BTreeMap::from([written("a", "2"), written("b", "4"), ("c".to_owned(), None)]);
         assert_eq!(ledger.compare(&found), Verdict { acked: 4, there: 4, more: 1 });

@@ -20,38 +20,38 @@ pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
 const TABLE_SIZE: u64 = 150;
 
 /// The default content. Two more SSTables in L0 trigger a compaction.
-pub(crate) const SHOP: Beginning = Beginning::Shop(2);
+pub(crate) const SHOP: InitialContent = InitialContent::Shop(2);
 
 /// The initial content of a new store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Beginning {
+pub(crate) enum InitialContent {
     Empty,
     /// The fruit shop, with this many SSTables in L0.
     Shop(usize),
 }
 
-impl Beginning {
+impl InitialContent {
     /// Parses the query string of `/practice/begin`.
-    pub(crate) fn asked(query: &str) -> Beginning {
+    pub(crate) fn from_query(query: &str) -> InitialContent {
         match query {
             "store=shop" => SHOP,
-            "store=full" => Beginning::Shop(3),
-            _ => Beginning::Empty,
+            "store=full" => InitialContent::Shop(3),
+            _ => InitialContent::Empty,
         }
     }
 
     /// Creates a store with this content, and closes it.
     pub(crate) fn create(self, options: Options, dir: &Path) -> Result<()> {
-        let db = shaped(options).open(dir)?;
-        if let Beginning::Shop(tables) = self {
-            shop::stock(&db, tables)?;
+        let db = practice_options(options).open(dir)?;
+        if let InitialContent::Shop(tables) = self {
+            shop::populate(&db, tables)?;
         }
         db.close()
     }
 }
 
 /// The options of a practice store.
-pub(crate) fn shaped(options: Options) -> Options {
+pub(crate) fn practice_options(options: Options) -> Options {
     // One run below L0, so that a compaction goes to the bottom in one step.
     options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
 }

@@ -25,7 +25,7 @@ pub(super) fn writes(tables: usize) -> impl Iterator<Item = (&'static str, Optio
     })
 }
 
-pub(super) fn stock(db: &Db, tables: usize) -> Result<()> {
+pub(super) fn populate(db: &Db, tables: usize) -> Result<()> {
     let all: Vec<_> = writes(tables).collect();
     let (bottom, later) = all.split_at(BOTTOM.split(' ').count());
     // Flush two SSTables, because a compaction would move a single SSTable instead of rewriting it.

@@ -24,7 +24,7 @@ use crate::cli::commands::stage::{
 };
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, fields};
-use crate::live::practice::{Beginning, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
+use crate::live::practice::{InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
 
 /// How long to wait before reconnecting to the store's process.
 const RETRY: Duration = Duration::from_millis(20);
@@ -70,7 +70,8 @@ impl Practice {
                 Ok(Response::new(full("")))
             }
             (&Method::POST, "/practice/begin") => {
-                let beginning = Beginning::asked(request.uri().query().unwrap_or_default());
+                let beginning =
+                    InitialContent::from_query(request.uri().query().unwrap_or_default());
                 run_to_completion(async move { self.reset(beginning).await }).await?;
                 Ok(Response::new(full("")))
             }
@@ -112,7 +113,7 @@ impl Practice {
         match &answer {
             Ok(answer) if answer.status().is_success() => self.ledger.lock().acknowledge(written),
             Ok(_) => {}
-            Err(_) => self.ledger.lock().doubt(written),
+            Err(_) => self.ledger.lock().record_unknown(written),
         }
         answer
     }
@@ -124,7 +125,7 @@ impl Practice {
         *self.killed.lock() = Some(running.process.port);
         running.process.kill();
         let dir = store_dir(&self.home, running.stores);
-        running.process = start_process(dir, Beginning::Empty).await?;
+        running.process = start_process(dir, InitialContent::Empty).await?;
         let mut found = BTreeMap::new();
         let keys = self.ledger.lock().keys();
         for key in keys {
@@ -138,7 +139,7 @@ impl Practice {
     }
 
     /// Replaces the store with a new one.
-    async fn reset(&self, beginning: Beginning) -> io::Result<()> {
+    async fn reset(&self, beginning: InitialContent) -> io::Result<()> {
         let mut running = self.running.write().await;
         *self.killed.lock() = None;
         running.process.kill();
@@ -206,7 +207,7 @@ fn store_dir(home: &ScratchDir, store: u64) -> PathBuf {
     home.0.join(crate::live::practice::name(store))
 }
 
-async fn start_process(dir: PathBuf, beginning: Beginning) -> io::Result<StoreProcess> {
+async fn start_process(dir: PathBuf, beginning: InitialContent) -> io::Result<StoreProcess> {
     let started = tokio::task::spawn_blocking(move || StoreProcess::start(&dir, beginning)).await;
     started.map_err(io::Error::other)?.map_err(|error| io::Error::other(error.to_string()))
 }

@@ -11,7 +11,7 @@ use crate::Options;
 use crate::cli::commands::serve::stop_on_stdin_eof;
 use crate::cli::scratch::is_non_empty;
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
-use crate::live::practice::{Beginning, ENTRIES, shaped};
+use crate::live::practice::{ENTRIES, InitialContent, practice_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
 
@@ -24,7 +24,7 @@ pub(super) fn serve(dir: &Path, out: &mut Output) -> CliResult {
     options.memtable_entries = Some(ENTRIES);
     let began = Instant::now();
     let store = Options::new().create(false).listener(Arc::clone(&options.feed) as _);
-    let db = shaped(store).open(dir)?;
+    let db = practice_options(store).open(dir)?;
     let opened_us = began.elapsed().as_micros();
     let server = Server::bind(db, dir, &options)?;
     let port = server.http_address().map_or(0, |it| it.port());
@@ -47,7 +47,7 @@ pub(super) struct StoreProcess {
 
 impl StoreProcess {
     /// Starts a process, and first creates the store if there is none.
-    pub(super) fn start(dir: &Path, beginning: Beginning) -> CliResult<StoreProcess> {
+    pub(super) fn start(dir: &Path, beginning: InitialContent) -> CliResult<StoreProcess> {
         if !is_non_empty(dir) {
             beginning.create(Options::new(), dir)?;
         }

@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::answers::{HttpPage, HttpRefusal, streamed};
 use super::{HttpClient, Introduced, accepted, query_of};
 use crate::Result;
-use crate::live::{FeedItem, Picture, ShownFiles};
+use crate::live::{FeedItem, ObserverState, ShownFiles};
 use crate::runtime::Runtime;
 use crate::server::reopening::StatePlace;
 use crate::server::state::ServerState;
@@ -56,7 +56,7 @@ async fn watch(
 ) -> io::Result<()> {
     let mut watcher: Receiver<Arc<FeedItem>> = with(server, |server| Ok(server.feed.watch()))?;
     let dir = with(server, |server| Ok(server.dir.clone()))?;
-    let mut picture = Picture::new(ShownFiles::in_dir(dir));
+    let mut picture = ObserverState::new(ShownFiles::in_dir(dir));
     // The store's reopen count when its full state was last sent.
     let mut reopened = None;
     let mut ticks = interval(TICK);
@@ -73,7 +73,7 @@ async fn watch(
                 let times = server.tallies.lock().reopened;
                 let mut lines = match reopened.replace(times) == Some(times) {
                     true => Vec::new(),
-                    false => vec![picture.hello(&server.db, &server.feed)?, Picture::opened(&server.db)],
+                    false => vec![picture.hello(&server.db, &server.feed)?, ObserverState::opened(&server.db)],
                 };
                 let now_us = server.runtime.monotonic_us();
                 lines.extend(picture.tick(&server.db, &server.feed, now_us)?);

@@ -72,7 +72,7 @@ impl HttpClient<'_> {
         self.may_watch(request).await?;
         let said = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
-        match block_in_place(|| ShownFiles::in_dir(dir).explained(name, said("part"), said("at"))) {
+        match block_in_place(|| ShownFiles::in_dir(dir).explain(name, said("part"), said("at"))) {
             Ok(lines) => Ok(text(StatusCode::OK, "application/x-ndjson", lines)),
             Err(Error::InvalidArgument(what)) => Err(HttpRefusal::wrong(what)),
             Err(error) => {
