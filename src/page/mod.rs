@@ -155,7 +155,7 @@ mod tests {
 
     /// Keys that look like the end of the element, or like placeholders, have no effect on the page.
     #[test]
-    fn no_key_leaves_its_place() {
+    fn keys_cannot_inject_html() {
         let keys = r#"["</script><script>alert(1)</script>","<link rel=\"stylesheet\"","<!--"]"#;
         let (page, empty) = (film(keys), film("[]"));
         for word in ["<script", "</script", "<!--"] {
