@@ -209,7 +209,7 @@ impl<E: From<Error>> Check<'_, E> {
         let mut found = Vec::new();
         for log in past::old_logs(vfs, view)? {
             self.report.count_file(log.file.size()?);
-            let read = record::readable(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
+            let read = record::none_if_damaged(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
             if read.is_none_or(|totals| totals.damaged > 0) {
                 let what = "an old log is damaged; the store does not need it";
                 found.push(Finding::new(Code::OldLogDamaged, log.file.path(), what));

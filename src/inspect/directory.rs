@@ -22,7 +22,7 @@ use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::named;
 use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
 use crate::format::state::State;
-use crate::record::{self, Item, Scanner, readable};
+use crate::record::{self, ScanItem, Scanner, none_if_damaged};
 use crate::table;
 use crate::types::{FileId, FileNumber, StoreId};
 use crate::vfs::{File, Vfs, open_if_there};
@@ -57,7 +57,7 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
     for table in &view.tables {
         findings.extend(check_number_allocated(state, &*table.file));
         let wrong_size = table.check_size()?;
-        let footer = readable(table::read_footer(&*table.file))?;
+        let footer = none_if_damaged(table::read_footer(&*table.file))?;
         findings.extend(wrong_size.or_else(|| table.check_id(&footer?.0)));
     }
     Ok(findings)
@@ -78,7 +78,7 @@ fn check_header(
     id: Option<FileId>,
     store: Option<StoreId>,
 ) -> Result<Option<Finding>> {
-    let Some(header) = readable(record::read_header(file, kind))? else { return Ok(None) };
+    let Some(header) = none_if_damaged(record::read_header(file, kind))? else { return Ok(None) };
     let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
     let what = named::header_mismatch(&header, store, id, Some(number_of(file.path())));
     Ok(what.map(|what| Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64)))
@@ -174,18 +174,18 @@ fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumb
 /// This check does not apply to SSTables: an SSTable hard-linked by a checkpoint keeps the id of
 /// its original store.
 fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<Option<StoreId>> {
-    let header = readable(record::read_header(file, kind))?;
+    let header = none_if_damaged(record::read_header(file, kind))?;
     let Some(header) = header.filter(|header| own.is_some_and(|own| own != header.store)) else {
         return Ok(None);
     };
     let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
-    let has_frames = matches!(scanner.next()?, Some(Item::Frame { .. }));
+    let has_frames = matches!(scanner.next()?, Some(ScanItem::Frame { .. }));
     Ok(has_frames.then_some(header.store))
 }
 
 /// Keeps the findings whose files still exist and are still unreferenced.
 fn recheck(vfs: &dyn Vfs, view: &StoreView, findings: Vec<Finding>) -> Result<Vec<Finding>> {
-    let Some(again) = readable(store::live(vfs, &view.dir))? else { return Ok(findings) };
+    let Some(again) = none_if_damaged(store::live(vfs, &view.dir))? else { return Ok(findings) };
     let names: BTreeSet<String> = vfs.list(&view.dir)?.into_iter().collect();
     let stays = |finding: &Finding| {
         let name = finding.path.file_name().and_then(|name| name.to_str());

@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 use crate::format::coding::{ByteReader, crc32, mix};
 use crate::format::frame::{self, FRAME_HEADER_SIZE, FrameKind, MAGIC, TERMINATOR};
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
-use crate::record::{Item, Scanner};
+use crate::record::{ScanItem, Scanner};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
 
@@ -297,7 +297,7 @@ impl<'f> FrameWalk<'f> {
         let mut promised = expect.promised.min(end);
         let mut scanner = Scanner::new(file, id, start, Some(end))?;
         while let Some(item) = scanner.next()? {
-            if let Item::Frame { synced_upto, .. } = item {
+            if let ScanItem::Frame { synced_upto, .. } = item {
                 promised = promised.max(synced_upto);
             }
         }
@@ -316,22 +316,22 @@ impl<'f> FrameWalk<'f> {
             let at = scanner.offset();
             let bad = match scanner.next()? {
                 None => return Ok(()),
-                Some(Item::Frame { offset, kind, synced_upto, payload, size }) => {
+                Some(ScanItem::Frame { offset, kind, synced_upto, payload, size }) => {
                     self.finished = kind == FrameKind::End;
                     visit(RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
                     continue;
                 }
-                Some(Item::Zeros { offset, end }) => {
+                Some(ScanItem::Zeros { offset, end }) => {
                     visit(self.zeros(offset, end))?;
                     continue;
                 }
-                Some(bad @ Item::Bad { .. }) => bad,
+                Some(bad @ ScanItem::Bad { .. }) => bad,
             };
             if rereads > 0 {
                 // A writer may have been writing this frame. Real corruption persists on a second
                 // read.
                 rereads -= 1;
-                if !matches!(self.scanner(at)?.next()?, Some(Item::Bad { .. })) {
+                if !matches!(self.scanner(at)?.next()?, Some(ScanItem::Bad { .. })) {
                     scanner = self.scanner(at)?;
                     continue;
                 }
@@ -366,8 +366,8 @@ impl<'f> FrameWalk<'f> {
 
     /// Classifies an unreadable region. If no frame follows, the region ends at its last non-zero
     /// byte.
-    fn hole(&mut self, bad: Item<'_>) -> Result<Option<Hole>> {
-        let Item::Bad { offset, end, data_end, detail, flipped } = bad else { return Ok(None) };
+    fn hole(&mut self, bad: ScanItem<'_>) -> Result<Option<Hole>> {
+        let ScanItem::Bad { offset, end, data_end, detail, flipped } = bad else { return Ok(None) };
         let is_last = end >= self.end;
         let class = if flipped.is_some() {
             HoleClass::FlippedBit

@@ -73,13 +73,13 @@ impl LogHistory {
             }
             Ok(())
         });
-        let Some(totals) = record::readable(read)? else { return Ok(None) };
+        let Some(totals) = record::none_if_damaged(read)? else { return Ok(None) };
         if !(log.is_live || log.expect.end.is_some() || totals.is_ended) {
             return Ok(None);
         }
         runs.into_iter().for_each(|it| self.timeline.set(it));
         let seqnos = totals.prefix.seqnos.map(|(first, last, _)| first..=last);
-        Ok(Some((seqnos, totals.damaged == 0 && totals.ending(&log.expect).is_whole())))
+        Ok(Some((seqnos, totals.damaged == 0 && totals.ending(&log.expect).is_complete())))
     }
 }
 
@@ -102,7 +102,7 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
             Err(error) if error.is_not_found() => continue,
             file => file?,
         };
-        let header = record::readable(record::read_header(&*file, FileKind::Wal))?;
+        let header = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?;
         if header.zip(store).is_none_or(|(header, store)| header.store == store) {
             logs.push(StoreLog {
                 number,

@@ -14,7 +14,7 @@ use crate::format::frame::{BatchPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE};
 
 use crate::format::timeline::Period;
-use crate::record::{Item, LogEnding, Scanner};
+use crate::record::{LogEnding, ScanItem, Scanner};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::File;
 
@@ -331,7 +331,7 @@ impl BatchSearch<'_> {
         };
         let mut found = (u64::MAX, None);
         while let Some(item) = scanner.next()? {
-            if let Item::Frame { offset: at, kind: FrameKind::Batch, payload, .. } = item
+            if let ScanItem::Frame { offset: at, kind: FrameKind::Batch, payload, .. } = item
                 && at >= offset
                 && let Ok(payload) = BatchPayload::decode(payload)
             {

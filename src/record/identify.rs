@@ -82,7 +82,7 @@ pub fn read_current(vfs: &dyn Vfs, dir: &Path) -> Result<Option<FileNumber>> {
         Err(error) => return Err(no_dir(vfs, dir, error)),
     };
     if !matches!(number, Ok(Some(_)))
-        && let Some(detail) = stranger(vfs, dir)
+        && let Some(detail) = describe_foreign_dir(vfs, dir)
     {
         return Err(Error::NoStore { path: dir.to_owned(), detail });
     }
@@ -109,11 +109,11 @@ fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
 /// Describes a directory that looks like another program's database. Returns `None` if the
 /// directory has any numbered BeachDB file, because it is then a store, whatever the state of its
 /// other files.
-fn stranger(vfs: &dyn Vfs, dir: &Path) -> Option<String> {
+fn describe_foreign_dir(vfs: &dyn Vfs, dir: &Path) -> Option<String> {
     let names = vfs.list(dir).ok()?;
-    let told = names.iter().filter_map(|name| Some((database(vfs, &dir.join(name))?, name)));
+    let recognized = names.iter().filter_map(|name| Some((database(vfs, &dir.join(name))?, name)));
     // RocksDB's CURRENT looks like LevelDB's; its options file, which distinguishes the two, comes later.
-    let (what, name) = told.last()?;
+    let (what, name) = recognized.last()?;
     let is_foreign = |name: &String| {
         let file = vfs.open(&dir.join(name), Access::Read);
         file.and_then(|file| identify(&*file)).is_ok_and(|found| found == FileType::Unknown)

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::reader::{Item, Scanner};
+use super::reader::{ScanItem, Scanner};
 use super::window::FileWindow;
 use crate::error::{Error, Result};
 use crate::format::frame::{ClosePayload, FrameKind, LogRecord};
@@ -36,12 +36,12 @@ pub struct LogScan {
     /// Whether the gapless prefix ends with an end frame.
     pub ended: bool,
     /// The first region that is neither valid frames nor trailing zeros.
-    pub first_bad: Option<Bad>,
+    pub first_bad: Option<BadRegion>,
 }
 
 /// The first unreadable region of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bad {
+pub struct BadRegion {
     /// The offset of the region, where a frame should begin.
     pub offset: u64,
     /// What was found and what was expected.
@@ -96,7 +96,7 @@ pub fn scan_log(
     let mut scanner = Scanner::new(file, header.id, start, limit)?;
     while let Some(item) = scanner.next()? {
         match item {
-            Item::Frame { offset, kind, synced_upto, payload, size } => {
+            ScanItem::Frame { offset, kind, synced_upto, payload, size } => {
                 // Batches and edits are left to `on_frame`.
                 let is_own = !matches!(kind, FrameKind::Batch | FrameKind::Edit | FrameKind::Gap);
                 let record = is_own.then(|| LogRecord::decode(kind, offset, payload)).transpose();
@@ -121,17 +121,17 @@ pub fn scan_log(
                     _ => (None, None),
                 };
             }
-            Item::Bad { offset, data_end, detail, flipped, .. } => {
+            ScanItem::Bad { offset, data_end, detail, flipped, .. } => {
                 let bytes = data_end - offset;
                 match &mut scan.first_bad {
                     Some(bad) => bad.bytes = bad.bytes.max(data_end - bad.offset),
                     None => {
                         scan.first_bad =
-                            Some(Bad { offset, detail, flipped, frames_after: 0, bytes });
+                            Some(BadRegion { offset, detail, flipped, frames_after: 0, bytes });
                     }
                 }
             }
-            Item::Zeros { .. } => {}
+            ScanItem::Zeros { .. } => {}
         }
     }
     scan.closed = scan.closed.filter(|_| scan.first_bad.is_none());
@@ -170,7 +170,7 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
 
 /// Turns every error except an I/O error into `None`, such as corruption or a file of the wrong
 /// kind.
-pub(crate) fn readable<T>(read: Result<T>) -> Result<Option<T>> {
+pub(crate) fn none_if_damaged<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error @ Error::Io { .. }) => Err(error),
         read => Ok(read.ok()),
@@ -181,7 +181,7 @@ pub(crate) fn readable<T>(read: Result<T>) -> Result<Option<T>> {
 pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
     let mut scanner = Scanner::new(file, id, HEADER_SIZE as u64, None)?;
     while let Some(item) = scanner.next()? {
-        if matches!(item, Item::Frame { .. }) {
+        if matches!(item, ScanItem::Frame { .. }) {
             return Ok(true);
         }
     }
@@ -190,7 +190,7 @@ pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
 
 /// Whether a WAL has no frames: it has only a header, or not even that.
 pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
-    if let Some(header) = readable(read_header(log, FileKind::Wal))? {
+    if let Some(header) = none_if_damaged(read_header(log, FileKind::Wal))? {
         return Ok(!has_frame(log, header.id)?);
     }
     // Without a header no frame can be verified; zeros are blank, anything else is not.

@@ -23,8 +23,12 @@ mod window;
 mod writer;
 
 pub use identify::{FileType, identify, no_dir, read_current};
-pub use log::{Bad, LogScan, OnFrame, read_header, scan_log};
-pub(crate) use log::{has_frame, is_blank, readable};
-pub use reader::{Item, Scanner};
-pub(crate) use standing::{LogEnding, LogStanding, standing};
+pub use log::{BadRegion, LogScan, OnFrame, read_header, scan_log};
+pub(crate) use log::{has_frame, is_blank, none_if_damaged};
+pub use reader::{ScanItem, Scanner};
+pub(crate) use standing::{LogContinuity, LogEnding, continuity};
 pub use writer::{Writer, WrittenFrame};
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{BadRegion as Bad, ScanItem as Item};

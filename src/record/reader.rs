@@ -18,7 +18,7 @@ const DECODE_SIZE: usize = frame_size(MEND_SIZE_MAX);
 
 /// An item found by a [`Scanner`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Item<'a> {
+pub enum ScanItem<'a> {
     /// A whole, intact frame.
     Frame {
         /// The frame's offset.
@@ -100,14 +100,14 @@ impl<'f> Scanner<'f> {
     /// # Errors
     /// Any error from reading the file. The scanner does not advance, so the call can be retried.
     #[allow(clippy::should_implement_trait, reason = "an item borrows from the scanner")]
-    pub fn next(&mut self) -> Result<Option<Item<'_>>> {
+    pub fn next(&mut self) -> Result<Option<ScanItem<'_>>> {
         let (offset, id) = (self.offset, self.id);
         if offset >= self.window.end() {
             return Ok(None);
         }
-        let mut wanted = DECODE_SIZE;
+        let mut read_size = DECODE_SIZE;
         loop {
-            return match frame::decode(self.window.from(offset, wanted)?, id, offset) {
+            return match frame::decode(self.window.from(offset, read_size)?, id, offset) {
                 Decoded::Frame { kind, synced_upto, payload, size } => {
                     let payload_size = payload.len();
                     self.frame(kind, synced_upto, payload_size, size)
@@ -115,15 +115,18 @@ impl<'f> Scanner<'f> {
                 Decoded::Zeros => self.zeros(),
                 Decoded::Torn { size: Some(size) } => {
                     if self.fits(offset, size) {
-                        wanted = size;
+                        read_size = size;
                         continue;
                     }
-                    self.bad(format!("a frame of {size} bytes passes the end of the file"), None)
+                    self.bad_region(
+                        format!("a frame of {size} bytes passes the end of the file"),
+                        None,
+                    )
                 }
                 Decoded::Torn { size: None } => {
-                    self.bad("the file ends inside a frame's header".to_owned(), None)
+                    self.bad_region("the file ends inside a frame's header".to_owned(), None)
                 }
-                Decoded::Damaged { detail, flipped } => self.bad(detail, flipped),
+                Decoded::Damaged { detail, flipped } => self.bad_region(detail, flipped),
             }
             .map(Some);
         }
@@ -141,29 +144,33 @@ impl<'f> Scanner<'f> {
         synced_upto: u64,
         payload_size: usize,
         size: usize,
-    ) -> Result<Item<'_>> {
+    ) -> Result<ScanItem<'_>> {
         let offset = self.offset;
         self.offset += size as u64;
         self.is_after_end = matches!(kind, FrameKind::Close | FrameKind::End);
         let bytes = self.window.from(offset, size)?;
         let payload = &bytes[FRAME_HEADER_SIZE..][..payload_size];
-        Ok(Item::Frame { offset, kind, synced_upto, payload, size: size as u64 })
+        Ok(ScanItem::Frame { offset, kind, synced_upto, payload, size: size as u64 })
     }
 
-    fn zeros(&mut self) -> Result<Item<'_>> {
+    fn zeros(&mut self) -> Result<ScanItem<'_>> {
         let end = self.window.end();
         match self.window.first_nonzero(self.offset, end)? {
             None => {
                 let offset = std::mem::replace(&mut self.offset, end);
-                Ok(Item::Zeros { offset, end })
+                Ok(ScanItem::Zeros { offset, end })
             }
-            Some(data) => self.bad(format!("zeros, and then data at {data:#x}"), None),
+            Some(data) => self.bad_region(format!("zeros, and then data at {data:#x}"), None),
         }
     }
 
     /// Finds the end of the bad region at the current offset, and checks whether one flipped bit
     /// explains it.
-    fn bad(&mut self, mut detail: String, flipped: Option<(usize, u8)>) -> Result<Item<'_>> {
+    fn bad_region(
+        &mut self,
+        mut detail: String,
+        flipped: Option<(usize, u8)>,
+    ) -> Result<ScanItem<'_>> {
         let offset = self.offset;
         let end = self.next_frame(offset)?;
         let content = self.measure(offset, end)?;
@@ -183,7 +190,7 @@ impl<'f> Scanner<'f> {
         }
         self.offset = end;
         self.is_after_end = false;
-        Ok(Item::Bad { offset, end, data_end: content.data_end, detail, flipped })
+        Ok(ScanItem::Bad { offset, end, data_end: content.data_end, detail, flipped })
     }
 
     /// Whether the sector that contains `at` is all zeros. Within a frame, this is treated as a

@@ -21,9 +21,9 @@ pub(crate) struct LogEnding {
 
 /// Whether the next WAL may continue a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogStanding {
+pub(crate) enum LogContinuity {
     /// The WAL is complete, and the next WAL continues it.
-    Whole,
+    Complete,
     /// This is the last WAL to replay, up to its valid end.
     Last,
     /// The WAL is incomplete, although the WAL at this index promises that it was fully synced.
@@ -34,17 +34,17 @@ pub(crate) enum LogStanding {
 impl LogEnding {
     /// Whether the WAL still has every record that was written to it, so that the next WAL may
     /// continue it.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         !self.is_broken && self.recorded_end.map_or(self.is_ended, |end| self.valid_end == end)
     }
 }
 
 /// Classifies the WAL at `index`. `logs` must be ordered oldest first.
-pub(crate) fn standing(logs: &[LogEnding], index: usize) -> LogStanding {
-    if logs[index].is_whole() {
-        return LogStanding::Whole;
+pub(crate) fn continuity(logs: &[LogEnding], index: usize) -> LogContinuity {
+    if logs[index].is_complete() {
+        return LogContinuity::Complete;
     }
     // Rule 4: a WAL must be complete once a later WAL promises that it was synced.
     let next = (index + 1..logs.len()).find(|next| logs[*next].promised > 0);
-    next.map_or(LogStanding::Last, LogStanding::Contradicted)
+    next.map_or(LogContinuity::Last, LogContinuity::Contradicted)
 }

@@ -41,7 +41,7 @@ impl MemoryFile {
     }
 
     /// Sets whether writes fail with a full disk from now on.
-    pub(super) fn fill_up(&self, full: bool) {
+    pub(super) fn set_disk_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }
 

@@ -75,17 +75,17 @@ impl<'f> FileWindow<'f> {
         }
         self.start = offset;
         let left = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let wanted = size.max(WINDOW_SIZE).min(left);
-        self.buffer.shrink_to(wanted.max(WINDOW_SIZE));
+        let target_size = size.max(WINDOW_SIZE).min(left);
+        self.buffer.shrink_to(target_size.max(WINDOW_SIZE));
         let kept = self.buffer.len();
-        if wanted > kept {
-            self.buffer.resize(wanted, 0);
+        if target_size > kept {
+            self.buffer.resize(target_size, 0);
             let read = self.file.read_at(&mut self.buffer[kept..], offset + kept as u64);
             // Even after an error: bytes that were not read must not appear as zeros.
             self.buffer.truncate(kept + *read.as_ref().unwrap_or(&0));
             // Rule 7: an I/O error while reading a WAL is not the end of the WAL.
             let read = read?;
-            if kept + read < wanted {
+            if kept + read < target_size {
                 // The file was truncated after its size was read.
                 self.end = offset + self.buffer.len() as u64;
             }

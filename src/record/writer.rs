@@ -65,24 +65,24 @@ impl Writer {
     /// `synced_upto` promises that all bytes of the file before it are on stable storage now; 0
     /// promises nothing.
     pub fn push(&mut self, kind: FrameKind, synced_upto: u64, payload: &[&[u8]]) -> u64 {
-        self.push_but(kind, synced_upto, payload, usize::MAX)
+        self.push_vectored(kind, synced_upto, payload, usize::MAX)
     }
 
     /// Like [`Writer::push`], but does not copy payload parts of `uncopied_min` bytes or more. The
     /// caller must pass those parts to [`Writer::write_with`].
     #[inline]
-    pub(crate) fn push_but(
+    pub(crate) fn push_vectored(
         &mut self,
         kind: FrameKind,
         synced_upto: u64,
         payload: &[&[u8]],
-        apart: usize,
+        uncopied_min: usize,
     ) -> u64 {
         let offset = self.end();
         debug_assert!(synced_upto <= self.written, "nothing is synced before it is written");
         let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
         frame::assemble(&mut self.buffer, &header, payload, |buffer, part| {
-            match part.len() < apart {
+            match part.len() < uncopied_min {
                 true => buffer.extend_from_slice(part),
                 false => self.gaps.push((buffer.len(), part.len())),
             }
@@ -139,7 +139,7 @@ impl Writer {
 
     /// Like [`Writer::write`], but also takes the payload parts that were not copied, in the order
     /// in which they were pushed.
-    pub(crate) fn write_with(&mut self, apart: &[&[u8]]) -> Result<()> {
+    pub(crate) fn write_with(&mut self, uncopied: &[&[u8]]) -> Result<()> {
         if let Some(failed) = &self.failed {
             return Err(Error::Poisoned(failed.clone()));
         }
@@ -148,7 +148,7 @@ impl Writer {
         }
         let written = match self.gaps.is_empty() {
             true => self.file.write_at(&self.buffer, self.written),
-            false => self.file.write_parts_at(&self.parts(apart), self.written),
+            false => self.file.write_parts_at(&self.parts(uncopied), self.written),
         };
         if let Err(error) = written {
             match vfs::is_refusal(&error) {
@@ -164,11 +164,11 @@ impl Writer {
     }
 
     #[cold]
-    fn parts<'a>(&'a self, apart: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    fn parts<'a>(&'a self, uncopied: &[&'a [u8]]) -> Vec<&'a [u8]> {
         let sizes = self.gaps.iter().map(|(_, size)| *size);
-        assert!(sizes.eq(apart.iter().map(|part| part.len())), "these were not left out");
+        assert!(sizes.eq(uncopied.iter().map(|part| part.len())), "these were not left out");
         let (mut parts, mut done) = (Vec::new(), 0);
-        for (&(at, _), part) in self.gaps.iter().zip(apart) {
+        for (&(at, _), part) in self.gaps.iter().zip(uncopied) {
             parts.extend([&self.buffer[std::mem::replace(&mut done, at)..at], part]);
         }
         parts.push(&self.buffer[done..]);
@@ -230,13 +230,13 @@ mod tests {
     fn a_full_disk_does_not_kill_the_writer() -> Result<()> {
         let file = Arc::new(MemoryFile::new(Vec::new()));
         let mut writer = Writer::new(file.clone(), ID, 0);
-        file.fill_up(true);
+        file.set_disk_full(true);
         for _ in 0..2 {
             writer.push(FrameKind::Batch, 0, &[b"refused"]);
             assert!(vfs::is_refusal(&writer.write().unwrap_err()));
             assert_eq!((writer.pending_size(), writer.end()), (0, 0));
         }
-        file.fill_up(false);
+        file.set_disk_full(false);
         assert_eq!(writer.push(FrameKind::Batch, 0, &[b"kept"]), 0);
         writer.write()?;
         assert_eq!(file.bytes().len(), 32);

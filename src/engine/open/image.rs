@@ -178,7 +178,7 @@ fn is_used_log(vfs: &dyn Vfs, path: &Path) -> Result<bool> {
 /// alone.
 pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Result<bool> {
     let file = vfs.open(path, Access::Read)?;
-    match record::readable(record::read_header(&*file, FileKind::Wal))? {
+    match record::none_if_damaged(record::read_header(&*file, FileKind::Wal))? {
         Some(header) if header.store == store => Ok(true),
         // Perhaps from an interrupted creation of this store, which used another id.
         Some(_) => record::is_blank(&*file),
@@ -254,7 +254,7 @@ fn load_state(
         })?;
         log.records_end = replay.records_end;
         // Rule 4: replay stops at the first hole.
-        gapless &= log.facts.ending().is_whole();
+        gapless &= log.facts.ending().is_complete();
         logs.push(log);
     }
     let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
@@ -422,7 +422,7 @@ fn check_unlisted_logs(
         let path = dir.join(name);
         // An active writer may have created and dropped this WAL since the manifest was read.
         let Some(file) = open_if_there(vfs, &path)? else { continue };
-        if let Some(header) = record::readable(record::read_header(&*file, FileKind::Wal))?
+        if let Some(header) = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?
             && header.store == store
             && record::has_frame(&*file, header.id)?
         {

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use crate::engine::stats::DroppedTail;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::Error;
-use crate::record::{self, Bad, LogEnding, LogScan, LogStanding};
+use crate::record::{self, BadRegion, LogContinuity, LogEnding, LogScan};
 use crate::types::FileNumber;
 
 /// The scan result and manifest data from which a WAL is validated.
@@ -67,15 +67,15 @@ pub(super) fn validate_logs(
         let by_manifest = promised.filter(|(number, _)| *number == log.number);
         let promised = log.scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto));
         check_promised(log, promised)?;
-        let continuity = record::standing(&endings, index);
-        if continuity == LogStanding::Whole {
+        let continuity = record::continuity(&endings, index);
+        if continuity == LogContinuity::Complete {
             continue;
         }
         check_flipped(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
             return Err(log.damage(log.scan.valid_end, "bytes after the end of a finished log"));
         }
-        if let LogStanding::Contradicted(next) = continuity {
+        if let LogContinuity::Contradicted(next) = continuity {
             let detail = format!(
                 "the log breaks off here, but log {} says that it was synced to its end",
                 logs[next].number
@@ -120,7 +120,7 @@ fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
     Err(log.damage(log.scan.valid_end, detail))
 }
 
-fn check_flipped(bad: Option<&Bad>, log: &LogFacts) -> Result<(), Error> {
+fn check_flipped(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
     // Rule 1: a crash tears and loses sectors, but does not flip bits.
     match bad.filter(|bad| bad.flipped.is_some()) {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),

@@ -15,7 +15,7 @@ use crate::format::header::FileKind;
 use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
-use crate::record::{self, Item, Scanner};
+use crate::record::{self, ScanItem, Scanner};
 use crate::table::Unwatched;
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::open_if_there;
@@ -110,13 +110,14 @@ impl StoreWriter {
         for (number, end) in older.chain([(current, Some(end))]) {
             let path = self.files.path(names::manifest(number));
             let Some(file) = open_if_there(&*self.files.vfs, &path)? else { continue };
-            let Some(header) = record::readable(record::read_header(&*file, FileKind::Manifest))?
+            let Some(header) =
+                record::none_if_damaged(record::read_header(&*file, FileKind::Manifest))?
             else {
                 continue;
             };
             let mut frames = Scanner::new(&*file, header.id, FIRST_FRAME, end)?;
             while let Some(item) = frames.next()? {
-                if let Item::Frame { payload, .. } = item
+                if let ScanItem::Frame { payload, .. } = item
                     && let Ok(edit) = Edit::decode(payload)
                 {
                     visit(&edit, payload);

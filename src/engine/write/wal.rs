@@ -233,7 +233,7 @@ impl Wal {
     /// bytes is not copied.
     pub(crate) fn push_batch(&mut self, first: SeqNo, batch: &[u8], zero_copy_size: usize) {
         let payload: [&[u8]; 2] = [&first.0.to_le_bytes(), batch];
-        self.writer.push_but(FrameKind::Batch, self.synced_upto, &payload, zero_copy_size);
+        self.writer.push_vectored(FrameKind::Batch, self.synced_upto, &payload, zero_copy_size);
     }
 
     /// Returns the size of the WAL record for a batch of `size` encoded bytes.

@@ -15,7 +15,7 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::store;
 use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::wal::{LogTotals, read_log};
-use crate::record::{self, LogStanding};
+use crate::record::{self, LogContinuity};
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
 
@@ -99,8 +99,8 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             last = last_in_it;
             before = format!("the operations up to log {}", log.log.number);
         }
-        let continuity = record::standing(&endings, index);
-        if continuity == LogStanding::Whole {
+        let continuity = record::continuity(&endings, index);
+        if continuity == LogContinuity::Complete {
             continue;
         }
         if log.totals.damaged > 0 {
@@ -111,7 +111,7 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
                 .map_or(last, |(first, ..)| SeqNo(first.0.saturating_sub(1)));
             continue;
         }
-        if let LogStanding::Contradicted(next) = continuity {
+        if let LogContinuity::Contradicted(next) = continuity {
             let what = "the log breaks off here".to_owned();
             let why =
                 format!("log {} promises that it was synced to its end", logs[next].log.number);

@@ -8,7 +8,7 @@ use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::format::named;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
-use crate::record::{Item, Scanner};
+use crate::record::{ScanItem, Scanner};
 use crate::types::FileId;
 use crate::vfs::File;
 
@@ -91,7 +91,7 @@ fn guess_id(file: &dyn File, kind: FileKind) -> Result<Option<FileId>> {
     let id = FileId(u64::from(mixed ^ mix(FileId(0), start)));
     let mut scanner = Scanner::new(file, id, start, None)?;
     Ok(match scanner.next()? {
-        Some(Item::Frame { kind: found, .. }) => {
+        Some(ScanItem::Frame { kind: found, .. }) => {
             ((found == FrameKind::Edit) == (kind == FileKind::Manifest)).then_some(id)
         }
         _ => None,

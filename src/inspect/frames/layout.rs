@@ -13,7 +13,7 @@ use crate::inspect::region::{
 };
 use crate::inspect::wal::LogRecord;
 use crate::inspect::{manifest, utc};
-use crate::record::{Item, Scanner};
+use crate::record::{ScanItem, Scanner};
 use crate::vfs::File;
 
 /// Visits the regions that cover a WAL or manifest, in file order.
@@ -51,7 +51,7 @@ pub fn regions_at(
         return Ok(found);
     }
     if let Some(id) = header.id
-        && let Some(Item::Frame { offset: at, size, kind, synced_upto, payload }) =
+        && let Some(ScanItem::Frame { offset: at, size, kind, synced_upto, payload }) =
             Scanner::new(file, id, offset, expect.end)?.next()?
         && at == offset
     {

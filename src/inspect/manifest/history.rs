@@ -24,7 +24,7 @@ use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::store::{self, number_of};
-use crate::record::{self, Item, Scanner};
+use crate::record::{self, ScanItem, Scanner};
 use crate::types::{FileNumber, Level, StoreId};
 use crate::vfs::{Access, File, Vfs, open_if_there};
 
@@ -224,7 +224,7 @@ fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) ->
     let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
     let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
     Ok(match scanner.next()? {
-        Some(Item::Frame { kind: FrameKind::Edit, payload, .. }) => read(payload),
+        Some(ScanItem::Frame { kind: FrameKind::Edit, payload, .. }) => read(payload),
         _ => None,
     })
 }

@@ -11,7 +11,7 @@ use crate::inspect::corrected_byte;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
-use crate::record::{self, LogEnding, LogStanding};
+use crate::record::{self, LogContinuity, LogEnding};
 use crate::types::SeqNo;
 
 /// A WAL, and the range of its operations that the repair replays.
@@ -83,7 +83,7 @@ pub(super) fn resolve_overlaps(parts: &mut [LogPart]) -> Result<()> {
         };
         endings[index] = totals.ending(&part.log.expect);
         part.is_contradicted =
-            matches!(record::standing(&endings, index), LogStanding::Contradicted(_));
+            matches!(record::continuity(&endings, index), LogContinuity::Contradicted(_));
         upto = totals.first_seqno.into_iter().chain(upto).min();
     }
     Ok(())

@@ -113,7 +113,7 @@ impl TrustedLogs {
             let log = StoreLog { number: log.number, file, expect, is_live: true };
             self.runs.push(LoggedRun { log, first, last });
         }
-        Ok(!is_broken && totals.ending(&log.expect).is_whole())
+        Ok(!is_broken && totals.ending(&log.expect).is_complete())
     }
 }
 

@@ -21,7 +21,7 @@ use crate::inspect::frames::FrameReport;
 use crate::inspect::store::name_of;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
-use crate::record::{Item, Scanner};
+use crate::record::{ScanItem, Scanner};
 use crate::types::{FileId, SeqNo, ValueKind};
 use crate::vfs::File;
 
@@ -189,7 +189,7 @@ impl Logs {
             read => read?,
         };
         let later_dead =
-            dead.or((!totals.ending(expect).is_whole()).then_some(DeadReason::BehindTail));
+            dead.or((!totals.ending(expect).is_complete()).then_some(DeadReason::BehindTail));
         let (offset, mut unused) = unused;
         if let (Some(id), true) = (id, expect.end == Some(offset)) {
             let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedLog };
@@ -215,14 +215,16 @@ impl Logs {
         let mut scanner = Scanner::new(file, id, offset, None)?;
         while let Some(item) = scanner.next()? {
             match item {
-                Item::Frame { offset, kind, payload, size, .. } => {
+                ScanItem::Frame { offset, kind, payload, size, .. } => {
                     discarded += size;
                     if let (FrameKind::Batch, Ok(payload)) = (kind, BatchPayload::decode(payload)) {
                         self.ops(&LogRecord::Batch(payload, 0), (offset, size), place);
                     }
                 }
-                Item::Bad { offset, data_end, .. } => discarded += data_end.saturating_sub(offset),
-                Item::Zeros { .. } => {}
+                ScanItem::Bad { offset, data_end, .. } => {
+                    discarded += data_end.saturating_sub(offset)
+                }
+                ScanItem::Zeros { .. } => {}
             }
         }
         Ok(discarded)

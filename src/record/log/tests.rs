@@ -159,7 +159,7 @@ fn every_flipped_bit_of_a_log_is_noticed() {
 /// mistaken for a flipped bit. Only a truncation between two frames shows no bad region, and even
 /// then the WAL is not reported as closed.
 #[test]
-fn every_cut_of_a_log_keeps_the_frames_before_it() {
+fn a_truncated_log_keeps_its_complete_frames() {
     let log = mixed();
     let bytes = log.bytes();
     let (_, frames) = try_scan(&bytes, None).unwrap();
@@ -225,7 +225,7 @@ fn one_bad_byte_costs_one_record_of_three_thousand() {
             let mut scanner = Scanner::new(&file, ID, HEADER_SIZE as u64, None).unwrap();
             let mut found = 0;
             while let Some(item) = scanner.next().unwrap() {
-                found += u64::from(matches!(item, Item::Frame { .. }));
+                found += u64::from(matches!(item, ScanItem::Frame { .. }));
             }
             assert_eq!(found, 2999);
         }
@@ -288,7 +288,7 @@ fn a_rotated_log_ends_with_an_end_frame() {
 /// An intact frame whose payload contradicts its offset or has the wrong size is corruption, even
 /// after a bad region, because no crash can produce it.
 #[test]
-fn intact_frames_that_lie_are_damage() {
+fn intact_frames_with_invalid_payloads_are_corruption() {
     let cases: [(FrameKind, Vec<u8>); 5] = [
         (FrameKind::Mark, vec![0; 15]),
         (FrameKind::End, EndPayload { log_end: 63 }.encode().to_vec()),
@@ -316,7 +316,7 @@ fn intact_frames_that_lie_are_damage() {
 /// Promises are collected from frames before, between and after bad regions. The promise about the
 /// newest manifest wins, even if its offset is smaller.
 #[test]
-fn promises_behind_bad_places_count() {
+fn promises_after_bad_regions_are_collected() {
     let mut log = Log::new();
     let first = log.push(FrameKind::Batch, 0, b"to be destroyed");
     log.push(FrameKind::Mark, first, &MARK.encode());
@@ -441,7 +441,7 @@ fn an_error_is_not_the_end_of_a_log() {
     assert!(matches!(scanner.next(), Err(Error::Io { .. })));
     assert!(matches!(read_header(&file, FileKind::Wal), Err(Error::Io { .. })));
     file.fail(false);
-    assert!(matches!(scanner.next(), Ok(Some(Item::Frame { offset: 64, .. }))));
+    assert!(matches!(scanner.next(), Ok(Some(ScanItem::Frame { offset: 64, .. }))));
 }
 
 /// Each kind of invalid WAL header produces its own error.
@@ -465,7 +465,7 @@ fn headers_give_the_error_that_says_what_to_do() {
 /// window's end in aligned steps, and scans it in three states: intact after a bad region, with one
 /// flipped bit, and with two flipped bits.
 #[test]
-fn where_a_window_ends_does_not_show() {
+fn the_window_boundary_does_not_affect_the_scan() {
     let window_end = HEADER_SIZE + crate::record::window::WINDOW_SIZE;
     for start in (window_end - 136..window_end + 8).step_by(FRAME_ALIGN) {
         let mut log = Log::new();

@@ -78,7 +78,7 @@ impl FeedDir {
     fn open(&self, number: FileNumber, path: &Path, kind: FileKind) -> Result<FrameTail> {
         let mut tail = FrameTail { number, offset: FIRST_FRAME, ..FrameTail::default() };
         if let Some(file) = open_if_there(self.vfs(), path)?
-            && let Some(header) = record::readable(record::read_header(&*file, kind))?
+            && let Some(header) = record::none_if_damaged(record::read_header(&*file, kind))?
             && header.store == self.files.store
         {
             (tail.file, tail.id) = (Some(file), header.id);

@@ -106,7 +106,7 @@ impl LoadedStore {
             if (log.meta.id, log.facts.recorded_end) != (now.meta.id, now.end) {
                 return Ok(None);
             }
-            if log.facts.ending().is_whole() {
+            if log.facts.ending().is_complete() {
                 continue;
             }
             let (writer, last_seqno) = (&mut self.memtable_writer, &mut self.last_seqno);
