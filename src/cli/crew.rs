@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::cli::waiting;
 use crate::cluster::ClusterStatus;
-use crate::runtime::processes::{ChildProcess, ProcessOrder};
+use crate::runtime::processes::{ChildProcess, ProcessSignal};
 use crate::server::{Answer, Caller};
 
 /// The state of a server's process.
@@ -183,21 +183,21 @@ impl LocalCluster {
         }
     }
 
-    pub(crate) fn send_signal(&self, number: u64, signal: ProcessOrder) {
+    pub(crate) fn send_signal(&self, number: u64, signal: ProcessSignal) {
         let member = &self.members[number as usize];
         let process = member.process.lock();
         let Some(process) = &*process else { return };
-        process.tell(signal);
+        process.signal(signal);
         match signal {
-            ProcessOrder::Pause => *member.condition.lock() = ServerCondition::Paused,
-            ProcessOrder::Continue => *member.condition.lock() = ServerCondition::Up,
-            ProcessOrder::End => {}
+            ProcessSignal::Pause => *member.condition.lock() = ServerCondition::Paused,
+            ProcessSignal::Continue => *member.condition.lock() = ServerCondition::Up,
+            ProcessSignal::End => {}
         }
     }
 
     /// Shuts a server down gracefully, and waits for it to exit.
     pub(crate) fn shut_down(&self, number: u64) -> io::Result<()> {
-        self.send_signal(number, ProcessOrder::End);
+        self.send_signal(number, ProcessSignal::End);
         let process = self.members[number as usize].process.lock().take();
         let Some(mut process) = process else { return Ok(()) };
         let status = process.wait()?;

@@ -9,7 +9,7 @@ const MAPPED_MIN: libc::c_int = 1 << 20;
 /// Otherwise glibc raises its mmap threshold when the first large buffer is freed. From then on it
 /// keeps freed buffers of that size, up to 32 MiB, in each thread's heap. A server that once
 /// handled many large values would keep hundreds of megabytes forever.
-pub(crate) fn give_back() {
+pub(crate) fn pin_mmap_threshold() {
     // SAFETY: `mallopt` takes only two integers. A C library that does not support the option
     // changes nothing.
     unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_MIN) };
@@ -27,7 +27,7 @@ mod tests {
     fn freed_memory_goes_back() {
         child::run_ok(|_| {
             let resident = || rss_bytes().expect("its memory");
-            give_back();
+            pin_mmap_threshold();
             drop(vec![1_u8; 8 << 20]); // would make glibc keep later buffers
             let all: Vec<_> = (0..20).map(|_| (vec![1_u8; 8 << 20], vec![1_u8; 100])).collect();
             assert!(resident() > 160 << 20);

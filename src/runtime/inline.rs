@@ -102,7 +102,7 @@ impl Runtime for InlineRuntime {
             name: name.to_owned(),
             ticks: Arc::clone(&self.inner.ticks),
             state: Mutex::new(state),
-            rest: Condvar::new(),
+            step_finished: Condvar::new(),
         });
         let mut workers = self.inner.workers.lock();
         workers.retain(|worker| worker.strong_count() > 0);
@@ -122,7 +122,7 @@ struct InlineWorkerCore {
     ticks: Arc<AtomicU64>,
     state: Mutex<InlineState>,
     /// Signalled when `running` becomes `None`.
-    rest: Condvar,
+    step_finished: Condvar,
 }
 
 struct InlineState {
@@ -174,7 +174,7 @@ impl InlineWorkerCore {
         while let Some(thread) = state.running
             && thread != thread::current().id()
         {
-            self.rest.wait(&mut state);
+            self.step_finished.wait(&mut state);
         }
         // Drop the closure after releasing the lock, because dropping its captures may call back
         // into this worker.
@@ -219,7 +219,7 @@ impl Drop for Running<'_> {
         state.step = self.step.take();
         state.running = None;
         drop(state);
-        self.core.rest.notify_all();
+        self.core.step_finished.notify_all();
     }
 }
 

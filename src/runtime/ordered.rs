@@ -19,7 +19,7 @@ const QUEUES_MAX: usize = 16;
 pub struct Stopped;
 
 /// The callback that a task passes its results to.
-pub type Give<'g, T> = dyn FnMut(T) -> Result<(), Stopped> + 'g;
+pub type ResultSink<'g, T> = dyn FnMut(T) -> Result<(), Stopped> + 'g;
 
 /// Calls `work` for each index below `count`, on up to `threads` threads. Passes every result to
 /// `take` on the calling thread: first the results for index 0, then those for index 1, and so on.
@@ -29,7 +29,7 @@ pub type Give<'g, T> = dyn FnMut(T) -> Result<(), Stopped> + 'g;
 pub fn in_order<T: Send, E>(
     threads: usize,
     count: usize,
-    work: &(dyn Fn(usize, &mut Give<'_, T>) + Sync),
+    work: &(dyn Fn(usize, &mut ResultSink<'_, T>) + Sync),
     take: &mut dyn FnMut(T) -> Result<(), E>,
 ) -> Result<(), E> {
     if threads <= 1 || count <= 1 {
@@ -85,7 +85,7 @@ fn claim<T>(claims: &Mutex<Claims<T>>) -> Option<(usize, SyncSender<T>)> {
 
 fn one_by_one<T, E>(
     count: usize,
-    work: &(dyn Fn(usize, &mut Give<'_, T>) + Sync),
+    work: &(dyn Fn(usize, &mut ResultSink<'_, T>) + Sync),
     take: &mut dyn FnMut(T) -> Result<(), E>,
 ) -> Result<(), E> {
     for index in 0..count {
@@ -103,6 +103,10 @@ fn one_by_one<T, E>(
     Ok(())
 }
 
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::ResultSink as Give;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,9 +116,9 @@ mod tests {
     fn results_come_in_the_order_of_the_work() {
         for threads in [1, 2, 5] {
             let mut seen = Vec::new();
-            let work = |index: usize, give: &mut Give<'_, (usize, usize)>| {
+            let work = |index: usize, emit: &mut ResultSink<'_, (usize, usize)>| {
                 for n in 0..1000 / (index + 1) {
-                    give((index, n)).expect("all are wanted");
+                    emit((index, n)).expect("all are wanted");
                 }
             };
             in_order(threads, 40, &work, &mut |result| {
@@ -122,10 +126,10 @@ mod tests {
                 Ok::<(), ()>(())
             })
             .expect("nothing fails");
-            let due: Vec<_> = (0..40)
+            let expected: Vec<_> = (0..40)
                 .flat_map(|index| (0..1000 / (index + 1)).map(move |n| (index, n)))
                 .collect();
-            assert_eq!(seen, due, "{threads} threads");
+            assert_eq!(seen, expected, "{threads} threads");
         }
     }
 
@@ -133,7 +137,8 @@ mod tests {
     #[test]
     fn an_error_of_the_caller_ends_all_work() {
         for threads in [1, 2, 5] {
-            let work = |index: usize, give: &mut Give<'_, usize>| while give(index).is_ok() {};
+            let work =
+                |index: usize, emit: &mut ResultSink<'_, usize>| while emit(index).is_ok() {};
             let mut left = 500;
             let ended = in_order(threads, 9, &work, &mut |_| {
                 left -= 1;

@@ -17,7 +17,7 @@ use super::trace;
 
 /// A signal to a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProcessOrder {
+pub enum ProcessSignal {
     /// Pauses the process (SIGSTOP). For a child process, the call returns only when it has
     /// stopped.
     Pause,
@@ -28,15 +28,15 @@ pub enum ProcessOrder {
 }
 
 /// Sends a signal to a process. Does nothing if the process has exited.
-pub fn tell_process(id: u32, order: ProcessOrder) {
+pub fn signal_process(id: u32, order: ProcessSignal) {
     let signal = match order {
-        ProcessOrder::Pause => Signal::STOP,
-        ProcessOrder::Continue => Signal::CONT,
-        ProcessOrder::End => Signal::TERM,
+        ProcessSignal::Pause => Signal::STOP,
+        ProcessSignal::Continue => Signal::CONT,
+        ProcessSignal::End => Signal::TERM,
     };
     let Some(process) = i32::try_from(id).ok().and_then(Pid::from_raw) else { return };
     // This fails if the process has exited.
-    if kill_process(process, signal).is_ok() && order == ProcessOrder::Pause {
+    if kill_process(process, signal).is_ok() && order == ProcessSignal::Pause {
         // Wait until all its threads have stopped. Not possible for processes that are not children.
         let _ = waitid(WaitId::Pid(process), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT);
     }
@@ -82,8 +82,8 @@ impl ChildProcess {
     }
 
     /// Sends a signal to the child.
-    pub fn tell(&self, order: ProcessOrder) {
-        tell_process(self.child.id(), order);
+    pub fn signal(&self, order: ProcessSignal) {
+        signal_process(self.child.id(), order);
     }
 
     /// Closes the child's standard input, and waits until the child has exited.
@@ -192,7 +192,7 @@ impl Supervisor {
         mut meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
         command.process_group(0);
-        let (tell, started) = mpsc::channel();
+        let (pid_sender, started) = mpsc::channel();
         let follow = move || {
             #[cfg(target_os = "linux")]
             if self.is_tracing {
@@ -200,7 +200,7 @@ impl Supervisor {
             }
             let child = command.spawn()?;
             let root = Pid::from_child(&child);
-            tell.send(root).map_err(io::Error::other)?;
+            pid_sender.send(root).map_err(io::Error::other)?;
             #[cfg(target_os = "linux")]
             if self.is_tracing {
                 return trace::follow(root, at_call);
@@ -231,4 +231,16 @@ impl Supervisor {
 /// Kills a process group. Returns whether the group had any member.
 fn kill_group(leader: Pid) -> bool {
     kill_process_group(leader, Signal::KILL).is_ok()
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{ProcessSignal as ProcessOrder, signal_process as tell_process};
+
+#[doc(hidden)]
+impl ChildProcess {
+    #[deprecated(note = "renamed to `signal`")]
+    pub fn tell(&self, order: ProcessSignal) {
+        self.signal(order)
+    }
 }

@@ -14,7 +14,7 @@ const BACKLOG: i32 = 1024;
 ///
 /// # Errors
 /// Any error from the operating system.
-pub fn widen(listener: &impl AsFd) -> std::io::Result<()> {
+pub fn raise_backlog(listener: &impl AsFd) -> std::io::Result<()> {
     Ok(listen(listener, BACKLOG)?)
 }
 
@@ -29,3 +29,7 @@ pub fn keep_alive(socket: &impl AsFd, idle: Duration) {
         let _ = sockopt::set_tcp_keepcnt(socket, 3);
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::raise_backlog as widen;

@@ -15,9 +15,9 @@ pub fn is_ready(input: &impl AsFd) -> bool {
 }
 
 /// Like [`is_ready`], but waits up to `timeout`. If a signal interrupts the wait, returns true.
-pub(crate) fn is_ready_within(input: &impl AsFd, longest: Duration) -> bool {
+pub(crate) fn is_ready_within(input: &impl AsFd, timeout: Duration) -> bool {
     let mut polled = [PollFd::new(input, PollFlags::IN)];
-    poll(&mut polled, Some(&longest.try_into().unwrap_or_default())) != Ok(0)
+    poll(&mut polled, Some(&timeout.try_into().unwrap_or_default())) != Ok(0)
 }
 
 /// Whether the reading end of this pipe or terminal has been closed.
@@ -34,15 +34,19 @@ pub fn is_deserted(output: &impl AsFd) -> bool {
 ///
 /// # Errors
 /// Any error from the operating system.
-pub fn impatient_pipe() -> io::Result<(PipeReader, PipeWriter)> {
+pub fn nonblocking_pipe() -> io::Result<(PipeReader, PipeWriter)> {
     let (reader, writer) = io::pipe()?;
     rustix::io::ioctl_fionbio(&reader, true)?;
     Ok((reader, writer))
 }
 
 /// Waits until one of the streams is readable, a signal arrives, or `timeout` has passed.
-pub fn await_any(inputs: &[impl AsFd], longest: Duration) {
+pub fn await_any(inputs: &[impl AsFd], timeout: Duration) {
     let mut polled: Vec<_> = inputs.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
     // The result is not needed, because the caller checks the streams afterwards.
-    let _ = poll(&mut polled, Some(&longest.try_into().unwrap_or_default()));
+    let _ = poll(&mut polled, Some(&timeout.try_into().unwrap_or_default()));
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::nonblocking_pipe as impatient_pipe;

@@ -180,15 +180,15 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
     let shared = Arc::new(WorkerShared::default());
     // A failed spawn drops its closure, so keep the step function in a shared slot from which the
     // fallback can take it.
-    let parcel = Arc::new(Mutex::new(Some(step)));
-    let (worker, step) = (Arc::clone(&shared), Arc::clone(&parcel));
+    let slot = Arc::new(Mutex::new(Some(step)));
+    let (worker, step) = (Arc::clone(&shared), Arc::clone(&slot));
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Declared first, so dropped last: the step function must be dropped before the thread
         // reports its exit.
-        let _rest = AtRest(&worker);
+        let _exit_guard = ExitGuard(&worker);
         #[cfg(target_os = "linux")]
         if priority == Priority::Patient {
-            turns::give_way();
+            turns::lengthen_time_slice();
         }
         let step = step.lock().take();
         if let Some(step) = step {
@@ -203,7 +203,7 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
             join: Mutex::new(Some(join)),
         }),
         Err(_) => {
-            let step = parcel.lock().take().unwrap_or_else(|| Box::new(|| Step::Idle));
+            let step = slot.lock().take().unwrap_or_else(|| Box::new(|| Step::Idle));
             InlineRuntime::new(0).spawn(name, priority, step)
         }
     }
@@ -221,7 +221,7 @@ struct WorkerShared {
 struct WakeState {
     woken: bool,
     stopping: bool,
-    at_rest: bool,
+    has_exited: bool,
 }
 
 impl WorkerShared {
@@ -232,10 +232,10 @@ impl WorkerShared {
 
     /// Waits for a wake, for at most `timeout_us` microseconds if given. Returns `false` if the
     /// worker must stop.
-    fn wait_for_work(&self, again: Option<u64>) -> bool {
+    fn wait_for_work(&self, timeout_us: Option<u64>) -> bool {
         let mut state = self.state.lock();
         while !state.woken && !state.stopping {
-            let Some(us) = again else {
+            let Some(us) = timeout_us else {
                 self.changed.wait(&mut state);
                 continue;
             };
@@ -255,13 +255,13 @@ impl WorkerShared {
 
 /// The main loop of a worker's thread.
 fn run(shared: &WorkerShared, mut step: StepFn) {
-    let mut again = None;
-    while shared.wait_for_work(again) {
+    let mut timeout_us = None;
+    while shared.wait_for_work(timeout_us) {
         let mut done = step();
         while done == Step::Worked && !shared.is_stopping() {
             done = step();
         }
-        again = match done {
+        timeout_us = match done {
             Step::After(us) => Some(us),
             Step::Worked | Step::Idle => None,
         };
@@ -269,11 +269,11 @@ fn run(shared: &WorkerShared, mut step: StepFn) {
 }
 
 /// Reports the end of the thread, even after a panic.
-struct AtRest<'a>(&'a WorkerShared);
+struct ExitGuard<'a>(&'a WorkerShared);
 
-impl Drop for AtRest<'_> {
+impl Drop for ExitGuard<'_> {
     fn drop(&mut self) {
-        self.0.set(|state| state.at_rest = true);
+        self.0.set(|state| state.has_exited = true);
     }
 }
 
@@ -307,7 +307,7 @@ impl Worker for ThreadWorker {
             return;
         }
         let mut state = self.shared.state.lock();
-        while !state.at_rest {
+        while !state.has_exited {
             self.shared.changed.wait(&mut state);
         }
         drop(state);
@@ -332,7 +332,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     /// After each wake, the worker runs three working steps and one idle step, then nothing until
     /// the next wake.
@@ -354,7 +354,7 @@ mod tests {
         for round in 0..2 {
             worker.wake();
             for step in 1..=4 {
-                let (count, name) = receive.recv_timeout(PATIENCE).expect("a step");
+                let (count, name) = receive.recv_timeout(TIMEOUT).expect("a step");
                 assert_eq!((count, name.as_deref()), (round * 4 + step, Some("steps")));
             }
             assert!(receive.recv_timeout(Duration::from_millis(20)).is_err());
@@ -383,7 +383,7 @@ mod tests {
         assert!(itself.set(Arc::clone(&worker)).is_ok());
         worker.wake();
         for expected in [3, 2, 1] {
-            assert_eq!(receive.recv_timeout(PATIENCE), Ok(expected));
+            assert_eq!(receive.recv_timeout(TIMEOUT), Ok(expected));
         }
         worker.stop();
     }
@@ -404,7 +404,7 @@ mod tests {
             })
         });
         worker.wake();
-        receive.recv_timeout(PATIENCE).expect("a step began");
+        receive.recv_timeout(TIMEOUT).expect("a step began");
         worker.stop();
         let finished = count.load(Ordering::SeqCst);
         assert!(finished >= 1);
@@ -427,8 +427,8 @@ mod tests {
         };
         let worker = runtime.spawn("again", Priority::Normal, Box::new(step));
         worker.wake();
-        let first = receive.recv_timeout(PATIENCE).expect("a step");
-        let second = receive.recv_timeout(PATIENCE).expect("another step");
+        let first = receive.recv_timeout(TIMEOUT).expect("a step");
+        let second = receive.recv_timeout(TIMEOUT).expect("another step");
         assert!(second - first >= 20_000, "{first} and {second} us");
         assert!(receive.recv_timeout(Duration::from_millis(50)).is_err(), "idle is idle");
     }
@@ -449,13 +449,13 @@ mod tests {
             drop(worker);
             send.send(())
         });
-        assert_eq!(receive.recv_timeout(PATIENCE), Ok(()));
+        assert_eq!(receive.recv_timeout(TIMEOUT), Ok(()));
         assert!(stopping.is_ok());
     }
 
     /// The step stops its own worker. This would deadlock if `stop` waited for the step.
     #[test]
-    fn stopping_from_within_a_step_only_asks() {
+    fn stopping_from_within_a_step_does_not_block() {
         let (send, receive) = mpsc::channel();
         let itself: Arc<OnceLock<Arc<dyn Worker>>> = Arc::default();
         let worker = ThreadRuntime::default().spawn("own end", Priority::Normal, {
@@ -468,8 +468,8 @@ mod tests {
         });
         assert!(itself.set(Arc::clone(&worker)).is_ok());
         worker.wake();
-        assert_eq!(receive.recv_timeout(PATIENCE), Ok(()));
-        assert_eq!(receive.recv_timeout(PATIENCE), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(receive.recv_timeout(TIMEOUT), Ok(()));
+        assert_eq!(receive.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
         worker.stop();
     }
 

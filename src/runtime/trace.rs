@@ -24,7 +24,7 @@ const GET_CALL: c_long = 0x420e;
 
 /// How a system call identifies its file.
 #[derive(Clone, Copy)]
-enum Naming {
+enum FileArgument {
     /// The argument with this index is a descriptor.
     Descriptor(usize),
     /// The first argument is a path.
@@ -39,38 +39,38 @@ enum Naming {
 /// The system calls that change a file or a directory, or send output. Killing a process at any
 /// other call leaves the same state as killing it at the next of these calls, unless the process
 /// writes to a mapped file.
-const CALLS: &[(c_long, &str, Naming)] = &[
-    (libc::SYS_write, "write", Naming::Descriptor(0)),
-    (libc::SYS_writev, "writev", Naming::Descriptor(0)),
-    (libc::SYS_pwrite64, "pwrite64", Naming::Descriptor(0)),
-    (libc::SYS_pwritev, "pwritev", Naming::Descriptor(0)),
-    (libc::SYS_pwritev2, "pwritev2", Naming::Descriptor(0)),
-    (libc::SYS_sendto, "sendto", Naming::Descriptor(0)),
-    (libc::SYS_sendmsg, "sendmsg", Naming::Descriptor(0)),
-    (libc::SYS_fsync, "fsync", Naming::Descriptor(0)),
-    (libc::SYS_fdatasync, "fdatasync", Naming::Descriptor(0)),
-    (libc::SYS_fallocate, "fallocate", Naming::Descriptor(0)),
-    (libc::SYS_ftruncate, "ftruncate", Naming::Descriptor(0)),
-    (libc::SYS_copy_file_range, "copy_file_range", Naming::Descriptor(2)),
-    (libc::SYS_msync, "msync", Naming::Nothing),
-    (libc::SYS_io_uring_enter, "io_uring_enter", Naming::Nothing),
-    (libc::SYS_openat, "openat", Naming::PathAt),
-    (libc::SYS_mkdirat, "mkdirat", Naming::PathAt),
-    (libc::SYS_linkat, "linkat", Naming::PathAt),
-    (libc::SYS_unlinkat, "unlinkat", Naming::PathAt),
-    (libc::SYS_renameat2, "renameat2", Naming::PathAt),
+const CALLS: &[(c_long, &str, FileArgument)] = &[
+    (libc::SYS_write, "write", FileArgument::Descriptor(0)),
+    (libc::SYS_writev, "writev", FileArgument::Descriptor(0)),
+    (libc::SYS_pwrite64, "pwrite64", FileArgument::Descriptor(0)),
+    (libc::SYS_pwritev, "pwritev", FileArgument::Descriptor(0)),
+    (libc::SYS_pwritev2, "pwritev2", FileArgument::Descriptor(0)),
+    (libc::SYS_sendto, "sendto", FileArgument::Descriptor(0)),
+    (libc::SYS_sendmsg, "sendmsg", FileArgument::Descriptor(0)),
+    (libc::SYS_fsync, "fsync", FileArgument::Descriptor(0)),
+    (libc::SYS_fdatasync, "fdatasync", FileArgument::Descriptor(0)),
+    (libc::SYS_fallocate, "fallocate", FileArgument::Descriptor(0)),
+    (libc::SYS_ftruncate, "ftruncate", FileArgument::Descriptor(0)),
+    (libc::SYS_copy_file_range, "copy_file_range", FileArgument::Descriptor(2)),
+    (libc::SYS_msync, "msync", FileArgument::Nothing),
+    (libc::SYS_io_uring_enter, "io_uring_enter", FileArgument::Nothing),
+    (libc::SYS_openat, "openat", FileArgument::PathAt),
+    (libc::SYS_mkdirat, "mkdirat", FileArgument::PathAt),
+    (libc::SYS_linkat, "linkat", FileArgument::PathAt),
+    (libc::SYS_unlinkat, "unlinkat", FileArgument::PathAt),
+    (libc::SYS_renameat2, "renameat2", FileArgument::PathAt),
     #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
-    (libc::SYS_renameat, "renameat", Naming::PathAt),
+    (libc::SYS_renameat, "renameat", FileArgument::PathAt),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_open, "open", Naming::Path),
+    (libc::SYS_open, "open", FileArgument::Path),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_mkdir, "mkdir", Naming::Path),
+    (libc::SYS_mkdir, "mkdir", FileArgument::Path),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_link, "link", Naming::Path),
+    (libc::SYS_link, "link", FileArgument::Path),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_unlink, "unlink", Naming::Path),
+    (libc::SYS_unlink, "unlink", FileArgument::Path),
     #[cfg(target_arch = "x86_64")]
-    (libc::SYS_rename, "rename", Naming::Path),
+    (libc::SYS_rename, "rename", FileArgument::Path),
 ];
 
 /// The names of the calls that [`follow`] reports.
@@ -92,7 +92,7 @@ pub(super) fn prepare(command: &mut Command) {
 /// call. It is also called with `None` after every system call.
 pub(super) fn follow(
     root: Pid,
-    mut goes_on: impl FnMut(Option<SystemCall>) -> bool,
+    mut should_continue: impl FnMut(Option<SystemCall>) -> bool,
 ) -> io::Result<ExitStatus> {
     const OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
         | libc::PTRACE_O_TRACEFORK
@@ -119,12 +119,12 @@ pub(super) fn follow(
             // A thread's first stop is caused by the tracing itself. The thread's descendants
             // inherit the options.
             Some(_) if threads.insert(id) => {
-                drop(order(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS))
+                drop(request_with_int(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS))
             }
             Some(stop) if stop == libc::SIGTRAP | 0x80 => match call_of(id) {
                 CallStop::Other => {}
-                CallStop::Before(call) => is_over = is_over || !goes_on(Some(call)),
-                CallStop::After => is_over = is_over || !goes_on(None),
+                CallStop::Before(call) => is_over = is_over || !should_continue(Some(call)),
+                CallStop::After => is_over = is_over || !should_continue(None),
             },
             Some(_) if status.as_raw() >> 16 == libc::PTRACE_EVENT_EXEC => {
                 // A thread that calls `exec` takes over its process's id, and its own id disappears
@@ -141,7 +141,7 @@ pub(super) fn follow(
             (false, true) => threads.iter().for_each(|id| kill(*id)),
             _ if !status.stopped() => {}
             (true, _) => kill(id),
-            (false, false) => drop(order(libc::PTRACE_SYSCALL as c_long, id, signal)),
+            (false, false) => drop(request_with_int(libc::PTRACE_SYSCALL as c_long, id, signal)),
         }
     }
 }
@@ -197,13 +197,14 @@ fn call_of(thread: i32) -> CallStop {
     let mut info = Info::default();
     // SAFETY: the kernel writes at most the given number of bytes to `info`, and any bytes are a
     // valid `Info`.
-    let asked = unsafe {
+    let result = unsafe {
         request(GET_CALL, thread, size_of::<Info>(), (&raw mut info).expose_provenance())
     };
-    if asked.is_err() || info.stage != 1 {
+    if result.is_err() || info.stage != 1 {
         return CallStop::After;
     }
-    let Some((_, name, naming)) = CALLS.iter().find(|call| call.0 as u64 == info.number) else {
+    let Some((_, name, file_argument)) = CALLS.iter().find(|call| call.0 as u64 == info.number)
+    else {
         return CallStop::Other;
     };
     let changes = |flags: u64| flags as c_int & (libc::O_CREAT | libc::O_TRUNC) != 0;
@@ -213,14 +214,14 @@ fn call_of(thread: i32) -> CallStop {
     }
     let target =
         |descriptor: u64| fs::read_link(format!("/proc/{thread}/fd/{}", descriptor as c_int)).ok();
-    let file = match naming {
-        Naming::Descriptor(index) => target(info.arguments[*index]),
+    let file = match file_argument {
+        FileArgument::Descriptor(index) => target(info.arguments[*index]),
         #[cfg(target_arch = "x86_64")]
-        Naming::Path => path_at(thread, first),
-        Naming::PathAt => {
+        FileArgument::Path => path_at(thread, first),
+        FileArgument::PathAt => {
             path_at(thread, second).map(|path| target(first).unwrap_or_default().join(path))
         }
-        Naming::Nothing => None,
+        FileArgument::Nothing => None,
     };
     // Ignore writes to `/dev/null` and to event descriptors, which threads use to wake each other.
     let is_idle = |file: &str| file == "/dev/null" || file.starts_with("anon_inode:[event");
@@ -238,7 +239,7 @@ fn path_at(thread: i32, address: u64) -> Option<PathBuf> {
 }
 
 /// Makes a `ptrace` request whose data argument is an integer.
-fn order(what: c_long, thread: i32, data: c_int) -> io::Result<()> {
+fn request_with_int(what: c_long, thread: i32, data: c_int) -> io::Result<()> {
     // SAFETY: this function is only called with requests that take no pointer.
     unsafe { request(what, thread, 0, data as usize) }
 }

@@ -6,7 +6,7 @@ use std::mem;
 use libc::{SYS_sched_getattr, SYS_sched_setattr, c_uint, sched_attr, syscall};
 
 /// The longest time slice that the kernel allows.
-const TURN_NS: u64 = 100_000_000;
+const TIME_SLICE_NS: u64 = 100_000_000;
 
 /// Lets threads that wake up preempt the calling thread, which still gets its share of the
 /// processor.
@@ -17,7 +17,7 @@ const TURN_NS: u64 = 100_000_000;
 /// have the same effect, but such a thread starves next to busy threads, even while it holds locks,
 /// and only privileged threads can leave that policy. On an older kernel, or if the call is
 /// refused, nothing changes.
-pub(super) fn give_way() {
+pub(super) fn lengthen_time_slice() {
     let size = mem::size_of::<sched_attr>() as c_uint;
     // SAFETY: a `sched_attr` is plain numbers, for which zeros are valid.
     let mut attributes: sched_attr = unsafe { mem::zeroed() };
@@ -27,7 +27,7 @@ pub(super) fn give_way() {
     if got != 0 {
         return;
     }
-    attributes.sched_runtime = TURN_NS;
+    attributes.sched_runtime = TIME_SLICE_NS;
     // SAFETY: the kernel reads as many bytes as the `size` field of `attributes` states, which is
     // at most its real size.
     unsafe { syscall(SYS_sched_setattr, 0, &raw const attributes, 0) };
@@ -42,7 +42,7 @@ mod tests {
     /// Reads the settings back from the kernel. Before Linux 6.12, the kernel does not store the
     /// time slice.
     #[test]
-    fn turns_are_long_and_the_policy_stays() {
+    fn the_time_slice_grows_and_the_policy_is_unchanged() {
         let now = || {
             let size = mem::size_of::<sched_attr>() as c_uint;
             // SAFETY: as in `lengthen_time_slice`.
@@ -55,10 +55,10 @@ mod tests {
         thread::scope(|scope| {
             scope.spawn(|| {
                 let (policy, nice, before) = now();
-                give_way();
+                lengthen_time_slice();
                 let (policy_after, nice_after, after) = now();
                 assert_eq!((policy_after, nice_after), (policy, nice));
-                assert!(after == TURN_NS || after == before, "{after} ns");
+                assert!(after == TIME_SLICE_NS || after == before, "{after} ns");
             });
         });
     }

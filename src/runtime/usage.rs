@@ -118,7 +118,7 @@ mod tests {
 
     /// On a system with `/proc`, every measurement is available and differences can be computed.
     #[test]
-    fn the_system_tells_all_of_it() {
+    fn all_measurements_are_available_on_linux() {
         if read("/proc/self/status").is_none() {
             return skip(Need::Linux);
         }

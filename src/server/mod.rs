@@ -49,7 +49,7 @@ use mio::Waker;
 
 use crate::cluster::{NodeOptions, Replica};
 use crate::live::EventFeed;
-use crate::runtime::sockets::widen;
+use crate::runtime::sockets::raise_backlog;
 use crate::{Db, Error, Options, Result};
 pub(crate) use batch::QueuedBatch;
 pub use caller::{Answer, Caller};
@@ -165,7 +165,7 @@ impl Server {
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
         let listen = |at: SocketAddr| {
             let listener = TcpListener::bind(at).and_then(|it| {
-                widen(&it)?;
+                raise_backlog(&it)?;
                 Ok((it.local_addr()?, it))
             });
             listener.map_err(|error| Error::io("listen on", at.to_string(), error))

@@ -155,7 +155,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         return check(args, &options, out);
     }
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    crate::runtime::heap::give_back();
+    crate::runtime::heap::pin_mmap_threshold();
     let log = serve_args.log.map(LogFormat::begin).transpose();
     let _log = log.map_err(CommandError::trying("start the log"))?;
     let listener = Arc::clone(&options.feed) as Arc<dyn Listener>;

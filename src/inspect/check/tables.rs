@@ -8,7 +8,7 @@ use crate::inspect::Halt;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::table::{FooterReport, TableItem, TableTotals, read_table};
 use crate::inspect::view::{StoreTable, StoreView};
-use crate::runtime::ordered::{self, Give, Stopped};
+use crate::runtime::ordered::{self, ResultSink, Stopped};
 use crate::types::{SeqNo, StoreId};
 
 /// How many bytes of blocks to read between progress reports.
@@ -58,7 +58,7 @@ pub(super) fn read<E: From<Error>>(
     for table in &view.tables {
         total += table.file.size()?;
     }
-    let work = |index: usize, emit: &mut Give<'_, TableEvent>| {
+    let work = |index: usize, emit: &mut ResultSink<'_, TableEvent>| {
         let table = &view.tables[index];
         // If the receiver is gone, there is nothing left to do.
         let _ = match known.binary_search(&table.number) {
@@ -98,7 +98,7 @@ pub(super) fn read<E: From<Error>>(
 fn report(
     table: &StoreTable,
     store: Option<StoreId>,
-    emit: &mut Give<'_, TableEvent>,
+    emit: &mut ResultSink<'_, TableEvent>,
 ) -> Result<(), Stopped> {
     let size = table.file.size().unwrap_or(0);
     match verify(table, store, emit) {

@@ -24,7 +24,7 @@ use crate::cli::crew::LocalCluster;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
 use crate::lab::SeededRng;
 use crate::lab::linear::{ClientAction, is_linearizable};
-use crate::runtime::processes::ProcessOrder;
+use crate::runtime::processes::ProcessSignal;
 use clients::{ClientWorkload, RoundKey};
 use network::ServerNetworks;
 use servers::{DiskFault, compare, set_disk_fault, start_cluster};
@@ -163,9 +163,9 @@ fn inject_fault(
             }
         }
         2 => {
-            cluster.send_signal(victim, ProcessOrder::Pause);
+            cluster.send_signal(victim, ProcessSignal::Pause);
             pause_below(3000, rng);
-            cluster.send_signal(victim, ProcessOrder::Continue);
+            cluster.send_signal(victim, ProcessSignal::Continue);
             faults.pauses += 1;
         }
         3 => {

@@ -51,7 +51,7 @@ fn help_runs_one_step_of_a_woken_worker() {
 
 /// With two woken workers, the index selects which one steps, and a larger index wraps around.
 #[test]
-fn a_test_chooses_who_steps() {
+fn step_one_selects_the_worker_by_index() {
     let runtime = InlineRuntime::new(0);
     let (a, log_a) = logger(&runtime, "a", 9);
     let (b, log_b) = logger(&runtime, "b", 9);
@@ -138,7 +138,7 @@ fn a_stopped_worker_drops_its_closure() {
 /// A step stops its own worker. The call returns at once, and the closure is dropped when the step
 /// ends.
 #[test]
-fn stopping_from_within_a_step_only_asks() {
+fn stopping_from_within_a_step_does_not_block() {
     let runtime = InlineRuntime::new(0);
     let itself: Arc<OnceLock<Arc<dyn Worker>>> = Arc::default();
     let (send, receive) = mpsc::channel();

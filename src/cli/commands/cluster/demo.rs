@@ -25,7 +25,7 @@ use crate::cli::crew::{LocalCluster, ServerCondition, free_addresses};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
 use crate::page::PageMode;
-use crate::runtime::processes::ProcessOrder;
+use crate::runtime::processes::ProcessSignal;
 use crate::server::{Answer, Caller};
 use load::Load;
 use sight::ServerMonitor;
@@ -177,8 +177,8 @@ impl ClusterDemo {
                 self.monitors[number as usize].set_isolated(false);
                 self.cluster.restart(number)?;
             }
-            "pause" => self.cluster.send_signal(number, ProcessOrder::Pause),
-            "continue" => self.cluster.send_signal(number, ProcessOrder::Continue),
+            "pause" => self.cluster.send_signal(number, ProcessSignal::Pause),
+            "continue" => self.cluster.send_signal(number, ProcessSignal::Continue),
             "pull" | "plug" => {
                 let is_isolated = action == "pull";
                 let mut server = self.connect(number).ok_or(io::ErrorKind::NotConnected)?;

@@ -15,7 +15,7 @@ use super::transcript::Transcript;
 use crate::cli::{CliResult, CommandError, ShutdownGuard, waiting};
 use crate::lab::SeededRng;
 use crate::runtime::processes::{Supervisor, SystemCall};
-use crate::runtime::streams::{await_any, impatient_pipe};
+use crate::runtime::streams::{await_any, nonblocking_pipe};
 
 /// How often to check for signals and timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -212,7 +212,7 @@ pub(super) struct CommandPipes {
 
 impl CommandPipes {
     pub(super) fn of(command: &mut Command) -> io::Result<CommandPipes> {
-        let ((output, to_output), (errors, to_errors)) = (impatient_pipe()?, impatient_pipe()?);
+        let ((output, to_output), (errors, to_errors)) = (nonblocking_pipe()?, nonblocking_pipe()?);
         command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
         let read = Mutex::new((vec![0; PIPE_SIZE], Vec::new()));
         Ok(CommandPipes { pipes: [output, errors], _writers: [to_output, to_errors], read })
