@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::cli::waiting;
 use crate::cluster::ClusterStatus;
 use crate::runtime::processes::{ChildProcess, ProcessSignal};
-use crate::server::{Answer, Caller};
+use crate::server::{RespClient, RespValue};
 
 /// The state of a server's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -131,7 +131,7 @@ impl LocalCluster {
     ) -> io::Result<()> {
         let began = waiting::now();
         let query = |member: &Member| {
-            query_status(&mut Caller::connect_with_patience(member.listen, STATUS_TIMEOUT).ok()?)
+            query_status(&mut RespClient::connect_with_timeout(member.listen, STATUS_TIMEOUT).ok()?)
         };
         loop {
             let all: Option<Vec<ClusterStatus>> = self.members.iter().map(query).collect();
@@ -225,20 +225,20 @@ impl LocalCluster {
 }
 
 /// Parses the answer to `RAFT STATUS`.
-pub(crate) fn parse_status(answer: &Answer) -> Option<ClusterStatus> {
-    let Answer::Bytes(Some(json)) = answer else { return None };
+pub(crate) fn parse_status(answer: &RespValue) -> Option<ClusterStatus> {
+    let RespValue::Bytes(Some(json)) = answer else { return None };
     serde_json::from_slice(json).ok()
 }
 
 /// Asks a server for the status of its cluster.
-pub(crate) fn query_status(caller: &mut Caller) -> Option<ClusterStatus> {
-    caller.ask(&["RAFT", "STATUS"]).ok().and_then(|answer| parse_status(&answer))
+pub(crate) fn query_status(caller: &mut RespClient) -> Option<ClusterStatus> {
+    caller.call(&["RAFT", "STATUS"]).ok().and_then(|answer| parse_status(&answer))
 }
 
 /// The outcome of a request to a server.
 #[derive(Debug)]
 pub(crate) enum RequestOutcome {
-    Replied(Answer),
+    Replied(RespValue),
     /// The request was not executed.
     Refused,
     /// The request may or may not have been executed.
@@ -246,15 +246,15 @@ pub(crate) enum RequestOutcome {
 }
 
 impl RequestOutcome {
-    pub(crate) fn of(answer: io::Result<Answer>) -> RequestOutcome {
+    pub(crate) fn of(answer: io::Result<RespValue>) -> RequestOutcome {
         match answer {
             Err(_) => RequestOutcome::Unknown,
-            Ok(Answer::Refusal(why))
+            Ok(RespValue::Refusal(why))
                 if ["TRYAGAIN", "CLUSTERDOWN", "MISCONF"].iter().any(|it| why.starts_with(it)) =>
             {
                 RequestOutcome::Refused
             }
-            Ok(Answer::Refusal(why)) if why.starts_with("ERR the outcome is unknown") => {
+            Ok(RespValue::Refusal(why)) if why.starts_with("ERR the outcome is unknown") => {
                 RequestOutcome::Unknown
             }
             Ok(answer) => RequestOutcome::Replied(answer),

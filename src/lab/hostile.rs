@@ -107,7 +107,8 @@ fn value(bytes: &[u8]) {
 #[cfg(feature = "server")]
 fn request(bytes: &[u8]) {
     use crate::server::protocol::{RequestLimits, read_all};
-    let limits = RequestLimits { arguments: 1000, argument_size: 1 << 16, is_unknown: false };
+    let limits =
+        RequestLimits { arguments: 1000, argument_size: 1 << 16, is_unauthenticated: false };
     let whole = read_all(bytes, bytes.len().max(1), limits);
     for parts in [2, 3, 7, 50] {
         let chunked = read_all(bytes, bytes.len() / parts + 1, limits);

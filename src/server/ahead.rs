@@ -13,16 +13,17 @@ use crate::format::keyspace::Key;
 
 /// The number of keys prefetched at a time. It is small enough for their data to stay in the L1
 /// cache.
-const KEYS_FORESEEN: usize = 16;
+const PREFETCH_KEYS: usize = 16;
 
 /// The maximum number of bytes of a client's input that are scanned for keys.
-const SIGHT_SIZE: usize = 64 << 10;
+const LOOKAHEAD_SIZE: usize = 64 << 10;
 
 /// Visits up to `most` keys that the client's next request and the following ones read. Returns the
 /// number of requests covered, which is at least one.
 fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize {
     let (input, mut left, mut requests) = (&client.input, most, 0);
-    let Ok(first) = commands::find(input.request(), &mut client.session.last.clone()) else {
+    let Ok(first) = commands::find(input.request(), &mut client.session.last_command.clone())
+    else {
         return 1;
     };
     let mut take = |command: &'static Command, args: Arguments<'_>| {
@@ -36,40 +37,41 @@ fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize
     };
     let later = &input.unread()[input.request_bytes().len()..];
     let _ = take(first, input.request())
-        .and_then(|()| each_request(&later[..later.len().min(SIGHT_SIZE)], take));
+        .and_then(|()| each_request(&later[..later.len().min(LOOKAHEAD_SIZE)], take));
     requests
 }
 
 /// Whether the client's pending input contains at most one key.
-fn is_lone(client: &Client) -> bool {
+fn has_single_key(client: &Client) -> bool {
     client.input.is_last() && client.input.request().count() <= 2
 }
 
 /// Prefetches the data for the next lookups into the CPU cache. Returns the number of requests
 /// covered.
-pub(crate) fn foresee(client: &Client, data: &Dataset<'_>) -> usize {
-    let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !is_lone(client)) else {
+pub(crate) fn prefetch_keys(client: &Client, data: &Dataset<'_>) -> usize {
+    let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !has_single_key(client))
+    else {
         return 1;
     };
-    let (mut bytes, mut places) =
-        (Vec::with_capacity(512), Vec::<Range<usize>>::with_capacity(KEYS_FORESEEN));
-    let requests = each_key(client, KEYS_FORESEEN, |key| {
+    let (mut bytes, mut spans) =
+        (Vec::with_capacity(512), Vec::<Range<usize>>::with_capacity(PREFETCH_KEYS));
+    let requests = each_key(client, PREFETCH_KEYS, |key| {
         let start = bytes.len();
         bytes.extend_from_slice(&keyspace.key_ref(key).stored());
-        places.push(start..bytes.len());
+        spans.push(start..bytes.len());
     });
-    if places.len() > 1 {
-        data.server.db.prefetch(&places.into_iter().map(|place| &bytes[place]).collect::<Vec<_>>());
+    if spans.len() > 1 {
+        data.server.db.prefetch(&spans.into_iter().map(|place| &bytes[place]).collect::<Vec<_>>());
     }
     requests
 }
 
 /// Starts disk reads for the keys of a request that had a cache miss, and of the requests after it.
 /// Does not wait for the reads.
-pub(crate) fn ask_disk(client: &Client, server: &ServerState) {
-    let data = Dataset::outside(server, false);
-    if !is_lone(client) {
-        each_key(client, Db::READS_AHEAD, |key| data.ask_for(client.session.database, key));
+pub(crate) fn prefetch_from_disk(client: &Client, server: &ServerState) {
+    let data = Dataset::read_only(server, false);
+    if !has_single_key(client) {
+        each_key(client, Db::READS_AHEAD, |key| data.prefetch(client.session.database, key));
     }
 }
 
@@ -79,12 +81,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_that_will_be_read_are_seen_up_to_a_limit() {
+    fn pipelined_read_keys_are_visited_up_to_a_limit() {
         let seen = |sent: &str, most| {
             let (mut client, mut keys) = (Client::default(), String::new());
             client.input.space()[..sent.len()].copy_from_slice(sent.as_bytes());
             client.input.filled(sent.len());
-            assert_eq!(client.input.has_request(RequestLimits::KNOWN), Ok(true));
+            assert_eq!(client.input.has_request(RequestLimits::AUTHENTICATED), Ok(true));
             let requests = each_key(&client, most, |key| keys += &String::from_utf8_lossy(key));
             (keys, requests)
         };

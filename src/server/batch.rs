@@ -1,13 +1,13 @@
 //! Sends a batch of operations to the event loop as one transaction, for HTTP and for the command line.
 
-use super::caller::{Answer, write_request};
+use super::caller::{RespValue, write_request};
 use super::commands::{UNDONE, UNMET};
 use super::dataset::NAME_SIZE_MAX;
 use crate::text::operation::{BatchEnd, OperationResult, PendingBatch};
 
 /// A chunk ends when it reaches this many bytes. Its replies are read before the next chunk is
 /// sent.
-const PIECE_SIZE: usize = 32 << 10;
+const CHUNK_SIZE: usize = 32 << 10;
 
 /// The commands of a batch between `MULTI` and `EXEC`.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct QueuedBatch {
 
 /// A chunk of encoded commands. The server replies to each with `QUEUED` or an error.
 #[derive(Debug, Default)]
-pub(crate) struct BatchPiece {
+pub(crate) struct BatchChunk {
     pub(crate) requests: Vec<u8>,
     pub(crate) count: usize,
 }
@@ -40,28 +40,28 @@ impl QueuedBatch {
 
     /// Encodes the commands from `MULTI` up to but excluding `EXEC`. The connection must have the
     /// batch's first keyspace selected. The commands select that keyspace again at the end.
-    pub(crate) fn pieces(&mut self, batch: &PendingBatch) -> impl Iterator<Item = BatchPiece> {
+    pub(crate) fn chunks(&mut self, batch: &PendingBatch) -> impl Iterator<Item = BatchChunk> {
         let (mut operations, mut keyspace) = (batch.operations().peekable(), 0);
-        let mut first = BatchPiece::default();
+        let mut first = BatchChunk::default();
         first.add(&[b"MULTI"]);
         self.add(&mut first, 0, &[b"ATOMIC"]);
         let mut next = Some(first);
         std::iter::from_fn(move || {
-            let mut piece = next.take()?;
-            let mut choose = |this: &mut QueuedBatch, piece: &mut BatchPiece, line, wanted| {
+            let mut chunk = next.take()?;
+            let mut choose = |this: &mut QueuedBatch, chunk: &mut BatchChunk, line, wanted| {
                 if std::mem::replace(&mut keyspace, wanted) != wanted {
-                    this.add(piece, line, &[b"KEYSPACE", batch.keyspaces()[wanted].as_bytes()]);
+                    this.add(chunk, line, &[b"KEYSPACE", batch.keyspaces()[wanted].as_bytes()]);
                 }
             };
-            while let Some(it) = operations.next_if(|_| piece.requests.len() < PIECE_SIZE) {
-                choose(self, &mut piece, it.line, it.keyspace);
-                self.add(&mut piece, it.line, &[&[&b"APPLY"[..]], &*it.words].concat());
+            while let Some(it) = operations.next_if(|_| chunk.requests.len() < CHUNK_SIZE) {
+                choose(self, &mut chunk, it.line, it.keyspace);
+                self.add(&mut chunk, it.line, &[&[&b"APPLY"[..]], &*it.words].concat());
             }
             match operations.peek() {
-                Some(_) => next = Some(BatchPiece::default()),
-                None => choose(self, &mut piece, batch.last_line(), 0),
+                Some(_) => next = Some(BatchChunk::default()),
+                None => choose(self, &mut chunk, batch.last_line(), 0),
             }
-            Some(piece)
+            Some(chunk)
         })
     }
 
@@ -69,14 +69,16 @@ impl QueuedBatch {
     ///
     /// # Errors
     /// Returns the reply unchanged if it concerns the whole transaction rather than one operation.
-    pub(crate) fn end(self, answer: Answer) -> Result<BatchEnd, Answer> {
-        let Answer::List(Some(answers)) = answer else { return self.undone(&answer).ok_or(answer) };
+    pub(crate) fn end(self, answer: RespValue) -> Result<BatchEnd, RespValue> {
+        let RespValue::List(Some(answers)) = answer else {
+            return self.parse_abort(&answer).ok_or(answer);
+        };
         let mut results = Vec::new();
         for (line, answer) in self.lines.into_iter().zip(answers) {
             let (key, sum) = match answer {
-                Answer::Refusal(_) => return Err(answer),
-                Answer::Bytes(Some(key)) => (Some(key), None),
-                Answer::Number(sum) => (None, Some(sum)),
+                RespValue::Refusal(_) => return Err(answer),
+                RespValue::Bytes(Some(key)) => (Some(key), None),
+                RespValue::Number(sum) => (None, Some(sum)),
                 _ => continue,
             };
             results.push(OperationResult { line, key, sum });
@@ -84,13 +86,13 @@ impl QueuedBatch {
         Ok(BatchEnd::Written(results))
     }
 
-    fn add(&mut self, piece: &mut BatchPiece, line: u64, words: &[&[u8]]) {
+    fn add(&mut self, chunk: &mut BatchChunk, line: u64, words: &[&[u8]]) {
         self.lines.push(line);
-        piece.add(words);
+        chunk.add(words);
     }
 
-    fn undone(&self, answer: &Answer) -> Option<BatchEnd> {
-        let Answer::Refusal(text) = answer else { return None };
+    fn parse_abort(&self, answer: &RespValue) -> Option<BatchEnd> {
+        let RespValue::Refusal(text) = answer else { return None };
         let (number, why) = text.strip_prefix(UNDONE)?.split_once(": ")?;
         let line = *self.lines.get(number.parse::<usize>().ok()?.checked_sub(1)?)?;
         Some(match why {
@@ -100,7 +102,7 @@ impl QueuedBatch {
     }
 }
 
-impl BatchPiece {
+impl BatchChunk {
     fn add(&mut self, words: &[&[u8]]) {
         write_request(&mut self.requests, words);
         self.count += 1;

@@ -6,11 +6,11 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use super::local::SocketPlace;
+use super::local::SocketPath;
 
 /// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum RespValue {
     /// A short status, like `OK`.
     Word(String),
     /// An error, which begins with its code.
@@ -20,11 +20,11 @@ pub enum Answer {
     /// A string, or null.
     Bytes(Option<Vec<u8>>),
     /// An array of replies, or null.
-    List(Option<Vec<Answer>>),
+    List(Option<Vec<RespValue>>),
 }
 
 /// A connection to a Redis-compatible server.
-pub struct Caller {
+pub struct RespClient {
     reader: BufReader<Box<dyn ReadWrite>>,
     requests: Vec<u8>,
 }
@@ -32,7 +32,7 @@ pub struct Caller {
 trait ReadWrite: Read + Write + Send {}
 impl<T: Read + Write + Send> ReadWrite for T {}
 
-impl std::fmt::Debug for Caller {
+impl std::fmt::Debug for RespClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Caller").finish_non_exhaustive()
     }
@@ -48,44 +48,44 @@ const BUSY_MAX: Duration = Duration::from_secs(1);
 /// The maximum nesting depth of arrays.
 const DEPTH_MAX: usize = 8;
 
-impl Caller {
+impl RespClient {
     /// Connects to an address.
     ///
     /// # Errors
     /// If the connection cannot be established.
-    pub fn connect(address: impl ToSocketAddrs) -> io::Result<Caller> {
+    pub fn connect(address: impl ToSocketAddrs) -> io::Result<RespClient> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        Ok(Caller::over(stream))
+        Ok(RespClient::from_stream(stream))
     }
 
     /// Connects to an address, with a timeout for connecting and for each reply.
     ///
     /// # Errors
     /// As [`RespClient::connect`].
-    pub fn connect_with_patience(address: SocketAddr, patience: Duration) -> io::Result<Caller> {
-        let stream = TcpStream::connect_timeout(&address, patience)?;
+    pub fn connect_with_timeout(address: SocketAddr, timeout: Duration) -> io::Result<RespClient> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(patience))?;
-        Ok(Caller::over(stream))
+        stream.set_read_timeout(Some(timeout))?;
+        Ok(RespClient::from_stream(stream))
     }
 
     /// Connects to the server that has the store in `dir` open. Returns `None` if there is no such
     /// server.
     #[must_use]
-    pub fn beside(dir: &Path) -> Option<Caller> {
-        let place = SocketPlace::taken(dir)?;
+    pub fn connect_local(dir: &Path) -> Option<RespClient> {
+        let place = SocketPath::existing(dir)?;
         let connect = || UnixStream::connect(&place.path).ok();
         let stream = connect()?;
-        let patience = stream.try_clone().ok()?;
-        patience.set_read_timeout(Some(BUSY_MAX)).ok()?;
-        let mut caller = Caller::over(stream);
-        match caller.ask(&["PING"]) {
-            Ok(_) => patience.set_read_timeout(None).ok().map(|()| caller),
+        let timeout_handle = stream.try_clone().ok()?;
+        timeout_handle.set_read_timeout(Some(BUSY_MAX)).ok()?;
+        let mut client = RespClient::from_stream(stream);
+        match client.call(&["PING"]) {
+            Ok(_) => timeout_handle.set_read_timeout(None).ok().map(|()| client),
             // The server is busy. The late reply may still arrive on this connection, so open a new
             // one.
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                connect().map(Caller::over)
+                connect().map(RespClient::from_stream)
             }
             // The kernel still accepts connections for a process that was just killed.
             Err(_) => None,
@@ -94,21 +94,21 @@ impl Caller {
 
     /// Connects to the server that has the store in `dir` open, with a timeout for replies. A dead
     /// server is detected only by the first request.
-    pub(crate) fn beside_with_patience(dir: &Path, patience: Duration) -> Option<Caller> {
-        let stream = UnixStream::connect(&SocketPlace::taken(dir)?.path).ok()?;
-        stream.set_read_timeout(Some(patience)).ok()?;
-        Some(Caller::over(stream))
+    pub(crate) fn connect_local_with_timeout(dir: &Path, timeout: Duration) -> Option<RespClient> {
+        let stream = UnixStream::connect(&SocketPath::existing(dir)?.path).ok()?;
+        stream.set_read_timeout(Some(timeout)).ok()?;
+        Some(RespClient::from_stream(stream))
     }
 
-    fn over(stream: impl Read + Write + Send + 'static) -> Caller {
-        Caller { reader: BufReader::new(Box::new(stream)), requests: Vec::new() }
+    fn from_stream(stream: impl Read + Write + Send + 'static) -> RespClient {
+        RespClient { reader: BufReader::new(Box::new(stream)), requests: Vec::new() }
     }
 
     /// Sends a request and waits for the reply.
     ///
     /// # Errors
     /// If the connection closes or the reply is malformed.
-    pub fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Answer> {
+    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<RespValue> {
         self.add(words);
         self.send()?;
         self.answer()
@@ -138,28 +138,28 @@ impl Caller {
     ///
     /// # Errors
     /// As [`RespClient::call`].
-    pub fn answer(&mut self) -> io::Result<Answer> {
-        self.answer_within(0)
+    pub fn answer(&mut self) -> io::Result<RespValue> {
+        self.read_value(0)
     }
 
-    fn answer_within(&mut self, depth: usize) -> io::Result<Answer> {
+    fn read_value(&mut self, depth: usize) -> io::Result<RespValue> {
         let mut line = Vec::new();
         self.reader.read_until(b'\n', &mut line)?;
-        Ok(match AnswerHead::parse(&line)? {
-            AnswerHead::Whole(answer) => answer,
-            AnswerHead::Bytes(size) => {
+        Ok(match RespHeader::parse(&line)? {
+            RespHeader::Whole(answer) => answer,
+            RespHeader::Bytes(size) => {
                 let mut bytes = Vec::new();
                 self.reader.by_ref().take(size as u64 + 2).read_to_end(&mut bytes)?;
                 if bytes.len() != size + 2 {
                     return Err(ErrorKind::UnexpectedEof.into());
                 }
                 bytes.truncate(size);
-                Answer::Bytes(Some(bytes))
+                RespValue::Bytes(Some(bytes))
             }
-            AnswerHead::List(_) if depth == DEPTH_MAX => return Err(senseless()),
-            AnswerHead::List(count) => {
-                let answers = (0..count).map(|_| self.answer_within(depth + 1));
-                Answer::List(Some(answers.collect::<io::Result<_>>()?))
+            RespHeader::List(_) if depth == DEPTH_MAX => return Err(invalid_reply()),
+            RespHeader::List(count) => {
+                let answers = (0..count).map(|_| self.read_value(depth + 1));
+                RespValue::List(Some(answers.collect::<io::Result<_>>()?))
             }
         })
     }
@@ -168,11 +168,11 @@ impl Caller {
 /// Encodes a request as a RESP array of bulk strings.
 pub(crate) fn write_request<W: AsRef<[u8]>>(requests: &mut Vec<u8>, words: &[W]) {
     requests.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    words.iter().for_each(|word| write_word(requests, word.as_ref()));
+    words.iter().for_each(|word| write_bulk(requests, word.as_ref()));
 }
 
 /// Encodes one argument of a request as a bulk string.
-pub(crate) fn write_word(requests: &mut Vec<u8>, word: &[u8]) {
+pub(crate) fn write_bulk(requests: &mut Vec<u8>, word: &[u8]) {
     requests.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
     requests.extend_from_slice(word);
     requests.extend_from_slice(b"\r\n");
@@ -180,40 +180,61 @@ pub(crate) fn write_word(requests: &mut Vec<u8>, word: &[u8]) {
 
 /// The parsed first line of a reply.
 #[derive(Debug)]
-pub(crate) enum AnswerHead {
+pub(crate) enum RespHeader {
     /// The line is the whole reply.
-    Whole(Answer),
+    Whole(RespValue),
     /// A bulk string: this many bytes follow, then CRLF.
     Bytes(usize),
     /// An array: this many replies follow.
     List(usize),
 }
 
-fn senseless() -> io::Error {
+fn invalid_reply() -> io::Error {
     io::Error::new(ErrorKind::InvalidData, "the server's answer makes no sense")
 }
 
-impl AnswerHead {
+impl RespHeader {
     /// Parses the first line of a reply.
     ///
     /// # Errors
     /// If the line is truncated or malformed.
-    pub(crate) fn parse(line: &[u8]) -> io::Result<AnswerHead> {
+    pub(crate) fn parse(line: &[u8]) -> io::Result<RespHeader> {
         let Some(line) = line.strip_suffix(b"\r\n") else {
             return Err(ErrorKind::UnexpectedEof.into());
         };
         let text = String::from_utf8_lossy(&line[1.min(line.len())..]).into_owned();
-        let number = || text.parse::<i64>().map_err(|_| senseless());
+        let number = || text.parse::<i64>().map_err(|_| invalid_reply());
         let length = || number().map(|it| usize::try_from(it.min(LENGTH_MAX)).ok());
         Ok(match line.first() {
             Some(b'$') => {
-                length()?.map_or(AnswerHead::Whole(Answer::Bytes(None)), AnswerHead::Bytes)
+                length()?.map_or(RespHeader::Whole(RespValue::Bytes(None)), RespHeader::Bytes)
             }
-            Some(b'*') => length()?.map_or(AnswerHead::Whole(Answer::List(None)), AnswerHead::List),
-            Some(b'+') => AnswerHead::Whole(Answer::Word(text)),
-            Some(b'-') => AnswerHead::Whole(Answer::Refusal(text)),
-            Some(b':') => AnswerHead::Whole(Answer::Number(number()?)),
-            _ => return Err(senseless()),
+            Some(b'*') => {
+                length()?.map_or(RespHeader::Whole(RespValue::List(None)), RespHeader::List)
+            }
+            Some(b'+') => RespHeader::Whole(RespValue::Word(text)),
+            Some(b'-') => RespHeader::Whole(RespValue::Refusal(text)),
+            Some(b':') => RespHeader::Whole(RespValue::Number(number()?)),
+            _ => return Err(invalid_reply()),
         })
+    }
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+impl RespClient {
+    #[deprecated(note = "renamed to `connect_with_timeout`")]
+    pub fn connect_with_patience(address: SocketAddr, timeout: Duration) -> io::Result<RespClient> {
+        Self::connect_with_timeout(address, timeout)
+    }
+
+    #[deprecated(note = "renamed to `connect_local`")]
+    pub fn beside(dir: &Path) -> Option<RespClient> {
+        Self::connect_local(dir)
+    }
+
+    #[deprecated(note = "renamed to `call`")]
+    pub fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<RespValue> {
+        self.call(words)
     }
 }

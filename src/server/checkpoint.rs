@@ -10,7 +10,7 @@ use crate::backup::{check_removable, remove};
 use crate::{Error, Result};
 
 /// Returns the path of a store's checkpoint: `shop.checkpoint` next to `shop`.
-pub(crate) fn place(store: &Path) -> PathBuf {
+pub(crate) fn path_for(store: &Path) -> PathBuf {
     let mut name = store.as_os_str().to_owned();
     name.push(".checkpoint");
     name.into()
@@ -21,7 +21,7 @@ pub(crate) fn place(store: &Path) -> PathBuf {
 /// # Errors
 /// The error message. The previous checkpoint still exists.
 pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
-    let made = replace(server, &place(&server.dir)).map_err(|error| error.to_string());
+    let made = replace(server, &path_for(&server.dir)).map_err(|error| error.to_string());
     if made.is_ok() {
         server.saved_s.store(server.now_s(), Ordering::Release);
     }

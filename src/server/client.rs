@@ -11,14 +11,14 @@ use super::dataset::LARGE_SIZE;
 use super::large::{LargeValues, MemoryClaim};
 use super::log::Waits;
 use super::protocol::{Arguments, RequestLimits, RequestParser};
-use super::state::{ClientFacts, ServerState};
+use super::state::{ClientInfo, ServerState};
 use super::users::{OWNER, User};
-use super::watches::{KeyPlace, WatchedKey};
+use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::Runtime;
 
 /// The maximum memory kept for reuse, in total and per buffer.
 const SPARE_SIZE_MAX: usize = 8 << 20;
-const SPARE_PIECE_MAX: usize = 1 << 20;
+const SPARE_BUFFER_SIZE_MAX: usize = 1 << 20;
 
 /// The smallest size of an input buffer and of a client's read quota, in bytes.
 pub(crate) const READ_SIZE: usize = 32 << 10;
@@ -40,7 +40,7 @@ impl SpareBuffers {
 
     fn keep(&mut self, buffer: Vec<u8>) {
         let size = buffer.capacity();
-        if size > 0 && size <= SPARE_PIECE_MAX && self.size + size <= SPARE_SIZE_MAX {
+        if size > 0 && size <= SPARE_BUFFER_SIZE_MAX && self.size + size <= SPARE_SIZE_MAX {
             self.size += size;
             self.buffers.push(buffer);
         }
@@ -81,7 +81,7 @@ impl InputBuffer {
             (self.start, self.end) = (0, self.end - self.start);
         }
         if self.bytes.len() - self.end < READ_SIZE / 2 {
-            let more = self.bytes.len().clamp(READ_SIZE, SPARE_PIECE_MAX);
+            let more = self.bytes.len().clamp(READ_SIZE, SPARE_BUFFER_SIZE_MAX);
             self.bytes.resize(self.bytes.len() + more, 0);
         }
         &mut self.bytes[self.end..]
@@ -111,7 +111,7 @@ impl InputBuffer {
         let mut parser = RequestParser::default();
         self.size() >= READ_SIZE
             && self.parser.size() == 0
-            && parser.parse(self.unread(), RequestLimits::KNOWN) == Ok(None)
+            && parser.parse(self.unread(), RequestLimits::AUTHENTICATED) == Ok(None)
             && parser.announced_size() > LARGE_SIZE
     }
 
@@ -146,7 +146,7 @@ impl InputBuffer {
     }
 
     /// Moves on to the next request.
-    pub(crate) fn next(&mut self) {
+    pub(crate) fn advance(&mut self) {
         self.start += self.parser.size();
         self.is_claim_spent = self.claim.held() > 0;
         if self.parser.size() > LARGE_SIZE.max(self.size()) {
@@ -165,7 +165,7 @@ pub(crate) struct QueuedRequests {
     bytes: Vec<u8>,
     pub(crate) count: usize,
     /// A request was rejected, so none of the queued requests will run.
-    pub(crate) is_spoilt: bool,
+    pub(crate) is_aborted: bool,
 }
 
 /// The maximum size of the requests queued for `EXEC`, in bytes.
@@ -175,8 +175,8 @@ impl QueuedRequests {
     /// Queues a request. If the queue would exceed its size limit, the whole transaction is
     /// aborted.
     pub(crate) fn add(&mut self, request: &[u8]) {
-        if self.is_spoilt || self.bytes.len() + request.len() > QUEUE_SIZE_MAX {
-            *self = QueuedRequests { is_spoilt: true, ..QueuedRequests::default() };
+        if self.is_aborted || self.bytes.len() + request.len() > QUEUE_SIZE_MAX {
+            *self = QueuedRequests { is_aborted: true, ..QueuedRequests::default() };
         } else {
             self.bytes.extend_from_slice(request);
             self.count += 1;
@@ -199,7 +199,7 @@ pub(crate) fn each_request<E>(
     mut run: impl FnMut(&'static Command, Arguments<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let (mut parser, mut last) = (RequestParser::default(), None);
-    while let Ok(Some(size)) = parser.parse(rest, RequestLimits::KNOWN) {
+    while let Ok(Some(size)) = parser.parse(rest, RequestLimits::AUTHENTICATED) {
         let args = parser.arguments(rest);
         if let Ok(command) = commands::find(args, &mut last) {
             run(command, args)?;
@@ -212,7 +212,7 @@ pub(crate) fn each_request<E>(
 
 /// The client's `CLIENT REPLY` mode: which replies are sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) enum Answers {
+pub(crate) enum ReplyMode {
     #[default]
     All,
     None,
@@ -220,11 +220,11 @@ pub(crate) enum Answers {
     SkipNext,
 }
 
-impl Answers {
+impl ReplyMode {
     /// Returns the mode that applies after one more request.
     #[must_use]
-    pub(crate) fn after_one(self) -> Answers {
-        if self == Answers::SkipNext { Answers::All } else { self }
+    pub(crate) fn after_one(self) -> ReplyMode {
+        if self == ReplyMode::SkipNext { ReplyMode::All } else { self }
     }
 }
 
@@ -241,48 +241,53 @@ pub(crate) struct ClientSession {
     /// The user, once the client has authenticated.
     pub(crate) user: Option<Arc<User>>,
     pub(crate) queue: Option<QueuedRequests>,
-    watched: BTreeMap<KeyPlace, WatchedKey>,
+    watched: BTreeMap<DatabaseKey, WatchedKey>,
     /// The size of the watched keys, in bytes.
     watched_size: usize,
-    pub(crate) answers: Answers,
+    pub(crate) reply_mode: ReplyMode,
     /// Another server of the cluster forwarded this client.
-    pub(crate) is_referred: bool,
+    pub(crate) is_forwarded: bool,
     /// The connection is closed once the pending replies are sent.
-    pub(crate) is_leaving: bool,
+    pub(crate) close_after_reply: bool,
     pub(crate) is_monitor: bool,
     /// The client observes the store (`EVENTS` or `CHANGES`) for as long as it is connected.
-    pub(crate) is_watching: bool,
+    pub(crate) is_observer: bool,
     /// Memory claimed for large values in the client's pending replies.
     pub(crate) claim: MemoryClaim,
     /// `CLIENT NO-EVICT`: the client is never disconnected for its memory use.
-    pub(crate) stays: bool,
+    pub(crate) no_evict: bool,
     /// `SCRIPT KILL` hit the client's next request. The flag is kept because the killed run may
     /// have been only a dry run.
     pub(crate) is_script_killed: bool,
-    pub(crate) last: Option<&'static Command>,
-    pub(crate) facts: Arc<Mutex<ClientFacts>>,
+    pub(crate) last_command: Option<&'static Command>,
+    pub(crate) info: Arc<Mutex<ClientInfo>>,
 }
 
 impl ClientSession {
     /// Whether the client cannot be forwarded to another server, because it has local state or was
     /// itself forwarded here.
-    pub(crate) fn is_bound(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         let has_begun = self.queue.is_some() || !self.watched.is_empty();
-        has_begun || self.is_monitor || self.is_watching || self.is_referred
+        has_begun || self.is_monitor || self.is_observer || self.is_forwarded
     }
 
     /// Copies the session's state into the client's `CLIENT LIST` entry.
-    pub(crate) fn tell(&self, facts: &mut ClientFacts) {
-        facts.database = self.database;
-        facts.protocol = if self.is_resp3 { 3 } else { 2 };
-        facts.queued = self.queue.as_ref().map(|queue| queue.count);
-        facts.watched = self.watched.len();
-        facts.user.clone_from(&self.user);
-        facts.command = self.last.map_or("", |last| last.name);
+    pub(crate) fn fill_info(&self, info: &mut ClientInfo) {
+        info.database = self.database;
+        info.protocol = if self.is_resp3 { 3 } else { 2 };
+        info.queued = self.queue.as_ref().map(|queue| queue.count);
+        info.watched = self.watched.len();
+        info.user.clone_from(&self.user);
+        info.command = self.last_command.map_or("", |last| last.name);
     }
 
     /// Starts to watch a key, unless the client already watches it.
-    pub(crate) fn watch(&mut self, server: &ServerState, key: KeyPlace, expires_ms: Option<u64>) {
+    pub(crate) fn watch(
+        &mut self,
+        server: &ServerState,
+        key: DatabaseKey,
+        expires_ms: Option<u64>,
+    ) {
         if !self.watched.contains_key(&key) {
             self.watched_size += key.1.len() + WATCH_SIZE;
             let watched = server.watches.watch(&key, expires_ms);
@@ -291,7 +296,7 @@ impl ClientSession {
     }
 
     /// Whether a watched key has changed or expired.
-    pub(crate) fn sees_change(&self, server: &ServerState) -> bool {
+    pub(crate) fn has_watched_key_changed(&self, server: &ServerState) -> bool {
         self.watched.iter().any(|(key, watched)| {
             server.watches.has_changed(key, watched)
                 || watched.expires_ms.is_some_and(|at| at <= server.now_ms())
@@ -310,12 +315,12 @@ impl ClientSession {
         if self.is_monitor {
             server.monitors.fetch_sub(1, std::sync::atomic::Ordering::AcqRel);
         }
-        let mut facts = self.facts.lock();
-        (facts.name, facts.is_monitor) = (String::new(), false);
-        let user = facts.is_own.then(|| Arc::clone(&OWNER));
-        drop(facts);
-        let (facts, claim) = (Arc::clone(&self.facts), std::mem::take(&mut self.claim));
-        *self = ClientSession { id: self.id, facts, user, claim, ..ClientSession::default() };
+        let mut info = self.info.lock();
+        (info.name, info.is_monitor) = (String::new(), false);
+        let user = info.is_owner.then(|| Arc::clone(&OWNER));
+        drop(info);
+        let (info, claim) = (Arc::clone(&self.info), std::mem::take(&mut self.claim));
+        *self = ClientSession { id: self.id, info, user, claim, ..ClientSession::default() };
     }
 }
 
@@ -327,7 +332,7 @@ pub(crate) struct Client {
     pub(crate) output: Vec<u8>,
     /// The ranges of `output` that hold unconfirmed replies. Such a reply is valid only if its
     /// transaction commits or, in a cluster, if this server was the leader when it read the data.
-    pub(crate) unsure: Vec<Range<usize>>,
+    pub(crate) unconfirmed: Vec<Range<usize>>,
     /// The Raft term in which the unconfirmed replies were produced.
     pub(crate) term: u64,
     /// The size of the requests answered since the output buffer was last empty, in bytes.
@@ -337,7 +342,7 @@ pub(crate) struct Client {
     /// Whether the last command looked up a key. If so, the next ones probably will too.
     pub(crate) reads: bool,
     /// The next request was too large or too slow for a transaction on the event loop's thread.
-    pub(crate) writes_much: bool,
+    pub(crate) needs_background_commit: bool,
     /// When the client began to wait for a reply. `answered` lists the commands answered since
     /// then, run-length encoded.
     pub(crate) since_us: Option<u64>,
@@ -350,21 +355,21 @@ pub(crate) struct Client {
 
 impl Client {
     /// A client that has just connected.
-    pub(crate) fn new(facts: ClientFacts) -> Client {
-        let (id, facts) = (facts.id, Arc::new(Mutex::new(facts)));
-        let session = ClientSession { id, facts, ..ClientSession::default() };
+    pub(crate) fn new(info: ClientInfo) -> Client {
+        let (id, info) = (info.id, Arc::new(Mutex::new(info)));
+        let session = ClientSession { id, info, ..ClientSession::default() };
         Client { session, ..Client::default() }
     }
 
     /// Whether the client appears to have closed its connection, with at most one request still
     /// pending.
-    pub(crate) fn has_left(&self) -> bool {
-        self.session.facts.lock().sends_no_more && self.input.is_last()
+    pub(crate) fn has_disconnected(&self) -> bool {
+        self.session.info.lock().is_read_closed && self.input.is_last()
     }
 
     /// Records that the client's last request was answered.
     pub(crate) fn note_answered(&mut self) {
-        let command = self.session.last.map_or("", |last| last.name);
+        let command = self.session.last_command.map_or("", |last| last.name);
         match self.answered.last_mut() {
             Some((last, count)) if *last == command => *count += 1,
             _ => self.answered.push((command, 1)),
@@ -372,7 +377,7 @@ impl Client {
     }
 
     /// Records the latency of the replies that are now being sent.
-    pub(crate) fn tell_times(&mut self, server: &ServerState) {
+    pub(crate) fn record_latency(&mut self, server: &ServerState) {
         let Some(since_us) = self.since_us.take().filter(|_| !self.answered.is_empty()) else {
             return;
         };
@@ -381,9 +386,9 @@ impl Client {
             server.log.slow_commands(self, took_us);
         }
         self.waits = Waits::default();
-        let mut tallies = server.tallies.lock();
+        let mut metrics = server.metrics.lock();
         for (command, count) in self.answered.drain(..) {
-            tallies.answered(command, count, took_us);
+            metrics.record_command(command, count, took_us);
         }
     }
 
@@ -431,17 +436,17 @@ impl Client {
 
     /// Releases the memory claimed for answered requests, except what the unsent replies need. The
     /// memory for the next request is kept too, unless the client is waiting for memory.
-    pub(crate) fn return_claims(&mut self, is_crowded: bool) {
+    pub(crate) fn return_claims(&mut self, waits_for_memory: bool) {
         if std::mem::take(&mut self.input.is_claim_spent) {
             self.input.claim = MemoryClaim::default();
         }
-        let next = if is_crowded { 0 } else { self.session.claim.wanted };
+        let next = if waits_for_memory { 0 } else { self.session.claim.needed };
         self.session.claim.shrink_to(next.max(self.output.len()));
     }
 
     /// Tries to claim the memory that the client is waiting for. Returns whether there was room.
     pub(crate) fn claim_memory(&mut self, large: &LargeValues) -> bool {
-        match self.session.claim.wanted {
+        match self.session.claim.needed {
             0 => self.input.is_admitted(large),
             _ => self.session.claim.try_again(),
         }
@@ -449,31 +454,31 @@ impl Client {
 
     /// The commit succeeded: marks the pending replies as final.
     pub(crate) fn confirm(&mut self) {
-        self.unsure.clear();
+        self.unconfirmed.clear();
     }
 
     /// The commit failed: replaces each unconfirmed reply with this error.
-    pub(crate) fn take_back(&mut self, why: &str) {
-        let Some(first) = self.unsure.first() else { return };
+    pub(crate) fn fail_unconfirmed(&mut self, why: &str) {
+        let Some(first) = self.unconfirmed.first() else { return };
         let after = self.output.split_off(first.start);
         let (mut at, offset) = (0, first.start);
-        for unsure in std::mem::take(&mut self.unsure) {
-            self.output.extend_from_slice(&after[at..unsure.start - offset]);
+        for unconfirmed in std::mem::take(&mut self.unconfirmed) {
+            self.output.extend_from_slice(&after[at..unconfirmed.start - offset]);
             self.output.extend_from_slice(format!("-{why}\r\n").as_bytes());
-            at = unsure.end - offset;
+            at = unconfirmed.end - offset;
         }
         self.output.extend_from_slice(&after[at..]);
     }
 
     /// Updates the client's `CLIENT LIST` entry.
-    pub(crate) fn tell_facts(&mut self, now_ms: u64) {
-        let mut facts = self.session.facts.lock();
-        self.session.tell(&mut facts);
-        facts.input_size = self.input.size();
-        facts.output_size = self.output.len();
-        facts.memory_size = self.memory_size();
+    pub(crate) fn update_info(&mut self, now_ms: u64) {
+        let mut info = self.session.info.lock();
+        self.session.fill_info(&mut info);
+        info.input_size = self.input.size();
+        info.output_size = self.output.len();
+        info.memory_size = self.memory_size();
         if std::mem::take(&mut self.is_active) {
-            facts.active_ms = now_ms;
+            info.active_ms = now_ms;
         }
     }
 }
@@ -483,10 +488,10 @@ mod tests {
     use super::*;
 
     const LIMITS: RequestLimits =
-        RequestLimits { arguments: 10, argument_size: 1 << 20, is_unknown: false };
+        RequestLimits { arguments: 10, argument_size: 1 << 20, is_unauthenticated: false };
 
     #[test]
-    fn what_arrives_in_pieces_is_read_as_a_whole() {
+    fn a_request_that_arrives_in_chunks_is_parsed_whole() {
         let mut input = InputBuffer::default();
         let value = vec![b'x'; 100_000];
         let request = [b"*2\r\n$4\r\nECHO\r\n$100000\r\n", &value[..], b"\r\n"].concat();
@@ -499,18 +504,18 @@ mod tests {
         for _ in 0..3 {
             assert!(input.has_request(LIMITS).unwrap());
             assert_eq!(&input.request()[1], value);
-            input.next();
+            input.advance();
         }
         assert_eq!((input.has_request(LIMITS), input.size()), (Ok(false), 0));
     }
 
     #[test]
-    fn only_unsure_answers_are_taken_back() {
-        let mut client = Client::new(ClientFacts::default());
+    fn only_unconfirmed_replies_are_replaced() {
+        let mut client = Client::new(ClientInfo::default());
         client.output = b"+A\r\n+SET\r\n+B\r\n:1\r\n+C\r\n".to_vec();
-        client.unsure = vec![4..10, 14..18];
-        client.take_back("ERR full");
+        client.unconfirmed = vec![4..10, 14..18];
+        client.fail_unconfirmed("ERR full");
         assert_eq!(client.output, b"+A\r\n-ERR full\r\n+B\r\n-ERR full\r\n+C\r\n");
-        assert!(client.unsure.is_empty());
+        assert!(client.unconfirmed.is_empty());
     }
 }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::client::Client;
 use super::dataset::Dataset;
-use super::dispatch::{COLD_TRIES_MAX, Pause, answer};
+use super::dispatch::{BlockReason, COLD_TRIES_MAX, process_requests};
 use super::state::{Databases, ServerState};
 use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
@@ -17,21 +17,21 @@ const SCRIPTS_US_MAX: u64 = 50_000;
 
 /// The clients that commit together, each with its connection index and the reason why it is
 /// blocked.
-pub(crate) type CommitGroup = Vec<(usize, Box<Client>, Pause)>;
+pub(crate) type CommitGroup = Vec<(usize, Box<Client>, BlockReason)>;
 
 /// A commit group that is shared with the transaction that runs it.
 pub(crate) type SharedGroup = Arc<Mutex<CommitGroup>>;
 
 /// Why a group's transaction did not commit.
 #[derive(Debug)]
-pub(crate) enum NotCommitted {
+pub(crate) enum CommitError {
     Store(Error),
     Cluster(CommitFailure),
 }
 
-impl From<Error> for NotCommitted {
-    fn from(error: Error) -> NotCommitted {
-        NotCommitted::Store(error)
+impl From<Error> for CommitError {
+    fn from(error: Error) -> CommitError {
+        CommitError::Store(error)
     }
 }
 
@@ -48,24 +48,25 @@ pub(crate) struct GroupRun {
 pub(crate) fn run_group(
     state: &Arc<ServerState>,
     group: &SharedGroup,
-    is_hurried: bool,
+    is_inline: bool,
 ) -> impl FnMut(&mut Transaction) -> Result<GroupRun> + Send + 'static {
     let (state, group) = (Arc::clone(state), Arc::clone(group));
     move |tx| {
         tx.without_giving_way(|tx| {
             let began_us = state.runtime.monotonic_us();
             let mut group = group.lock();
-            let mut data = Dataset::within(&state, tx).shared_by(group.len());
-            data.is_hurried = is_hurried;
+            let mut data = Dataset::in_transaction(&state, tx).shared_by(group.len());
+            data.is_inline = is_inline;
             let mut is_late = false;
-            for (_, client, pause) in group.iter_mut() {
+            for (_, client, reason) in group.iter_mut() {
                 // The request's blocks were evicted after each dry run, so this time it blocks on
                 // the disk.
-                data.is_patient = client.cold_tries >= COLD_TRIES_MAX;
-                data.is_rehearsed = client.cold_tries > 0;
-                *pause = if is_late { Pause::Turn } else { answer(client, &mut data) };
+                data.may_block = client.cold_tries >= COLD_TRIES_MAX;
+                data.had_dry_run = client.cold_tries > 0;
+                *reason =
+                    if is_late { BlockReason::Yield } else { process_requests(client, &mut data) };
                 // Clients that have already written get their replies before the next script runs.
-                is_late |= !is_hurried
+                is_late |= !is_inline
                     && data.scripts_began_us.is_some()
                     && state.runtime.monotonic_us() > began_us + SCRIPTS_US_MAX;
             }

@@ -8,8 +8,8 @@ use mio::event::{Event, Source};
 use parking_lot::Mutex;
 
 use super::client::{Client, SpareMemory};
-use super::dispatch::Pause;
-use super::state::ClientFacts;
+use super::dispatch::BlockReason;
+use super::state::ClientInfo;
 
 /// A socket of any kind.
 pub(crate) trait Socket: Read + Write + Source + AsFd + Send + std::fmt::Debug {}
@@ -22,21 +22,21 @@ pub(crate) struct Connection {
     pub(crate) socket: Box<dyn Socket>,
     /// `None` while the client is with a worker thread or in a commit group.
     pub(crate) client: Option<Box<Client>>,
-    facts: Arc<Mutex<ClientFacts>>,
+    info: Arc<Mutex<ClientInfo>>,
     /// The last readiness reported. Events are edge-triggered, so the kernel does not repeat them.
     is_readable: bool,
     is_writable: bool,
     /// The client has closed its sending side. Requests already received are still answered.
-    is_ending: bool,
-    pub(crate) is_gone: bool,
+    is_read_closed: bool,
+    pub(crate) is_closed: bool,
     /// How many bytes of the client's output have been sent.
     sent: usize,
-    pub(crate) pause: Pause,
+    pub(crate) block_reason: BlockReason,
     /// Whether the connection is scheduled for the next iteration of the event loop.
-    pub(crate) is_listed: bool,
+    pub(crate) is_scheduled: bool,
     /// Whether a disk prefetch was started for the client's request, and no worker has waited for
     /// it yet.
-    pub(crate) has_asked: bool,
+    pub(crate) has_prefetched: bool,
     /// When the client stopped reading its output.
     pub(crate) stalled_ms: Option<u64>,
     /// In a cluster: when the client began to wait for a leader.
@@ -49,17 +49,17 @@ impl Connection {
     /// Wraps a newly accepted socket.
     pub(crate) fn new(socket: Box<dyn Socket>, client: Box<Client>) -> Connection {
         Connection {
-            facts: Arc::clone(&client.session.facts),
+            info: Arc::clone(&client.session.info),
             socket,
             client: Some(client),
             is_readable: true,
             is_writable: true,
-            is_ending: false,
-            is_gone: false,
+            is_read_closed: false,
+            is_closed: false,
             sent: 0,
-            pause: Pause::Input,
-            is_listed: false,
-            has_asked: false,
+            block_reason: BlockReason::Input,
+            is_scheduled: false,
+            has_prefetched: false,
             stalled_ms: None,
             leaderless_ms: None,
             memory_size: 0,
@@ -67,47 +67,47 @@ impl Connection {
     }
 
     /// Records a readiness event.
-    pub(crate) fn notice(&mut self, event: &Event) {
+    pub(crate) fn on_event(&mut self, event: &Event) {
         self.is_readable |= event.is_readable() || event.is_read_closed();
         self.is_writable |= event.is_writable();
-        if event.is_read_closed() && !std::mem::replace(&mut self.is_ending, true) {
-            self.facts.lock().sends_no_more = true;
+        if event.is_read_closed() && !std::mem::replace(&mut self.is_read_closed, true) {
+            self.info.lock().is_read_closed = true;
         }
     }
 
     /// Whether the socket may have data to read.
     pub(crate) fn may_read(&self) -> bool {
-        self.is_readable && !self.is_gone && self.client.is_some()
+        self.is_readable && !self.is_closed && self.client.is_some()
     }
 
     /// Reads the available input, and returns the number of bytes read. Stops once `room` bytes are
     /// buffered, unless a single request is larger.
     pub(crate) fn read(&mut self, spare: &mut SpareMemory, room: usize) -> usize {
-        let room = if self.pause == Pause::Crowded { 0 } else { room };
+        let room = if self.block_reason == BlockReason::Memory { 0 } else { room };
         let (mut size, mut waiting) = (0, 0);
         if let Some(client) = &mut self.client {
             client.borrow_memory(spare);
-            waiting = if self.pause == Pause::Input { 0 } else { client.input.size() };
+            waiting = if self.block_reason == BlockReason::Input { 0 } else { client.input.size() };
         }
         while waiting + size < room && self.may_read() {
             let Some(client) = &mut self.client else { break };
             let space = client.input.space();
             match self.socket.read(space) {
                 Ok(0) => {
-                    (self.is_ending, self.is_readable) = (true, false);
-                    client.session.is_leaving |= client.input.size() == 0;
+                    (self.is_read_closed, self.is_readable) = (true, false);
+                    client.session.close_after_reply |= client.input.size() == 0;
                 }
                 Ok(read) => {
                     // A short read means that the socket is drained, unless EOF is still to be
                     // read.
-                    self.is_readable = self.is_ending || read == space.len();
+                    self.is_readable = self.is_read_closed || read == space.len();
                     client.input.filled(read);
                     size += read;
-                    if self.pause != Pause::Output && client.input.begins_large() {
+                    if self.block_reason != BlockReason::Output && client.input.begins_large() {
                         break;
                     }
                 }
-                Err(error) => self.is_readable = self.goes_on(&error),
+                Err(error) => self.is_readable = self.should_retry(&error),
             }
         }
         if let Some(client) = &mut self.client {
@@ -122,12 +122,12 @@ impl Connection {
         while let Some(client) = &mut self.client
             && self.sent < client.output.len()
             && self.is_writable
-            && !self.is_gone
+            && !self.is_closed
         {
             match self.socket.write(&client.output[self.sent..]) {
-                Ok(0) => self.is_gone = true,
+                Ok(0) => self.is_closed = true,
                 Ok(size) => self.sent += size,
-                Err(error) => self.is_writable = self.goes_on(&error),
+                Err(error) => self.is_writable = self.should_retry(&error),
             }
         }
         let size = self.sent - begin;
@@ -140,14 +140,16 @@ impl Connection {
             self.sent = 0;
             client.output.clear();
             client.answered_size = 0;
-            self.is_gone |= client.session.is_leaving
-                || self.is_ending && !self.is_readable && self.pause == Pause::Input;
+            self.is_closed |= client.session.close_after_reply
+                || self.is_read_closed
+                    && !self.is_readable
+                    && self.block_reason == BlockReason::Input;
         }
         size
     }
 
     /// The output that has not been sent yet.
-    pub(crate) fn unread(&self) -> &[u8] {
+    pub(crate) fn unsent(&self) -> &[u8] {
         self.client.as_ref().map_or(&[], |client| &client.output[self.sent..])
     }
 
@@ -158,12 +160,12 @@ impl Connection {
 
     /// Whether to retry at once after this error. Otherwise a readiness event will follow, or the
     /// connection is broken.
-    fn goes_on(&mut self, error: &io::Error) -> bool {
+    fn should_retry(&mut self, error: &io::Error) -> bool {
         match error.kind() {
             ErrorKind::Interrupted => true,
             ErrorKind::WouldBlock => false,
             _ => {
-                self.is_gone = true;
+                self.is_closed = true;
                 false
             }
         }

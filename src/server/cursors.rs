@@ -25,7 +25,7 @@ impl ScanCursors {
     }
 
     /// Returns a new cursor for a scan that continues at `key`.
-    pub(crate) fn remember(&mut self, key: Vec<u8>) -> u64 {
+    pub(crate) fn insert(&mut self, key: Vec<u8>) -> u64 {
         self.next += 1;
         self.size += key.len() + OVERHEAD;
         self.keys.insert(self.next, key);
@@ -51,10 +51,10 @@ mod tests {
     #[test]
     fn the_oldest_scans_are_forgotten_first() {
         let mut cursors = ScanCursors::new(u64::MAX);
-        let first = cursors.remember(b"a".to_vec());
+        let first = cursors.insert(b"a".to_vec());
         assert_eq!((cursors.key(first), cursors.key(first + 1)), (Some(&b"a"[..]), None));
         assert!(first < 1 << 53);
-        let last = (0..200).map(|_| cursors.remember(vec![0; 64 << 10])).last();
+        let last = (0..200).map(|_| cursors.insert(vec![0; 64 << 10])).last();
         assert!(cursors.key(first).is_none() && cursors.key(last.unwrap()).is_some());
         assert!(cursors.size <= SIZE_MAX);
     }

@@ -48,51 +48,54 @@ const OPERATION_SIZE: usize = 64;
 
 /// Why a command was not run.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum RequestError {
     /// The error for the client, which begins with its code.
     Error(Cow<'static, str>),
     /// The command needs data that is not in memory. Nothing has changed.
-    Cold,
+    NotInMemory,
     /// The command writes too much or takes too long for a thread that other clients wait for.
     /// Nothing has changed.
-    Large,
+    TooExpensive,
     /// The command must hash a password, which is too slow for this thread. Nothing has changed.
-    Login,
+    NeedsPasswordCheck,
     /// The command reads a large value, and other clients have claimed all the memory for large
     /// values. Nothing has changed.
-    Crowded,
+    NeedsMemory,
     /// The store failed.
     Store(Error),
 }
 
-impl Refusal {
+impl RequestError {
     /// Returns the error message for the client, or `Err(self)` if the command must be retried.
-    pub(crate) fn into_text(self) -> Result<Cow<'static, str>, Refusal> {
+    pub(crate) fn into_text(self) -> Result<Cow<'static, str>, RequestError> {
         match self {
-            Refusal::Error(text) => Ok(text),
-            Refusal::Store(error) => Ok(format!("ERR {error}").into()),
-            Refusal::Cold | Refusal::Large | Refusal::Login | Refusal::Crowded => Err(self),
+            RequestError::Error(text) => Ok(text),
+            RequestError::Store(error) => Ok(format!("ERR {error}").into()),
+            RequestError::NotInMemory
+            | RequestError::TooExpensive
+            | RequestError::NeedsPasswordCheck
+            | RequestError::NeedsMemory => Err(self),
         }
     }
 
     /// An error with the generic code `ERR`.
-    pub(crate) fn plain(why: String) -> Refusal {
-        Refusal::Error(format!("ERR {why}").into())
+    pub(crate) fn plain(why: String) -> RequestError {
+        RequestError::Error(format!("ERR {why}").into())
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for RequestError {
+    fn from(error: Error) -> RequestError {
         match error {
-            Error::NotInMemory => Refusal::Cold,
-            other => Refusal::Store(other),
+            Error::NotInMemory => RequestError::NotInMemory,
+            other => RequestError::Store(other),
         }
     }
 }
 
 /// Ends a command with an error.
-pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, Refusal> {
-    Err(Refusal::Error(text.into()))
+pub(crate) fn refuse<T>(text: impl Into<Cow<'static, str>>) -> Result<T, RequestError> {
+    Err(RequestError::Error(text.into()))
 }
 
 /// The error for a value of the wrong type.
@@ -100,7 +103,7 @@ pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The error for a write that exceeds the transaction's size limit.
-pub(crate) const TOO_MUCH: &str = "ERR the transaction writes too much";
+pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction writes too much";
 
 /// The keys of all databases.
 #[derive(Debug)]
@@ -108,11 +111,11 @@ pub(crate) struct Dataset<'a> {
     pub(crate) server: &'a ServerState,
     transaction: Option<&'a mut Transaction>,
     /// The snapshot for a command that reads several keys outside a transaction, while others write.
-    pub(crate) moment: Option<Snapshot>,
+    pub(crate) snapshot: Option<Snapshot>,
     /// Reads may block on the disk.
-    pub(crate) is_patient: bool,
+    pub(crate) may_block: bool,
     /// No other client waits for this thread, so slow commands may run here.
-    pub(crate) has_time: bool,
+    pub(crate) allows_slow: bool,
     /// The client's memory claim for large values. `large_size` is the total size of the large
     /// values that the current command has read.
     pub(crate) claim: MemoryClaim,
@@ -123,12 +126,12 @@ pub(crate) struct Dataset<'a> {
     pub(crate) checks_passwords: bool,
     /// The transaction runs on the event loop's thread, so large writes are deferred to a
     /// background transaction.
-    pub(crate) is_hurried: bool,
+    pub(crate) is_inline: bool,
     /// The transaction is a dry run, whose only purpose is to load the data that a request reads
     /// into memory.
-    pub(crate) is_rehearsal: bool,
+    pub(crate) is_dry_run: bool,
     /// The current request has already had a dry run.
-    pub(crate) is_rehearsed: bool,
+    pub(crate) had_dry_run: bool,
     /// When the request's first script began, by the monotonic clock.
     pub(crate) scripts_began_us: Option<u64>,
     /// The expiry clock, frozen while a script runs.
@@ -147,21 +150,21 @@ pub(crate) struct Dataset<'a> {
 
 impl<'a> Dataset<'a> {
     /// A read-only view of the latest state.
-    pub(crate) fn outside(server: &'a ServerState, is_patient: bool) -> Dataset<'a> {
+    pub(crate) fn read_only(server: &'a ServerState, may_block: bool) -> Dataset<'a> {
         let databases = server.databases.read().clone();
         Dataset {
             server,
             transaction: None,
-            moment: None,
-            is_patient,
-            has_time: false,
+            snapshot: None,
+            may_block,
+            allows_slow: false,
             claim: MemoryClaim::default(),
             large_size: 0,
             returns_values: false,
             checks_passwords: false,
-            is_hurried: false,
-            is_rehearsal: false,
-            is_rehearsed: false,
+            is_inline: false,
+            is_dry_run: false,
+            had_dry_run: false,
             scripts_began_us: None,
             frozen_ms: None,
             effects: Effects::default(),
@@ -174,8 +177,11 @@ impl<'a> Dataset<'a> {
     }
 
     /// A read-write view inside a transaction that does not yield to other writers.
-    pub(crate) fn within(server: &'a ServerState, transaction: &'a mut Transaction) -> Dataset<'a> {
-        Dataset { transaction: Some(transaction), ..Dataset::outside(server, false) }
+    pub(crate) fn in_transaction(
+        server: &'a ServerState,
+        transaction: &'a mut Transaction,
+    ) -> Dataset<'a> {
+        Dataset { transaction: Some(transaction), ..Dataset::read_only(server, false) }
     }
 
     /// Divides the budget of a round among this many clients. However deeply some of them pipeline,
@@ -191,8 +197,8 @@ impl<'a> Dataset<'a> {
     }
 
     /// Whether other clients depend on this thread to read their requests or their data.
-    pub(crate) fn holds_others_up(&self) -> bool {
-        if self.is_writable() && !self.is_rehearsal { self.is_hurried } else { !self.has_time }
+    pub(crate) fn blocks_other_clients(&self) -> bool {
+        if self.is_writable() && !self.is_dry_run { self.is_inline } else { !self.allows_slow }
     }
 
     /// Returns a database's keyspace, or `None` if the database has never held a key.
@@ -201,51 +207,56 @@ impl<'a> Dataset<'a> {
     }
 
     /// Returns a database's keyspace, and creates it if necessary.
-    fn keyspace_to_fill(&mut self, database: usize) -> Result<Keyspace, Refusal> {
+    fn keyspace_or_create(&mut self, database: usize) -> Result<Keyspace, RequestError> {
         if let Some(known) = self.keyspace(database) {
             return Ok(known);
         }
         let name = self.databases.names[database].clone();
-        let made = self.patiently_or_not(|this| this.writer().keyspace(&name))?;
-        self.effects.made(database);
+        let made = self.with_io_mode(|this| this.writer().keyspace(&name))?;
+        self.effects.created(database);
         Arc::make_mut(&mut self.databases.known)[database] = Some(made);
         Ok(made)
     }
 
     /// Runs `work`, whose reads fail with [`Error::NotInMemory`] if they need the disk and must not block.
-    pub(crate) fn patiently_or_not<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
-        if self.is_patient { work(self) } else { Db::from_memory(|| work(self)) }
+    pub(crate) fn with_io_mode<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        if self.may_block { work(self) } else { Db::from_memory(|| work(self)) }
     }
 
     /// The value of a key, if there is one.
     ///
     /// # Errors
     /// [`RequestError::NotInMemory`] if the value is not in memory and reads must not block.
-    pub(crate) fn get(&mut self, database: usize, key: &[u8]) -> Result<Option<Value>, Refusal> {
+    pub(crate) fn get(
+        &mut self,
+        database: usize,
+        key: &[u8],
+    ) -> Result<Option<Value>, RequestError> {
         let Some(keyspace) = self.keyspace(database) else { return Ok(None) };
         let key = keyspace.key_ref(key);
         self.has_read = true;
-        let found = match (&mut self.transaction, self.is_patient) {
-            (Some(transaction), true) if !self.is_rehearsal => transaction.get(key),
+        let found = match (&mut self.transaction, self.may_block) {
+            (Some(transaction), true) if !self.is_dry_run => transaction.get(key),
             (Some(transaction), false) => transaction.get_in_memory(key),
             (_, true) => loop {
-                let (server, moment) = (self.server, &self.moment);
+                let (server, snapshot) = (self.server, &self.snapshot);
                 let allowed =
                     (self.claim.held() / 2).saturating_sub(self.large_size).max(LARGE_SIZE) as u64;
-                let read =
-                    Db::with_block_size_limit(allowed, || match (&mut self.transaction, moment) {
+                let read = Db::with_block_size_limit(allowed, || {
+                    match (&mut self.transaction, snapshot) {
                         (Some(transaction), _) => transaction.get(key),
-                        (_, Some(moment)) => moment.get(key),
+                        (_, Some(snapshot)) => snapshot.get(key),
                         _ if server.feed.is_watched() => server.get_watched(key),
                         _ => server.db.get(key),
-                    });
+                    }
+                });
                 match read {
                     Ok(found) => break found,
                     Err(size) => self.claim(usize::try_from(size).unwrap_or(usize::MAX))?,
                 }
             },
-            (None, false) => match &self.moment {
-                Some(moment) => moment.get_in_memory(key),
+            (None, false) => match &self.snapshot {
+                Some(snapshot) => snapshot.get_in_memory(key),
                 None => self.server.db.get_in_memory(key),
             },
         };
@@ -257,7 +268,7 @@ impl<'a> Dataset<'a> {
     }
 
     /// Starts to load a key that will be read soon, without waiting for the disk.
-    pub(crate) fn ask_for(&self, database: usize, key: &[u8]) {
+    pub(crate) fn prefetch(&self, database: usize, key: &[u8]) {
         self.keyspace(database).map(|keyspace| self.server.db.get_in_memory(keyspace.key_ref(key)));
     }
 
@@ -266,8 +277,8 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// [`RequestError::NeedsMemory`].
-    pub(crate) fn count_value(&mut self, size: usize) -> Result<(), Refusal> {
-        if size > LARGE_SIZE && (self.is_rehearsal || !(self.is_writable() && self.is_patient)) {
+    pub(crate) fn count_value(&mut self, size: usize) -> Result<(), RequestError> {
+        if size > LARGE_SIZE && (self.is_dry_run || !(self.is_writable() && self.may_block)) {
             self.claim(size)?;
             self.large_size += size;
         }
@@ -275,10 +286,13 @@ impl<'a> Dataset<'a> {
     }
 
     /// Claims memory for one more value and its copy in the reply.
-    fn claim(&mut self, size: usize) -> Result<(), Refusal> {
+    fn claim(&mut self, size: usize) -> Result<(), RequestError> {
         let large = &self.server.large_values;
-        let pool = if self.returns_values { &large.replies } else { &large.looks };
-        self.claim.grow(pool, 2 * (self.large_size + size)).then_some(()).ok_or(Refusal::Crowded)
+        let pool = if self.returns_values { &large.replies } else { &large.lookups };
+        self.claim
+            .grow(pool, 2 * (self.large_size + size))
+            .then_some(())
+            .ok_or(RequestError::NeedsMemory)
     }
 
     /// Traces a get of `key`, and returns the trace in the format that observers of the store
@@ -286,7 +300,7 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// As [`crate::Db::get`].
-    pub(crate) fn explain(&mut self, database: usize, key: &[u8]) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn explain(&mut self, database: usize, key: &[u8]) -> Result<Vec<u8>, RequestError> {
         let keyspace = self.keyspace(database).unwrap_or(Keyspace::NONEXISTENT);
         let key = keyspace.key_ref(key);
         let (trace, value) = self.server.db.get_traced(key);
@@ -303,9 +317,9 @@ impl<'a> Dataset<'a> {
         key: &[u8],
         value: &[u8],
         attributes: Attributes,
-    ) -> Result<(), Refusal> {
-        self.put_untold(database, key, value, attributes)?;
-        self.tell_watchers(database, key);
+    ) -> Result<(), RequestError> {
+        self.put_silently(database, key, value, attributes)?;
+        self.notify_watchers(database, key);
         Ok(())
     }
 
@@ -314,15 +328,15 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// If this transaction has already written too much. Otherwise as [`Transaction::keyspace`].
-    pub(crate) fn put_untold(
+    pub(crate) fn put_silently(
         &mut self,
         database: usize,
         key: &[u8],
         value: &[u8],
         attributes: Attributes,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         let value = self.admit(key.len(), value)?;
-        let keyspace = self.keyspace_to_fill(database)?;
+        let keyspace = self.keyspace_or_create(database)?;
         self.writer().put_with(keyspace.key_ref(key), value, attributes);
         Ok(())
     }
@@ -337,15 +351,15 @@ impl<'a> Dataset<'a> {
         prefix: &[u8],
         value: &[u8],
         attributes: Attributes,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, RequestError> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
             return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
         // The append log's counter is written too.
         let value = self.admit(2 * prefix.len() + OPERATION_SIZE, value)?;
-        let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
-        let key = self.patiently_or_not(|this| this.writer().append(prefix, value, attributes))?;
-        self.tell_watchers(database, &key);
+        let prefix = self.keyspace_or_create(database)?.key_ref(prefix);
+        let key = self.with_io_mode(|this| this.writer().append(prefix, value, attributes))?;
+        self.notify_watchers(database, &key);
         Ok(key)
     }
 
@@ -358,26 +372,26 @@ impl<'a> Dataset<'a> {
         database: usize,
         prefix: &[u8],
         last: u64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
             return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
         self.admit(prefix.len(), &[])?;
-        let prefix = self.keyspace_to_fill(database)?.key_ref(prefix);
-        Ok(self.patiently_or_not(|this| this.writer().raise_append_counter(prefix, last))?)
+        let prefix = self.keyspace_or_create(database)?.key_ref(prefix);
+        Ok(self.with_io_mode(|this| this.writer().raise_append_counter(prefix, last))?)
     }
 
     /// Checks that this transaction may write the value, and accounts for its size. Returns the
     /// bytes to write.
-    fn admit<'v>(&mut self, key_size: usize, value: &'v [u8]) -> Result<&'v [u8], Refusal> {
+    fn admit<'v>(&mut self, key_size: usize, value: &'v [u8]) -> Result<&'v [u8], RequestError> {
         self.check_room(value.len())?;
-        if self.is_hurried && value.len() > LARGE_SIZE {
-            return Err(Refusal::Large);
+        if self.is_inline && value.len() > LARGE_SIZE {
+            return Err(RequestError::TooExpensive);
         }
         self.written_size += key_size + value.len() + OPERATION_SIZE;
         // Dry runs skip large values: many dry runs are in flight at once, and their writes are
         // discarded.
-        let value = if self.is_rehearsal && value.len() > LARGE_SIZE { &[] } else { value };
+        let value = if self.is_dry_run && value.len() > LARGE_SIZE { &[] } else { value };
         self.handled_size += value.len() + OPERATION_SIZE;
         Ok(value)
     }
@@ -386,13 +400,13 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// If it has already written too much.
-    fn check_room(&self, size: usize) -> Result<(), Refusal> {
+    fn check_room(&self, size: usize) -> Result<(), RequestError> {
         let most = match self.server.node.get() {
             Some(_) => REPLICATED_SIZE_MAX,
             None => WRITTEN_SIZE_MAX,
         };
         match self.written_size.saturating_add(size) > most {
-            true => refuse(TOO_MUCH),
+            true => refuse(TRANSACTION_TOO_LARGE),
             false => Ok(()),
         }
     }
@@ -401,7 +415,7 @@ impl<'a> Dataset<'a> {
     pub(crate) fn delete(&mut self, database: usize, key: &[u8]) {
         self.written_size += key.len() + OPERATION_SIZE;
         if let Some(keyspace) = self.keyspace(database) {
-            self.tell_watchers(database, key);
+            self.notify_watchers(database, key);
             self.writer().delete(keyspace.key_ref(key));
         }
     }
@@ -415,11 +429,11 @@ impl<'a> Dataset<'a> {
         database: usize,
         from: &[u8],
         to: &[u8],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RequestError> {
         for key in self.server.watches.keys(database) {
             let is_in = *key >= *from && (to.is_empty() || *key < *to);
             if is_in && self.get(database, &key)?.is_some() {
-                self.tell_watchers(database, &key);
+                self.notify_watchers(database, &key);
             }
         }
         let Some(keyspace) = self.keyspace(database) else { return Ok(()) };
@@ -433,16 +447,16 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// As [`Dataset::get`].
-    pub(crate) fn swap(&mut self, a: usize, b: usize) -> Result<(), Refusal> {
+    pub(crate) fn swap(&mut self, a: usize, b: usize) -> Result<(), RequestError> {
         for database in [a, b] {
             for key in self.server.watches.keys(database) {
                 if self.get(a, &key)?.is_some() || self.get(b, &key)?.is_some() {
-                    self.tell_watchers(database, &key);
+                    self.notify_watchers(database, &key);
                 }
             }
         }
         let mut databases = self.databases.clone();
-        self.patiently_or_not(|this| databases.swap(this.writer(), a, b))?;
+        self.with_io_mode(|this| databases.swap(this.writer(), a, b))?;
         self.databases = databases;
         self.written_size += OPERATION_SIZE;
         self.effects.swapped(a, b);
@@ -453,10 +467,10 @@ impl<'a> Dataset<'a> {
     ///
     /// # Errors
     /// If the write fails.
-    pub(crate) fn write_mark(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn write_probe(&mut self) -> Result<(), RequestError> {
         let now_ms = self.now_ms();
         self.written_size += OPERATION_SIZE;
-        state::write_mark(self.writer(), now_ms).map_err(Refusal::from)
+        state::write_probe(self.writer(), now_ms).map_err(RequestError::from)
     }
 
     /// Iterates over a database's pairs in `from..to`, in key order. An empty `to` means no upper
@@ -471,21 +485,21 @@ impl<'a> Dataset<'a> {
             let from = Bound::Included(keyspace.key(from));
             let end = Bound::Excluded(keyspace.key(to));
             let to = if to.is_empty() { Bound::Unbounded } else { end };
-            match (&mut self.transaction, &self.moment) {
+            match (&mut self.transaction, &self.snapshot) {
                 (Some(transaction), _) => transaction.range((from, to)),
-                (_, Some(moment)) => moment.range::<StoredKey, _>((from, to)),
+                (_, Some(snapshot)) => snapshot.range::<StoredKey, _>((from, to)),
                 _ => self.server.db.range::<StoredKey, _>((from, to)),
             }
         });
-        let gives_up = Arc::clone(&self.server.gives_up);
-        let relied_ms = Arc::clone(&self.server.relied_ms);
+        let is_drained = Arc::clone(&self.server.is_drained);
+        let expiry_seen_ms = Arc::clone(&self.server.expiry_seen_ms);
         let now_ms = self.server.node.get().map(|_| self.now_ms());
-        let is_there = move |pair: &Result<(Vec<u8>, Value)>| match (now_ms, pair) {
-            (Some(now_ms), Ok((_, value))) => !expired_by(value, now_ms, &relied_ms),
+        let is_unexpired = move |pair: &Result<(Vec<u8>, Value)>| match (now_ms, pair) {
+            (Some(now_ms), Ok((_, value))) => !expired_by(value, now_ms, &expiry_seen_ms),
             _ => true,
         };
-        let pairs = found.into_iter().flatten().filter(is_there);
-        pairs.map(move |pair| match gives_up.load(Ordering::Relaxed) {
+        let pairs = found.into_iter().flatten().filter(is_unexpired);
+        pairs.map(move |pair| match is_drained.load(Ordering::Relaxed) {
             true => Err(Error::InvalidArgument("the server has stopped".to_owned())),
             false => pair,
         })
@@ -512,7 +526,7 @@ impl<'a> Dataset<'a> {
     /// time is committed before any client gets the reply.
     fn has_expired(&self, value: &Value) -> bool {
         let node = self.server.node.get().filter(|_| value.attributes().expires_ms.is_some());
-        node.is_some_and(|_| expired_by(value, self.now_ms(), &self.server.relied_ms))
+        node.is_some_and(|_| expired_by(value, self.now_ms(), &self.server.expiry_seen_ms))
     }
 
     fn writer(&mut self) -> &mut Transaction {
@@ -520,10 +534,10 @@ impl<'a> Dataset<'a> {
     }
 }
 
-fn expired_by(value: &Value, now_ms: u64, relied_ms: &AtomicU64) -> bool {
-    let is_over = value.attributes().expires_ms.is_some_and(|at| at <= now_ms);
-    if is_over {
-        relied_ms.fetch_max(now_ms, Ordering::AcqRel);
+fn expired_by(value: &Value, now_ms: u64, expiry_seen_ms: &AtomicU64) -> bool {
+    let is_expired = value.attributes().expires_ms.is_some_and(|at| at <= now_ms);
+    if is_expired {
+        expiry_seen_ms.fetch_max(now_ms, Ordering::AcqRel);
     }
-    is_over
+    is_expired
 }

@@ -27,17 +27,17 @@ use mio::net::{TcpListener, UnixListener};
 use mio::{Events, Interest, Poll, Token, Waker};
 use parking_lot::Mutex;
 
-use super::ahead::ask_disk;
+use super::ahead::prefetch_from_disk;
 use super::client::{Client, READ_SIZE, SpareMemory};
-use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup, run_group};
+use super::commit::{CommitError, CommitGroup, GroupRun, SharedGroup, run_group};
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
-use super::dispatch::{Pause, answer, refuse_next};
-use super::helpers::{Errand, Helpers, LoopNews, LoopNotifier};
-use super::introduction::Introduction;
+use super::dispatch::{BlockReason, process_requests, reject_next};
+use super::helpers::{BlockingTask, LoopEvent, LoopNotifier, WorkerPool};
+use super::introduction::ForwardedSession;
 use super::log::Wait;
-use super::reopening::{Reopening, StatePlace};
-use super::state::{ClientFacts, ServerState, count, sockets_max};
+use super::reopening::{Reopening, StateSlot};
+use super::state::{ClientInfo, ServerState, count, sockets_max};
 use super::users::OWNER;
 use crate::cluster::{CommitFailure, Replica};
 use crate::runtime::Runtime;
@@ -57,16 +57,16 @@ const LONG_RUN_NS: u64 = 1_000_000;
 
 /// The maximum pipelined input buffered for all clients together. The rest stays in the socket
 /// buffers.
-const AHEAD_SIZE: usize = 16 << 20;
+const PIPELINE_SIZE_MAX: usize = 16 << 20;
 
 /// The maximum number of bytes read from one client per turn.
 const READ_SIZE_MAX: usize = 1 << 20;
 
 /// How many bytes to write between checks for free disk space.
-const LOOK_SIZE: usize = 16 << 20;
+const DISK_CHECK_SIZE: usize = 16 << 20;
 
 /// How many times to poll for more clients before a commit.
-const LOOKS_MAX: usize = 3;
+const EXTRA_POLLS_MAX: usize = 3;
 
 /// The interval of periodic work.
 const TICK_MS: u64 = 1000;
@@ -76,29 +76,29 @@ const TICK_MS: u64 = 1000;
 pub(crate) struct EventLoop {
     state: Arc<ServerState>,
     /// The handle through which other threads reach `state`.
-    state_place: StatePlace,
+    state_slot: StateSlot,
     reopening: Reopening,
     poll: Poll,
     listener: Option<TcpListener>,
     local_listener: Option<UnixListener>,
-    helpers: Helpers,
+    workers: WorkerPool,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// Connections to serve in the next iteration.
-    next: Vec<usize>,
+    scheduled: Vec<usize>,
     /// Connections whose clients wait for memory for a large value.
-    crowded: Vec<usize>,
+    memory_waiters: Vec<usize>,
     /// The number of clients that are on worker threads.
-    away: usize,
+    clients_on_workers: usize,
     last_id: u64,
     spare: SpareMemory,
     /// The memory of all clients' buffers, excluding claims for large values.
     clients_memory: usize,
     /// The amount of client memory that the store was last asked to leave free.
-    left_memory: usize,
+    reserved_memory: usize,
     ticked_ms: u64,
     /// The total command count at the last tick.
-    counted: u64,
+    commands_at_tick: u64,
     /// Whether a commit is in progress. `committing` is the number of clients in the latest commit,
     /// and `waiting` holds the clients for the next one.
     is_committing: bool,
@@ -116,7 +116,7 @@ pub(crate) struct EventLoop {
     /// Whether there are unsynced writes. `has_buffered_commits` is set if replies may depend on
     /// such writes.
     is_dirty: bool,
-    is_lenient: bool,
+    has_buffered_commits: bool,
     /// Bytes of requests since the last check for free disk space.
     written_size: usize,
     /// The server is stopping: nothing more is read.
@@ -152,25 +152,25 @@ impl EventLoop {
             watched.map_err(failed("watch"))?;
         }
         let waker = Arc::new(Waker::new(registry, WAKER).map_err(failed("watch"))?);
-        let state_place = StatePlace::new(&state);
+        let state_slot = StateSlot::new(&state);
         let event_loop = EventLoop {
-            helpers: Helpers::start(&state_place, &waker)?,
-            state_place,
+            workers: WorkerPool::start(&state_slot, &waker)?,
+            state_slot,
             reopening,
             poll,
             listener,
             local_listener,
             connections: Vec::new(),
             free: Vec::new(),
-            next: Vec::new(),
-            crowded: Vec::new(),
-            away: 0,
+            scheduled: Vec::new(),
+            memory_waiters: Vec::new(),
+            clients_on_workers: 0,
             last_id: 0,
             spare: SpareMemory::default(),
             clients_memory: 0,
-            left_memory: 0,
+            reserved_memory: 0,
             ticked_ms: 0,
-            counted: 0,
+            commands_at_tick: 0,
             is_committing: false,
             committing: 0,
             waiting: CommitGroup::new(),
@@ -180,7 +180,7 @@ impl EventLoop {
             began_us: 0,
             run_ns: 0,
             is_dirty: false,
-            is_lenient: false,
+            has_buffered_commits: false,
             written_size: 0,
             is_closing: false,
             refused_ms: None,
@@ -192,79 +192,79 @@ impl EventLoop {
 
     /// Returns a handle through which other threads pass clients to the loop.
     pub(crate) fn notifier(&self) -> LoopNotifier {
-        self.helpers.notifier()
+        self.workers.notifier()
     }
 
     /// Returns the handle through which other threads reach the server's state.
-    pub(crate) fn state_place(&self) -> StatePlace {
-        self.state_place.clone()
+    pub(crate) fn state_slot(&self) -> StateSlot {
+        self.state_slot.clone()
     }
 
     /// Returns the stop flag. To stop the server, set it and wake the loop.
-    pub(crate) fn is_ending(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.state.is_ending)
+    pub(crate) fn stop_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.state.is_stopping)
     }
 
-    fn pass(&mut self, events: &mut Events, wait_ms: u64) -> Result<()> {
-        self.look(events, if self.next.is_empty() { wait_ms } else { 0 })?;
-        self.look_who_leads();
+    fn run_once(&mut self, events: &mut Events, wait_ms: u64) -> Result<()> {
+        self.poll_events(events, if self.scheduled.is_empty() { wait_ms } else { 0 })?;
+        self.refresh_term();
         self.serve();
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..EXTRA_POLLS_MAX {
             // Clients that arrived while the first ones were being read can share the same sync.
-            if self.waiting.is_empty() || self.is_committing || !self.look(events, 0)? {
+            if self.waiting.is_empty() || self.is_committing || !self.poll_events(events, 0)? {
                 break;
             }
             self.serve();
         }
-        self.gather(events)?;
+        self.wait_for_writers(events)?;
         self.commit();
         self.confirm_reads();
-        self.relieve_memory();
-        self.look_after_others();
+        self.evict_clients();
+        self.run_deferred_work();
         let now_ms = self.state.ticks_ms();
         if now_ms >= self.ticked_ms + TICK_MS {
             self.ticked_ms = now_ms;
             self.tick(now_ms);
         }
-        self.share_memory();
+        self.grant_memory();
         Ok(())
     }
 
     /// Waits for events, and returns whether there were any.
-    fn look(&mut self, events: &mut Events, wait_ms: u64) -> Result<bool> {
+    fn poll_events(&mut self, events: &mut Events, wait_ms: u64) -> Result<bool> {
         match self.poll.poll(events, Some(Duration::from_millis(wait_ms))) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(false),
             polled => polled.map_err(failed("watch"))?,
         }
-        let (mut has_guests, mut is_told) = (false, false);
+        let (mut has_new_connections, mut is_woken) = (false, false);
         for event in events.iter() {
             match event.token() {
-                LISTENER | LOCAL_LISTENER => has_guests = true,
-                WAKER => is_told = true,
+                LISTENER | LOCAL_LISTENER => has_new_connections = true,
+                WAKER => is_woken = true,
                 Token(connection) => {
                     if let Some(it) = &mut self.connections[connection] {
-                        it.notice(event);
-                        self.list(connection);
+                        it.on_event(event);
+                        self.schedule(connection);
                     }
                 }
             }
         }
         // Handle these last: they may close a connection that has a pending event, and reuse its
         // index.
-        if is_told {
-            self.take_back();
+        if is_woken {
+            self.handle_loop_events();
         }
-        if has_guests {
+        if has_new_connections {
             self.accept();
         }
         Ok(!events.is_empty())
     }
 
-    fn list(&mut self, connection: usize) {
+    fn schedule(&mut self, connection: usize) {
         if let Some(it) = &mut self.connections[connection]
-            && !std::mem::replace(&mut it.is_listed, true)
+            && !std::mem::replace(&mut it.is_scheduled, true)
         {
-            self.next.push(connection);
+            self.scheduled.push(connection);
         }
     }
 
@@ -275,47 +275,47 @@ impl EventLoop {
         let mut waiting = 0;
         let now_us = state.runtime.monotonic_us();
         let is_buffered = state.durability() == Durability::Buffered;
-        let next = std::mem::take(&mut self.next);
+        let next = std::mem::take(&mut self.scheduled);
         let sharers = next.len().max(self.waiting.len()).max(self.committing);
-        let room = (AHEAD_SIZE / sharers.max(1)).clamp(READ_SIZE, READ_SIZE_MAX);
-        let outside = || Dataset::outside(&state, false).shared_by(sharers);
-        let mut data = outside();
+        let room = (PIPELINE_SIZE_MAX / sharers.max(1)).clamp(READ_SIZE, READ_SIZE_MAX);
+        let read_only = || Dataset::read_only(&state, false).shared_by(sharers);
+        let mut data = read_only();
         let memory_max = self.clients_memory + state.memory_max;
         for index in next {
             if self.clients_memory > memory_max {
                 // The replies take too much memory. Serve the remaining clients after
                 // `evict_clients` has run.
-                self.next.push(index);
+                self.scheduled.push(index);
                 continue;
             }
             let Some(connection) = &mut self.connections[index] else { continue };
-            connection.is_listed = false;
+            connection.is_scheduled = false;
             if !self.is_closing {
                 // Some clients send everything before they read the first reply.
-                let is_late = connection.pause == Pause::Output;
+                let is_late = connection.block_reason == BlockReason::Output;
                 read += connection.read(&mut self.spare, if is_late { 8 * room } else { room });
             }
-            if connection.pause == Pause::Output && connection.has_output() {
-                self.settle(index, Pause::Output);
+            if connection.block_reason == BlockReason::Output && connection.has_output() {
+                self.flush_and_reschedule(index, BlockReason::Output);
                 continue;
             }
             let Some(client) = &mut connection.client else { continue };
             client.since_us.get_or_insert(now_us);
-            match answer(client, &mut data) {
-                Pause::Transaction => {
+            match process_requests(client, &mut data) {
+                BlockReason::Transaction => {
                     let client = connection.client.take();
                     waiting += client.as_ref().map_or(0, |it| it.input.size());
-                    self.waiting.extend(client.map(|it| (index, it, Pause::Transaction)));
+                    self.waiting.extend(client.map(|it| (index, it, BlockReason::Transaction)));
                     if is_buffered && waiting > WARM_COMMIT_SIZE {
                         self.commit();
                         waiting = 0;
-                        data = outside();
+                        data = read_only();
                     }
                 }
-                pause => self.settle(index, pause),
+                reason => self.flush_and_reschedule(index, reason),
             }
         }
-        count(&state.figures.read_bytes, read as u64);
+        count(&state.stats.read_bytes, read as u64);
     }
 
     /// Runs the waiting writes, and answers their clients after the commit.
@@ -331,26 +331,28 @@ impl EventLoop {
         let group = Arc::new(Mutex::new(std::mem::take(&mut self.waiting)));
         let durability = self.state.durability();
         self.is_dirty |= durability == Durability::Buffered;
-        self.is_lenient |= durability == Durability::Buffered;
+        self.has_buffered_commits |= durability == Durability::Buffered;
         self.began_us = self.state.runtime.monotonic_us();
         let size: usize = group.lock().iter().map(|(_, client, _)| client.waiting_size()).sum();
-        let writes_much = group.lock().iter().any(|(_, client, _)| client.writes_much);
+        let needs_background_commit =
+            group.lock().iter().any(|(_, client, _)| client.needs_background_commit);
         let has_many = self.committing > 1 && self.state.node.get().is_none();
         let is_long =
             size >= LARGE_SIZE || has_many && self.run_ns * self.committing as u64 > LONG_RUN_NS;
-        let is_hurried = !writes_much && (durability == Durability::Buffered || !is_long);
-        self.look_at_disk(size);
-        let work = run_group(&self.state, &group, is_hurried);
+        let is_inline =
+            !needs_background_commit && (durability == Durability::Buffered || !is_long);
+        self.check_disk_space(size);
+        let work = run_group(&self.state, &group, is_inline);
         if self.state.node.get().is_some() {
-            return self.propose(group, work, is_hurried);
+            return self.propose(group, work, is_inline);
         }
-        if is_hurried {
+        if is_inline {
             let committed = self.state.db.transact_with(durability, work);
-            return self.finish_commit(&group, committed.map_err(NotCommitted::from));
+            return self.finish_commit(&group, committed.map_err(CommitError::from));
         }
-        let (done, told) = (self.helpers.notifier(), Arc::clone(&group));
+        let (done, shared_group) = (self.workers.notifier(), Arc::clone(&group));
         let submitted = self.state.db.submit(durability, work, move |committed| {
-            done.tell(LoopNews::Committed(told, committed.map_err(NotCommitted::from)));
+            done.send(LoopEvent::Committed(shared_group, committed.map_err(CommitError::from)));
         });
         match submitted {
             Ok(()) => self.is_committing = true,
@@ -359,31 +361,31 @@ impl EventLoop {
     }
 
     /// Checks for free disk space, but not for every small commit.
-    fn look_at_disk(&mut self, written: usize) {
+    fn check_disk_space(&mut self, written: usize) {
         self.written_size += written;
-        if self.written_size > LOOK_SIZE {
+        if self.written_size > DISK_CHECK_SIZE {
             self.written_size = 0;
-            self.state.look_at_disk();
+            self.state.check_disk_space();
         }
     }
 
     fn finish_commit(
         &mut self,
         group: &SharedGroup,
-        committed: std::result::Result<GroupRun, NotCommitted>,
+        committed: std::result::Result<GroupRun, CommitError>,
     ) {
         let is_synced = self.state.durability() == Durability::Sync;
         let now_us = self.state.runtime.monotonic_us();
-        self.state.note_latency("commit", now_us.saturating_sub(self.began_us));
+        self.state.record_latency("commit", now_us.saturating_sub(self.began_us));
         let (why, stall_us, log_us) = match committed {
             Ok(run) => {
                 *self.state.databases.write() = run.databases;
                 if run.has_written {
-                    self.reopening.forget();
+                    self.reopening.reset_backoff();
                     self.state.wrote_ms.store(now_us / 1000, Ordering::Release);
                     let is_full = |most| self.state.db.stats().memtable_entries >= most;
                     if self.state.memtable_entries.is_some_and(is_full) {
-                        self.state.wants_space.store(true, Ordering::Release);
+                        self.state.wants_flush.store(true, Ordering::Release);
                     }
                 }
                 let run_ns = 1000 * (run.ended_us - run.began_us) / self.committing.max(1) as u64;
@@ -391,55 +393,57 @@ impl EventLoop {
                 let stall_us = run.began_us.saturating_sub(self.began_us);
                 (None, stall_us, now_us.saturating_sub(run.ended_us))
             }
-            Err(error) => (Some(self.not_committed(error)), 0, 0),
+            Err(error) => (Some(self.handle_commit_error(error)), 0, 0),
         };
         if self.state.node.get().is_none() {
             // The disk is idle now, so start the next commit before sending replies.
             self.commit();
         }
-        count(&self.state.figures.commits, 1);
+        count(&self.state.stats.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
         // Clients that got no turn because the commit was full come first next time.
-        group.sort_by_key(|(_, client, pause)| *pause != Pause::Turn || !client.unsure.is_empty());
+        group.sort_by_key(|(_, client, reason)| {
+            *reason != BlockReason::Yield || !client.unconfirmed.is_empty()
+        });
         let mut commands = 0;
-        for (index, mut client, mut pause) in group {
-            commands += client.unsure.len() as u64;
+        for (index, mut client, mut reason) in group {
+            commands += client.unconfirmed.len() as u64;
             client.waits.add(Wait::Stall, stall_us);
             client.waits.add(if is_synced { Wait::Sync } else { Wait::Log }, log_us);
             match &why {
                 None => client.confirm(),
                 // The store rejected the transaction before this request ran.
-                Some(why) if pause == Pause::Transaction => {
-                    client.take_back(why);
-                    refuse_next(&mut client, &self.state, why);
-                    pause = Pause::Turn;
+                Some(why) if reason == BlockReason::Transaction => {
+                    client.fail_unconfirmed(why);
+                    reject_next(&mut client, &self.state, why);
+                    reason = BlockReason::Yield;
                 }
-                Some(why) => client.take_back(why),
+                Some(why) => client.fail_unconfirmed(why),
             }
-            self.give_back(index, client, pause);
+            self.return_client(index, client, reason);
         }
-        count(&self.state.figures.committed_commands, commands);
-        self.state.tallies.lock().commits.add(commands, 1);
+        count(&self.state.stats.committed_commands, commands);
+        self.state.metrics.lock().commits.add(commands, 1);
     }
 
     /// Returns a client to its connection, with the reason why it is blocked.
-    fn give_back(&mut self, index: usize, client: Box<Client>, pause: Pause) {
+    fn return_client(&mut self, index: usize, client: Box<Client>, reason: BlockReason) {
         if let Some(connection) = &mut self.connections[index] {
             connection.client = Some(client);
-            self.settle(index, pause);
+            self.flush_and_reschedule(index, reason);
         }
     }
 
     /// Returns the error message for the clients of a failed commit. If the outcome is unknown,
     /// also arranges to reopen the store, which reveals its real contents.
-    fn not_committed(&mut self, why: NotCommitted) -> String {
+    fn handle_commit_error(&mut self, why: CommitError) -> String {
         let error = match why {
-            NotCommitted::Store(error) => error,
-            NotCommitted::Cluster(CommitFailure::NotWritten(why)) => {
+            CommitError::Store(error) => error,
+            CommitError::Cluster(CommitFailure::NotWritten(why)) => {
                 return format!("TRYAGAIN nothing was written: {why}");
             }
-            NotCommitted::Cluster(CommitFailure::Unknown(why)) => {
+            CommitError::Cluster(CommitFailure::Unknown(why)) => {
                 return format!("ERR the outcome is unknown: {why}");
             }
         };
@@ -450,7 +454,7 @@ impl EventLoop {
                 );
             }
             let text = format!("ERR the outcome is unknown: {error}");
-            self.give_up_store(error);
+            self.reopen_or_stop(error);
             return text;
         }
         if self.refused_ms.replace(self.state.ticks_ms()).is_none() {
@@ -461,93 +465,94 @@ impl EventLoop {
     }
 
     /// Sends pending output, and arranges for the client to continue when it is unblocked.
-    fn settle(&mut self, index: usize, pause: Pause) {
-        if self.holds_back(index, pause) {
+    fn flush_and_reschedule(&mut self, index: usize, reason: BlockReason) {
+        if self.defer_unconfirmed(index, reason) {
             return;
         }
-        if self.is_lenient && self.state.durability() == Durability::Sync {
+        if self.has_buffered_commits && self.state.durability() == Durability::Sync {
             // `CONFIG SET` has just enabled synced writes. From now on, replies may depend only on
             // durable data.
-            self.is_lenient = false;
-            self.state.db.sync().err().into_iter().for_each(|error| self.give_up_store(error));
+            self.has_buffered_commits = false;
+            self.state.db.sync().err().into_iter().for_each(|error| self.reopen_or_stop(error));
         }
         let Some(connection) = &mut self.connections[index] else { return };
-        connection.pause = pause;
-        count(&self.state.figures.written_bytes, connection.write() as u64);
-        if connection.is_gone {
+        connection.block_reason = reason;
+        count(&self.state.stats.written_bytes, connection.write() as u64);
+        if connection.is_closed {
             return self.close(index);
         }
         if let Some(client) = &mut connection.client {
-            client.return_claims(pause == Pause::Crowded);
+            client.return_claims(reason == BlockReason::Memory);
         }
-        connection.has_asked = pause == Pause::Disk && !connection.has_asked;
-        let goes_on = match pause {
-            Pause::Disk if connection.has_asked => {
-                connection.client.iter().for_each(|client| ask_disk(client, &self.state));
+        connection.has_prefetched = reason == BlockReason::Disk && !connection.has_prefetched;
+        let is_runnable = match reason {
+            BlockReason::Disk if connection.has_prefetched => {
+                connection.client.iter().for_each(|client| prefetch_from_disk(client, &self.state));
                 true
             }
-            Pause::Disk | Pause::Slow | Pause::Login => {
+            BlockReason::Disk | BlockReason::Slow | BlockReason::Login => {
                 if let Some(client) = connection.client.take() {
-                    self.away += 1;
-                    self.helpers.send(Errand::Client(index, client, pause));
+                    self.clients_on_workers += 1;
+                    self.workers.submit(BlockingTask::Client(index, client, reason));
                 }
                 false
             }
-            Pause::Leader if self.state.node.get().is_some_and(Replica::follows) => {
-                return self.refer(index);
+            BlockReason::Leader if self.state.node.get().is_some_and(Replica::follows) => {
+                return self.forward_to_leader(index);
             }
-            Pause::Leader => false,
-            Pause::Input => connection.may_read() && !self.is_closing,
-            Pause::Output => !connection.has_output(),
-            Pause::Crowded => {
-                if !self.crowded.contains(&index) {
-                    self.crowded.push(index);
+            BlockReason::Leader => false,
+            BlockReason::Input => connection.may_read() && !self.is_closing,
+            BlockReason::Output => !connection.has_output(),
+            BlockReason::Memory => {
+                if !self.memory_waiters.contains(&index) {
+                    self.memory_waiters.push(index);
                 }
                 false
             }
-            Pause::Turn | Pause::Transaction | Pause::Large => true,
+            BlockReason::Yield | BlockReason::Transaction | BlockReason::LargeWrite => true,
         };
         if let Some(client) = &mut connection.client {
-            client.tell_times(&self.state);
+            client.record_latency(&self.state);
             client.return_memory(&mut self.spare);
             let before = std::mem::replace(&mut connection.memory_size, client.unclaimed_size());
             self.clients_memory = self.clients_memory - before + connection.memory_size;
         }
-        if goes_on {
-            self.list(index);
+        if is_runnable {
+            self.schedule(index);
         }
     }
 
     /// Handles the events sent by worker threads, the cluster and the listeners.
-    fn take_back(&mut self) {
-        for done in self.helpers.done() {
+    fn handle_loop_events(&mut self) {
+        for done in self.workers.take_events() {
             match done {
-                LoopNews::Client(index, client, pause) => {
-                    self.away -= 1;
-                    self.give_back(index, client, pause);
+                LoopEvent::Client(index, client, reason) => {
+                    self.clients_on_workers -= 1;
+                    self.return_client(index, client, reason);
                 }
-                LoopNews::Committed(group, committed) => {
+                LoopEvent::Committed(group, committed) => {
                     self.is_committing = false;
                     self.finish_commit(&group, committed);
                 }
-                LoopNews::Confirmed(group, end) => self.finish_reads(group, end),
-                LoopNews::Leader => self.wake_leaderless(),
-                LoopNews::Ended(why) => {
+                LoopEvent::Confirmed(group, end) => self.finish_reads(group, end),
+                LoopEvent::LeaderChanged => self.wake_leaderless(),
+                LoopEvent::RaftStopped(why) => {
                     let why = io::Error::other(why);
                     self.failure = Some(Error::io("go on with", "the cluster", why));
                 }
                 // A client that cannot be served sees its connection close.
-                LoopNews::Referred(socket, introduction) => {
-                    let place = (introduction.address.clone(), self.state.address.to_string());
-                    let _ = self.welcome(Box::new(socket), place, false, Some(introduction));
+                LoopEvent::Forwarded(socket, forwarded) => {
+                    let addresses = (forwarded.address.clone(), self.state.address.to_string());
+                    let _ =
+                        self.add_connection(Box::new(socket), addresses, false, Some(forwarded));
                 }
-                LoopNews::Guest(socket, address) => {
-                    let place = (address, self.state.address.to_string());
-                    let _ = self.welcome(Box::new(socket), place, false, None);
+                LoopEvent::Accepted(socket, address) => {
+                    let addresses = (address, self.state.address.to_string());
+                    let _ = self.add_connection(Box::new(socket), addresses, false, None);
                 }
                 // If the store is not poisoned, the error dates from before it was reopened.
-                LoopNews::Synced(Err(error)) if self.is_poisoned() => self.give_up_store(error),
-                LoopNews::Synced(_) | LoopNews::Done => {}
+                LoopEvent::Synced(Err(error)) if self.is_poisoned() => self.reopen_or_stop(error),
+                LoopEvent::Synced(_) | LoopEvent::Done => {}
             }
         }
     }

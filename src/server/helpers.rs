@@ -12,19 +12,19 @@ use parking_lot::{Condvar, Mutex};
 
 use super::checkpoint;
 use super::client::Client;
-use super::commit::{CommitGroup, GroupRun, NotCommitted, SharedGroup};
-use super::dispatch::{Pause, answer_from_disk};
-use super::introduction::Introduction;
-use super::reopening::StatePlace;
+use super::commit::{CommitError, CommitGroup, GroupRun, SharedGroup};
+use super::dispatch::{BlockReason, process_blocking};
+use super::introduction::ForwardedSession;
+use super::reopening::StateSlot;
 use super::state::ServerState;
 use crate::cluster::{ClusterEvent, CommitFailure};
 use crate::{Error, Result};
 
 /// A task for a worker thread.
 #[derive(Debug)]
-pub(crate) enum Errand {
+pub(crate) enum BlockingTask {
     /// The next request of the client on this connection needs the disk, or is slow.
-    Client(usize, Box<Client>, Pause),
+    Client(usize, Box<Client>, BlockReason),
     /// Sync writes that were only buffered.
     Sync,
     Save,
@@ -34,33 +34,33 @@ pub(crate) enum Errand {
 
 /// An event that another thread sends to the event loop.
 #[derive(Debug)]
-pub(crate) enum LoopNews {
-    Committed(SharedGroup, std::result::Result<GroupRun, NotCommitted>),
+pub(crate) enum LoopEvent {
+    Committed(SharedGroup, std::result::Result<GroupRun, CommitError>),
     /// The result of confirming leadership for these clients' reads.
     Confirmed(CommitGroup, std::result::Result<Option<u64>, CommitFailure>),
     /// The cluster's leader has changed.
-    Leader,
+    LeaderChanged,
     /// Raft has stopped, and why.
-    Ended(String),
+    RaftStopped(String),
     /// A client forwarded by another server. The socket may be of any kind.
-    Referred(UnixStream, Introduction),
-    Client(usize, Box<Client>, Pause),
+    Forwarded(UnixStream, ForwardedSession),
+    Client(usize, Box<Client>, BlockReason),
     /// A client from the HTTP or TLS listener, and its address.
-    Guest(UnixStream, String),
+    Accepted(UnixStream, String),
     Synced(Result<()>),
     Done,
 }
 
 /// The tasks that wait for a worker thread.
 #[derive(Debug, Default)]
-struct ErrandQueue {
-    state: Mutex<(VecDeque<Errand>, bool)>,
+struct TaskQueue {
+    state: Mutex<(VecDeque<BlockingTask>, bool)>,
     added: Condvar,
 }
 
-impl ErrandQueue {
+impl TaskQueue {
     /// Waits for the next task. Returns `None` once the queue is closed and empty.
-    fn next(&self) -> Option<Errand> {
+    fn next(&self) -> Option<BlockingTask> {
         let mut state = self.state.lock();
         loop {
             match state.0.pop_front() {
@@ -74,7 +74,7 @@ impl ErrandQueue {
 /// Reports results to the loop, from any thread.
 #[derive(Clone, Debug)]
 pub(crate) struct LoopNotifier {
-    done: Sender<LoopNews>,
+    sender: Sender<LoopEvent>,
     waker: Arc<Waker>,
     /// Whether the loop was woken and has not yet drained its events.
     is_woken: Arc<AtomicBool>,
@@ -82,23 +82,23 @@ pub(crate) struct LoopNotifier {
 
 impl LoopNotifier {
     /// Passes an event from the cluster to the event loop.
-    pub(crate) fn hear(&self, news: ClusterEvent) {
-        match news {
-            ClusterEvent::Leader => self.tell(LoopNews::Leader),
-            ClusterEvent::Ended(why) => self.tell(LoopNews::Ended(why)),
+    pub(crate) fn on_cluster_event(&self, event: ClusterEvent) {
+        match event {
+            ClusterEvent::Leader => self.send(LoopEvent::LeaderChanged),
+            ClusterEvent::Ended(why) => self.send(LoopEvent::RaftStopped(why)),
             // If the forwarded session cannot be parsed, the client's connection is closed.
-            ClusterEvent::Guest(socket, introduction) => {
-                if let Ok(introduction) = serde_json::from_str(&introduction) {
-                    self.tell(LoopNews::Referred(socket.into(), introduction));
+            ClusterEvent::Guest(socket, forwarded) => {
+                if let Ok(forwarded) = serde_json::from_str(&forwarded) {
+                    self.send(LoopEvent::Forwarded(socket.into(), forwarded));
                 }
             }
         }
     }
 
     /// Sends an event to the loop and wakes it.
-    pub(crate) fn tell(&self, done: LoopNews) {
+    pub(crate) fn send(&self, event: LoopEvent) {
         // The loop is gone only when all work is done.
-        let _ = self.done.send(done);
+        let _ = self.sender.send(event);
         if !self.is_woken.swap(true, Ordering::AcqRel) {
             let _ = self.waker.wake();
         }
@@ -117,33 +117,32 @@ const LOGIN_THREADS: usize = 2;
 
 /// The worker threads, and the channel for their results.
 #[derive(Debug)]
-pub(crate) struct Helpers {
+pub(crate) struct WorkerPool {
     /// The queues for short tasks, slow tasks and logins.
-    queues: [Arc<ErrandQueue>; 3],
-    done: Receiver<LoopNews>,
+    queues: [Arc<TaskQueue>; 3],
+    receiver: Receiver<LoopEvent>,
     notifier: LoopNotifier,
     threads: Vec<thread::JoinHandle<()>>,
 }
 
-impl Helpers {
+impl WorkerPool {
     /// Starts the worker threads. They wake the event loop when a result is ready.
     ///
     /// # Errors
     /// If a thread cannot be spawned.
-    pub(crate) fn start(server: &StatePlace, waker: &Arc<Waker>) -> Result<Helpers> {
-        let queues = <[Arc<ErrandQueue>; 3]>::default();
-        let (tell, done) = channel();
-        let notifier =
-            LoopNotifier { done: tell, waker: Arc::clone(waker), is_woken: Arc::default() };
+    pub(crate) fn start(server: &StateSlot, waker: &Arc<Waker>) -> Result<WorkerPool> {
+        let queues = <[Arc<TaskQueue>; 3]>::default();
+        let (sender, receiver) = channel();
+        let notifier = LoopNotifier { sender, waker: Arc::clone(waker), is_woken: Arc::default() };
         let start = |index: usize| {
             let (server, notifier) = (server.clone(), notifier.clone());
             let lane = usize::from(index >= THREADS) + usize::from(index >= THREADS + SLOW_THREADS);
-            let errands = Arc::clone(&queues[lane]);
+            let tasks = Arc::clone(&queues[lane]);
             let work = move || {
-                while let Some(errand) = errands.next()
-                    && let Some(done) = server.with(|server| run(errand, server))
+                while let Some(task) = tasks.next()
+                    && let Some(done) = server.with(|server| run(task, server))
                 {
-                    notifier.tell(done);
+                    notifier.send(done);
                 }
             };
             let started = thread::Builder::new().name(format!("beach helper {index}")).spawn(work);
@@ -151,7 +150,7 @@ impl Helpers {
         };
         let threads = THREADS + SLOW_THREADS + LOGIN_THREADS;
         let threads = (0..threads).map(start).collect::<Result<_>>()?;
-        Ok(Helpers { queues, done, notifier, threads })
+        Ok(WorkerPool { queues, receiver, notifier, threads })
     }
 
     /// Returns a handle through which other threads send events to the loop.
@@ -160,25 +159,27 @@ impl Helpers {
     }
 
     /// Queues a task.
-    pub(crate) fn send(&self, errand: Errand) {
-        let queue = match errand {
-            Errand::Client(_, _, Pause::Login) => &self.queues[2],
-            Errand::Client(_, _, Pause::Slow) | Errand::Save | Errand::Flush => &self.queues[1],
-            Errand::Client(..) | Errand::Sync => &self.queues[0],
+    pub(crate) fn submit(&self, task: BlockingTask) {
+        let queue = match task {
+            BlockingTask::Client(_, _, BlockReason::Login) => &self.queues[2],
+            BlockingTask::Client(_, _, BlockReason::Slow)
+            | BlockingTask::Save
+            | BlockingTask::Flush => &self.queues[1],
+            BlockingTask::Client(..) | BlockingTask::Sync => &self.queues[0],
         };
-        queue.state.lock().0.push_back(errand);
+        queue.state.lock().0.push_back(task);
         queue.added.notify_one();
     }
 
     /// Takes the events received so far.
-    pub(crate) fn done(&self) -> Vec<LoopNews> {
+    pub(crate) fn take_events(&self) -> Vec<LoopEvent> {
         // Clear the flag first, so that later events wake the loop again.
         self.notifier.is_woken.store(false, Ordering::Release);
-        self.done.try_iter().collect()
+        self.receiver.try_iter().collect()
     }
 
     /// Waits until all work is done, and ends the threads.
-    pub(crate) fn end(mut self) {
+    pub(crate) fn shutdown(mut self) {
         for queue in &self.queues {
             queue.state.lock().1 = true;
             queue.added.notify_all();
@@ -189,22 +190,22 @@ impl Helpers {
     }
 }
 
-fn run(errand: Errand, server: &ServerState) -> LoopNews {
-    match errand {
-        Errand::Client(connection, mut client, pause) => {
-            let pause = answer_from_disk(&mut client, server, pause);
-            LoopNews::Client(connection, client, pause)
+fn run(task: BlockingTask, server: &ServerState) -> LoopEvent {
+    match task {
+        BlockingTask::Client(connection, mut client, reason) => {
+            let reason = process_blocking(&mut client, server, reason);
+            LoopEvent::Client(connection, client, reason)
         }
-        Errand::Sync => LoopNews::Synced(server.db.sync()),
-        Errand::Save => {
+        BlockingTask::Sync => LoopEvent::Synced(server.db.sync()),
+        BlockingTask::Save => {
             // `save` records its result for `INFO`.
             let _ = checkpoint::save(server);
-            LoopNews::Done
+            LoopEvent::Done
         }
-        Errand::Flush => {
+        BlockingTask::Flush => {
             // If the flush fails, the next write reports the error.
             let _ = server.db.flush();
-            LoopNews::Done
+            LoopEvent::Done
         }
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::client::{Answers, ClientSession};
+use super::client::{ClientSession, ReplyMode};
 use super::state::{DATABASES, ServerState};
 use super::users::OWNER;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Introduction {
+pub(crate) struct ForwardedSession {
     pub(crate) address: String,
     /// `None` for a client with all permissions. Empty for a client that has not authenticated.
     user: Option<String>,
@@ -20,30 +20,33 @@ pub(crate) struct Introduction {
     /// The keyspace's name, if the selected database is not one of the numbered ones.
     keyspace: Option<String>,
     is_resp3: bool,
-    answers: Answers,
+    answers: ReplyMode,
 }
 
-impl Introduction {
+impl ForwardedSession {
     /// Captures the session of a local client. Returns `None` if the session has state that cannot
     /// be transferred.
-    pub(crate) fn of(session: &ClientSession, server: &ServerState) -> Option<Introduction> {
-        if session.is_bound() {
+    pub(crate) fn capture(
+        session: &ClientSession,
+        server: &ServerState,
+    ) -> Option<ForwardedSession> {
+        if session.is_pinned() {
             return None;
         }
-        let facts = session.facts.lock();
+        let info = session.info.lock();
         let name_of_user = |it: &Arc<super::users::User>| match Arc::ptr_eq(it, &OWNER) {
             true => None,
             false => Some(it.name.clone()),
         };
         let keyspace = || server.databases.read().names[session.database].clone();
-        Some(Introduction {
-            address: facts.address.clone(),
+        Some(ForwardedSession {
+            address: info.address.clone(),
             user: session.user.as_ref().map_or(Some(String::new()), name_of_user),
-            name: facts.name.clone(),
+            name: info.name.clone(),
             database: session.database,
             keyspace: (session.database >= DATABASES).then(keyspace),
             is_resp3: session.is_resp3,
-            answers: session.answers,
+            answers: session.reply_mode,
         })
     }
 
@@ -53,9 +56,9 @@ impl Introduction {
             None => Some(Arc::clone(&OWNER)),
             Some(name) => server.users.named(name),
         };
-        let mut facts = session.facts.lock();
-        (facts.user, facts.name) = (session.user.clone(), self.name);
-        drop(facts);
+        let mut info = session.info.lock();
+        (info.user, info.name) = (session.user.clone(), self.name);
+        drop(info);
         // Add the keyspace if it is unknown here, because falling back to database 0 would be
         // wrong.
         let named = |name: String| server.databases.write().named(&name, true).ok();
@@ -63,7 +66,7 @@ impl Introduction {
             Some(name) => named(name).unwrap_or_default(),
             None => self.database.min(DATABASES - 1),
         };
-        (session.is_resp3, session.answers) = (self.is_resp3, self.answers);
-        session.is_referred = true;
+        (session.is_resp3, session.reply_mode) = (self.is_resp3, self.answers);
+        session.is_forwarded = true;
     }
 }

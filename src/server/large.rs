@@ -30,7 +30,7 @@ pub(crate) struct MemoryClaim {
     held: usize,
     /// The size that the client's next request is known to need. It is granted all at once, so that
     /// two clients with partial claims cannot deadlock.
-    pub(crate) wanted: usize,
+    pub(crate) needed: usize,
 }
 
 impl MemoryClaim {
@@ -41,7 +41,7 @@ impl MemoryClaim {
     /// Grows the claim to the needed size, and at least to `size`. Returns whether there was room.
     /// A claim stays in its pool while it holds any memory.
     pub(crate) fn grow(&mut self, pool: &Arc<MemoryPool>, size: usize) -> bool {
-        self.wanted = self.wanted.max(size);
+        self.needed = self.needed.max(size);
         if self.held == 0 {
             self.pool = Some(Arc::clone(pool));
         }
@@ -51,16 +51,16 @@ impl MemoryClaim {
     /// Tries again to grow the claim to the needed size, in the same pool as before.
     #[inline]
     pub(crate) fn try_again(&mut self) -> bool {
-        let Some(pool) = self.pool.as_ref().filter(|_| self.wanted > self.held) else {
+        let Some(pool) = self.pool.as_ref().filter(|_| self.needed > self.held) else {
             return true;
         };
         let grown = |taken: usize| {
-            let all = taken + self.wanted - self.held;
+            let all = taken + self.needed - self.held;
             (all <= pool.size || taken == self.held).then_some(all)
         };
         let has_room = pool.taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, grown).is_ok();
         if has_room {
-            self.held = self.wanted;
+            self.held = self.needed;
         }
         has_room
     }
@@ -92,7 +92,7 @@ pub(crate) struct LargeValues {
     pub(crate) replies: Arc<MemoryPool>,
     /// The pool for large values read by commands with a short reply, such as `EXISTS`. A slow
     /// client never holds this memory.
-    pub(crate) looks: Arc<MemoryPool>,
+    pub(crate) lookups: Arc<MemoryPool>,
     /// The pool for large requests while they arrive.
     requests: Arc<MemoryPool>,
     /// Room for one more request of any size. A request's size becomes known only argument by
@@ -102,9 +102,9 @@ pub(crate) struct LargeValues {
 
 impl LargeValues {
     pub(crate) fn new(memory_max: usize) -> LargeValues {
-        let [replies, looks, requests, overflow] =
+        let [replies, lookups, requests, overflow] =
             [memory_max / 2, memory_max / 8, memory_max / 8, 0].map(MemoryPool::new);
-        LargeValues { replies, looks, requests, overflow }
+        LargeValues { replies, lookups, requests, overflow }
     }
 
     /// Whether a request of this size may be received. If so, `claim` covers it afterwards.
@@ -121,7 +121,7 @@ impl LargeValues {
 
     /// The total claimed memory, in bytes.
     pub(crate) fn taken(&self) -> usize {
-        self.replies.taken() + self.looks.taken() + self.requests.taken() + self.overflow.taken()
+        self.replies.taken() + self.lookups.taken() + self.requests.taken() + self.overflow.taken()
     }
 }
 

@@ -18,7 +18,7 @@ const SOCKET: &str = "SOCKET";
 
 /// The path of a store's socket, short enough for a socket address even if the store's path is not.
 #[derive(Debug)]
-pub(crate) struct SocketPlace {
+pub(crate) struct SocketPath {
     pub(crate) path: PathBuf,
     _dir: File,
 }
@@ -34,24 +34,24 @@ pub fn address_noted(dir: &Path, pid: u32) -> Option<String> {
     (holder == pid.to_string()).then(|| address.to_owned())
 }
 
-impl SocketPlace {
+impl SocketPath {
     /// The path for the store in `dir`.
     ///
     /// # Errors
     /// When there is no such directory.
-    pub(crate) fn of(dir: &Path) -> io::Result<SocketPlace> {
+    pub(crate) fn of(dir: &Path) -> io::Result<SocketPath> {
         let opened = File::open(dir)?;
         #[cfg(target_os = "linux")]
         let path = format!("/proc/self/fd/{}/{SOCKET}", opened.as_raw_fd()).into();
         #[cfg(not(target_os = "linux"))]
         let path = dir.join(SOCKET);
-        Ok(SocketPlace { path, _dir: opened })
+        Ok(SocketPath { path, _dir: opened })
     }
 
     /// Returns the path if a socket exists in `dir`, even a stale one. Most stores have no socket,
     /// and this check is cheaper than a failed `connect`.
-    pub(crate) fn taken(dir: &Path) -> Option<SocketPlace> {
-        dir.join(SOCKET).exists().then(|| SocketPlace::of(dir).ok())?
+    pub(crate) fn existing(dir: &Path) -> Option<SocketPath> {
+        dir.join(SOCKET).exists().then(|| SocketPath::of(dir).ok())?
     }
 
     /// Listens on the socket, for the current user only. The store must be locked, so any existing
@@ -70,7 +70,7 @@ impl SocketPlace {
 
     /// The fallback if no socket can be created: writes the server's process id and address to a
     /// file, for programs that find the store locked.
-    pub(crate) fn note(&self, address: SocketAddr) {
+    pub(crate) fn write_address(&self, address: SocketAddr) {
         // If this write fails, those programs learn only the process id.
         let _ = fs::write(&self.path, format!("{} {address}\n", std::process::id()));
     }

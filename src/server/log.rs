@@ -51,8 +51,8 @@ impl ClientLog {
         // Log enough command names to identify the client program.
         let names: Vec<_> = client.answered.iter().take(5).map(|(command, _)| *command).collect();
         let (wait, wait_us) = client.waits.longest(took_us);
-        let (facts, why) = (client.session.facts.lock(), <&str>::from(wait));
-        let (command, address) = (&*names.join(" "), &*facts.address);
+        let (info, why) = (client.session.info.lock(), <&str>::from(wait));
+        let (command, address) = (&*names.join(" "), &*info.address);
         tracing::warn!(command, count, took_us, why, wait_us, address, "slow");
     }
 
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_counted() {
+    fn suppressed_lines_are_counted() {
         let lines = LineCount::default();
         let shown = (0..25).filter(|_| lines.has_room()).count() as u64;
         assert_eq!((shown, lines.restart(), lines.restart()), (LINES_MAX, 25 - LINES_MAX, 0));

@@ -18,16 +18,16 @@ const SIZES: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
 
 /// A histogram.
 #[derive(Clone, Debug)]
-pub(crate) struct SizeCounts {
+pub(crate) struct Histogram {
     bounds: &'static [u64],
     /// One count per bound, and one for values above the last bound.
     counts: Vec<u64>,
     pub(crate) sum: u64,
 }
 
-impl SizeCounts {
-    fn new(bounds: &'static [u64]) -> SizeCounts {
-        SizeCounts { bounds, counts: vec![0; bounds.len() + 1], sum: 0 }
+impl Histogram {
+    fn new(bounds: &'static [u64]) -> Histogram {
+        Histogram { bounds, counts: vec![0; bounds.len() + 1], sum: 0 }
     }
 
     pub(crate) fn add(&mut self, size: u64, times: u64) {
@@ -42,43 +42,43 @@ impl SizeCounts {
 
 /// The histograms and labelled counters, which share one lock.
 #[derive(Debug)]
-pub(crate) struct Tallies {
+pub(crate) struct ServerMetrics {
     /// Time from reading a command to its reply, in microseconds.
-    pub(crate) commands: BTreeMap<&'static str, SizeCounts>,
+    pub(crate) commands: BTreeMap<&'static str, Histogram>,
     /// Requests per commit.
-    pub(crate) commits: SizeCounts,
+    pub(crate) commits: Histogram,
     /// Errors by their code.
-    pub(crate) refusals: BTreeMap<String, u64>,
+    pub(crate) errors: BTreeMap<String, u64>,
     /// How many times the store was reopened.
     pub(crate) reopened: u64,
 }
 
-impl Default for Tallies {
-    fn default() -> Tallies {
-        let (commands, refusals) = (BTreeMap::new(), BTreeMap::new());
-        Tallies { commands, commits: SizeCounts::new(SIZES), refusals, reopened: 0 }
+impl Default for ServerMetrics {
+    fn default() -> ServerMetrics {
+        let (commands, errors) = (BTreeMap::new(), BTreeMap::new());
+        ServerMetrics { commands, commits: Histogram::new(SIZES), errors, reopened: 0 }
     }
 }
 
-impl Tallies {
+impl ServerMetrics {
     /// Records `count` executions of a command, each with the latency `took_us`.
-    pub(crate) fn answered(&mut self, command: &'static str, count: u64, took_us: u64) {
-        let times = self.commands.entry(command).or_insert_with(|| SizeCounts::new(TIMES_US));
+    pub(crate) fn record_command(&mut self, command: &'static str, count: u64, took_us: u64) {
+        let times = self.commands.entry(command).or_insert_with(|| Histogram::new(TIMES_US));
         times.add(took_us, count);
     }
 
     /// Records an error reply.
-    pub(crate) fn refused(&mut self, why: &str) {
+    pub(crate) fn record_error(&mut self, why: &str) {
         let code = why.split(' ').next().unwrap_or_default();
-        *self.refusals.entry(code.to_owned()).or_default() += 1;
+        *self.errors.entry(code.to_owned()).or_default() += 1;
     }
 }
 
 /// The Prometheus text output being built.
 #[derive(Default)]
-struct FigurePage(String);
+struct PrometheusText(String);
 
-impl FigurePage {
+impl PrometheusText {
     fn begin(&mut self, name: &str, kind: &str, help: &str) {
         // Writing to a string cannot fail.
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
@@ -90,32 +90,32 @@ impl FigurePage {
     }
 
     /// Writes the header of a counter if the name ends in `_total`, and of a gauge otherwise.
-    fn begin_figure(&mut self, name: &str, help: &str) {
+    fn begin_metric(&mut self, name: &str, help: &str) {
         self.begin(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
     }
 
     /// A metric with one value.
-    fn figure(&mut self, name: &str, help: &str, value: f64) {
-        self.begin_figure(name, help);
+    fn metric(&mut self, name: &str, help: &str, value: f64) {
+        self.begin_metric(name, help);
         self.value(name, "", value);
     }
 
     /// Writes a metric with one value for each value of `label`.
-    fn kinds(
+    fn labelled(
         &mut self,
         name: &str,
         help: &str,
         label: &str,
         values: impl IntoIterator<Item = (impl Display, f64)>,
     ) {
-        self.begin_figure(name, help);
+        self.begin_metric(name, help);
         for (kind, value) in values {
             self.value(name, &format!("{label}=\"{kind}\""), value);
         }
     }
 
     /// Writes the lines of a histogram. Its bounds and sum are divided by `unit`.
-    fn histogram(&mut self, name: &str, labels: &str, it: &SizeCounts, unit: f64) {
+    fn histogram(&mut self, name: &str, labels: &str, it: &Histogram, unit: f64) {
         let comma = if labels.is_empty() { "" } else { "," };
         let bounds = it.bounds.iter().map(|bound| (*bound as f64 / unit).to_string());
         let mut count = 0;
@@ -133,112 +133,112 @@ impl FigurePage {
 const SECOND: f64 = 1e6;
 
 /// Renders all metrics.
-pub(crate) fn page(server: &ServerState) -> String {
-    let mut page = FigurePage::default();
-    process_figures(&mut page, server);
-    server_figures(&mut page, server);
-    store_figures(&mut page, server);
+pub(crate) fn render(server: &ServerState) -> String {
+    let mut out = PrometheusText::default();
+    process_metrics(&mut out, server);
+    server_metrics(&mut out, server);
+    store_metrics(&mut out, server);
     if let Some(status) = server.node.get().and_then(Replica::status) {
-        cluster_figures(&mut page, &status);
+        cluster_metrics(&mut out, &status);
     }
-    page.0
+    out.0
 }
 
 /// Process metrics, under Prometheus's standard names.
-fn process_figures(page: &mut FigurePage, server: &ServerState) {
+fn process_metrics(out: &mut PrometheusText, server: &ServerState) {
     let started_s = server.started_at_ms as f64 / 1000.0;
-    page.figure("process_start_time_seconds", "Start time, in seconds since 1970.", started_s);
+    out.metric("process_start_time_seconds", "Start time, in seconds since 1970.", started_s);
     if let Some(cpu_s) = Usage::now().cpu_seconds {
-        page.figure("process_cpu_seconds_total", "User and system CPU time, in seconds.", cpu_s);
+        out.metric("process_cpu_seconds_total", "User and system CPU time, in seconds.", cpu_s);
     }
     if let Some(bytes) = usage::rss_bytes() {
         let help = "Resident memory, including mapped files.";
-        page.figure("process_resident_memory_bytes", help, bytes as f64);
+        out.metric("process_resident_memory_bytes", help, bytes as f64);
     }
     if let Some(files) = usage::open_files() {
-        page.figure("process_open_fds", "Open files and connections.", files as f64);
+        out.metric("process_open_fds", "Open files and connections.", files as f64);
         let most = limits::open_files_max() as f64;
-        page.figure("process_max_fds", "Maximum number of open files.", most);
+        out.metric("process_max_fds", "Maximum number of open files.", most);
     }
 }
 
-fn server_figures(page: &mut FigurePage, server: &ServerState) {
-    let figures = &server.figures;
-    let value = |figure: &std::sync::atomic::AtomicU64| figure.load(Ordering::Relaxed) as f64;
+fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
+    let stats = &server.stats;
+    let value = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed) as f64;
     let flag = |flag: bool| f64::from(u8::from(flag));
-    page.begin("beachdb_build_info", "gauge", "1, with the version as a label.");
-    page.value("beachdb_build_info", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1.0);
-    let tallies = server.tallies.lock();
+    out.begin("beachdb_build_info", "gauge", "1, with the version as a label.");
+    out.value("beachdb_build_info", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1.0);
+    let metrics = server.metrics.lock();
     let help = "From reading a command to sending its answer, including its sync.";
-    page.begin("beachdb_command_duration_seconds", "histogram", help);
-    for (command, times) in &tallies.commands {
+    out.begin("beachdb_command_duration_seconds", "histogram", help);
+    for (command, times) in &metrics.commands {
         let label = format!("command=\"{command}\"");
-        page.histogram("beachdb_command_duration_seconds", &label, times, SECOND);
+        out.histogram("beachdb_command_duration_seconds", &label, times, SECOND);
     }
-    page.begin("beachdb_commit_commands", "histogram", "Commands that share one commit.");
-    page.histogram("beachdb_commit_commands", "", &tallies.commits, 1.0);
-    let refusals = tallies.refusals.iter().map(|(code, count)| (code, *count as f64));
+    out.begin("beachdb_commit_commands", "histogram", "Commands that share one commit.");
+    out.histogram("beachdb_commit_commands", "", &metrics.commits, 1.0);
+    let refusals = metrics.errors.iter().map(|(code, count)| (code, *count as f64));
     let help = "Commands refused, by the code of the answer.";
-    page.kinds("beachdb_refusals_total", help, "code", refusals);
+    out.labelled("beachdb_refusals_total", help, "code", refusals);
     let help = "How often the store was opened again because the outcome of a write was unknown.";
-    page.figure("beachdb_store_reopened_total", help, tallies.reopened as f64);
-    drop(tallies);
+    out.metric("beachdb_store_reopened_total", help, metrics.reopened as f64);
+    drop(metrics);
     let clients = server.clients.lock().len() as f64;
-    page.figure("beachdb_connections", "Connected clients.", clients);
+    out.metric("beachdb_connections", "Connected clients.", clients);
     let most = server.parameters.clients_max() as f64;
-    page.figure("beachdb_connections_limit", "Maximum number of connected clients.", most);
-    page.figure("beachdb_connections_total", "Connections accepted.", value(&figures.connections));
+    out.metric("beachdb_connections_limit", "Maximum number of connected clients.", most);
+    out.metric("beachdb_connections_total", "Connections accepted.", value(&stats.connections));
     let ended = [
-        ("clients", value(&figures.rejected)),
-        ("memory", value(&figures.evicted)),
-        ("unread", value(&figures.stalled)),
+        ("clients", value(&stats.rejected)),
+        ("memory", value(&stats.evicted)),
+        ("unread", value(&stats.stalled)),
     ];
     let help = "Clients disconnected: there were too many, one used most of the memory, or did not read its answers.";
-    page.kinds("beachdb_connections_dropped_total", help, "reason", ended);
-    let bytes = [("in", value(&figures.read_bytes)), ("out", value(&figures.written_bytes))];
+    out.labelled("beachdb_connections_dropped_total", help, "reason", ended);
+    let bytes = [("in", value(&stats.read_bytes)), ("out", value(&stats.written_bytes))];
     let help = "Bytes of requests and answers.";
-    page.kinds("beachdb_network_bytes_total", help, "direction", bytes);
-    let keys = [("hit", value(&figures.hits)), ("miss", value(&figures.misses))];
+    out.labelled("beachdb_network_bytes_total", help, "direction", bytes);
+    let keys = [("hit", value(&stats.hits)), ("miss", value(&stats.misses))];
     let help = "Keys read, by whether they were there.";
-    page.kinds("beachdb_key_reads_total", help, "result", keys);
+    out.labelled("beachdb_key_reads_total", help, "result", keys);
     let help = "Commands that had to wait for the disk.";
-    page.figure("beachdb_cold_commands_total", help, value(&figures.cold));
+    out.metric("beachdb_cold_commands_total", help, value(&stats.cold));
     let is_full = flag(server.is_disk_full.load(Ordering::Acquire));
     let help = "Whether only reads and deletes are accepted.";
-    page.figure("beachdb_disk_nearly_full", help, is_full);
+    out.metric("beachdb_disk_nearly_full", help, is_full);
     let saved_s = server.saved_s.load(Ordering::Acquire) as f64;
     let help = "When BGSAVE or SAVE last succeeded, or the server started.";
-    page.figure("beachdb_last_checkpoint_timestamp_seconds", help, saved_s);
+    out.metric("beachdb_last_checkpoint_timestamp_seconds", help, saved_s);
 }
 
-fn cluster_figures(page: &mut FigurePage, status: &ClusterStatus) {
+fn cluster_metrics(out: &mut PrometheusText, status: &ClusterStatus) {
     let leads = f64::from(u8::from(status.leader == Some(status.node)));
-    page.figure("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
+    out.metric("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
     let is_led = f64::from(u8::from(status.leader.is_some()));
-    page.figure("beachdb_raft_has_leader", "Whether this server knows a leader.", is_led);
-    page.figure("beachdb_raft_term", "Current term.", status.term as f64);
+    out.metric("beachdb_raft_has_leader", "Whether this server knows a leader.", is_led);
+    out.metric("beachdb_raft_term", "Current term.", status.term as f64);
     let entries = [
         ("last", status.last as f64),
         ("committed", status.committed as f64),
         ("applied", status.applied as f64),
     ];
-    page.kinds("beachdb_raft_entries", "How far the server's log has come.", "which", entries);
+    out.labelled("beachdb_raft_entries", "How far the server's log has come.", "which", entries);
     let others = || status.members.iter().filter(|it| it.node != status.node);
     let behind =
         others().filter_map(|it| Some((it.node, status.last.saturating_sub(it.last?) as f64)));
     let help = "Log entries that another server lacks; only the leader reports it.";
-    page.kinds("beachdb_raft_entries_behind", help, "node", behind);
+    out.labelled("beachdb_raft_entries_behind", help, "node", behind);
     let silent = others().filter_map(|it| Some((it.node, it.silent_ms? as f64 / 1000.0)));
     let help = "Time since another server was last heard from; only the leader reports it.";
-    page.kinds("beachdb_raft_silence_seconds", help, "node", silent);
+    out.labelled("beachdb_raft_silence_seconds", help, "node", silent);
 }
 
-fn store_figures(page: &mut FigurePage, server: &ServerState) {
+fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     let stats = server.db.stats();
     let counts = server.db.sync_counts(TIMES_US);
-    let syncs = SizeCounts { bounds: TIMES_US, counts, sum: stats.sync_us };
-    page.begin("beachdb_sync_duration_seconds", "histogram", "Syncs of the log.");
-    page.histogram("beachdb_sync_duration_seconds", "", &syncs, SECOND);
+    let syncs = Histogram { bounds: TIMES_US, counts, sum: stats.sync_us };
+    out.begin("beachdb_sync_duration_seconds", "histogram", "Syncs of the log.");
+    out.histogram("beachdb_sync_duration_seconds", "", &syncs, SECOND);
     let stalls = [
         ("compaction", stats.stalls.debt),
         ("memory", stats.stalls.memory),
@@ -246,32 +246,32 @@ fn store_figures(page: &mut FigurePage, server: &ServerState) {
     ];
     let how_often = stalls.map(|(reason, (count, _))| (reason, count as f64));
     let help = "Writers that had to wait, by what they waited for.";
-    page.kinds("beachdb_write_stalls_total", help, "reason", how_often);
+    out.labelled("beachdb_write_stalls_total", help, "reason", how_often);
     let how_long = stalls.map(|(reason, (_, us))| (reason, us as f64 / SECOND));
-    page.kinds("beachdb_write_stall_seconds_total", "How long they waited.", "reason", how_long);
+    out.labelled("beachdb_write_stall_seconds_total", "How long they waited.", "reason", how_long);
     let help = "Bytes that compactions still have to read to catch up.";
-    page.figure("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
+    out.metric("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
     let help = "Sorted runs that one read may have to check.";
-    page.figure("beachdb_read_amplification", help, stats.read_amplification as f64);
+    out.metric("beachdb_read_amplification", help, stats.read_amplification as f64);
     let help = "Bytes of tables for each byte of the largest sorted run.";
-    page.figure("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
+    out.metric("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
     let help = "Bytes of tables written for each byte of keys and values.";
-    page.figure("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));
+    out.metric("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));
     let tables = (0..).zip(stats.levels.map(|it| it.tables as f64));
-    page.kinds("beachdb_tables", "Tables by their level.", "level", tables);
+    out.labelled("beachdb_tables", "Tables by their level.", "level", tables);
     let bytes = (0..).zip(stats.levels.map(|it| it.bytes as f64));
-    page.kinds("beachdb_table_bytes", "Bytes of tables by their level.", "level", bytes);
-    page.figure("beachdb_log_bytes_total", "Bytes written to logs.", stats.wal_bytes as f64);
-    page.figure("beachdb_flushes_total", "Memtables written as tables.", stats.flushes as f64);
-    page.figure("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
+    out.labelled("beachdb_table_bytes", "Bytes of tables by their level.", "level", bytes);
+    out.metric("beachdb_log_bytes_total", "Bytes written to logs.", stats.wal_bytes as f64);
+    out.metric("beachdb_flushes_total", "Memtables written as tables.", stats.flushes as f64);
+    out.metric("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
     let compacted =
         [("read", stats.compacted_bytes_in as f64), ("written", stats.compacted_bytes_out as f64)];
     let help = "Bytes of tables that compactions read and wrote.";
-    page.kinds("beachdb_compaction_bytes_total", help, "direction", compacted);
+    out.labelled("beachdb_compaction_bytes_total", help, "direction", compacted);
     let blocks =
         [("hit", stats.reads.cache_hits as f64), ("miss", stats.reads.cache_misses as f64)];
     let help = "Blocks of tables, by whether they were in memory.";
-    page.kinds("beachdb_block_reads_total", help, "result", blocks);
+    out.labelled("beachdb_block_reads_total", help, "result", blocks);
     let memory = stats.memory;
     let clients: usize = server.clients.lock().values().map(|it| it.lock().memory_size).sum();
     let parts = [
@@ -281,12 +281,12 @@ fn store_figures(page: &mut FigurePage, server: &ServerState) {
         ("filters", memory.filter_bytes as f64),
         ("clients", clients as f64),
     ];
-    page.kinds("beachdb_memory_bytes", "Memory, by what it is for.", "part", parts);
-    page.figure("beachdb_memory_budget_bytes", "Memory limit for all parts.", memory.budget as f64);
+    out.labelled("beachdb_memory_bytes", "Memory, by what it is for.", "part", parts);
+    out.metric("beachdb_memory_budget_bytes", "Memory limit for all parts.", memory.budget as f64);
     let help = "Flushes and compactions that failed; they are retried.";
-    page.figure("beachdb_background_errors_total", help, stats.background_errors as f64);
+    out.metric("beachdb_background_errors_total", help, stats.background_errors as f64);
     if let Some((free, all)) = server.db.disk_space() {
-        page.figure("beachdb_disk_free_bytes", "Free bytes of the store's disk.", free as f64);
-        page.figure("beachdb_disk_size_bytes", "Bytes of the store's disk.", all as f64);
+        out.metric("beachdb_disk_free_bytes", "Free bytes of the store's disk.", free as f64);
+        out.metric("beachdb_disk_size_bytes", "Bytes of the store's disk.", all as f64);
     }
 }

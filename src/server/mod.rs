@@ -52,15 +52,15 @@ use crate::live::EventFeed;
 use crate::runtime::sockets::raise_backlog;
 use crate::{Db, Error, Options, Result};
 pub(crate) use batch::QueuedBatch;
-pub use caller::{Answer, Caller};
+pub use caller::{RespClient, RespValue};
 pub use doors::TlsFiles;
 pub(crate) use doors::check_origin;
-use doors::{DoorProtocol, Doors, Keys, places_max};
+use doors::{ListenerProtocol, Listeners, TlsConfig, connections_max};
 use event_loop::EventLoop;
-use local::SocketPlace;
+use local::SocketPath;
 pub use local::address_noted;
 use parameters::Parameters;
-use reopening::{Reopening, StatePlace};
+use reopening::{Reopening, StateSlot};
 pub use service_manager::ServiceManager;
 use state::{ServerState, sockets_max};
 use users::UserFile;
@@ -72,18 +72,18 @@ pub struct Server {
     address: SocketAddr,
     event_loop: EventLoop,
     waker: Arc<Waker>,
-    socket: Option<SocketPlace>,
+    socket: Option<SocketPath>,
     socket_error: Option<io::Error>,
-    doors: Option<Doors>,
-    keys: Option<Arc<Keys>>,
+    listeners: Option<Listeners>,
+    keys: Option<Arc<TlsConfig>>,
     http: Option<SocketAddr>,
 }
 
 /// Controls a running server from other threads.
 #[derive(Clone, Debug)]
 pub struct ServerControl {
-    state: StatePlace,
-    keys: Option<Arc<Keys>>,
+    state: StateSlot,
+    keys: Option<Arc<TlsConfig>>,
     is_ending: Arc<AtomicBool>,
     waker: Arc<Waker>,
 }
@@ -151,7 +151,7 @@ impl ServerOptions {
     /// If one of the files cannot be read or is malformed.
     pub fn check(&self) -> Result<()> {
         UserFile::open(self.users.clone())?;
-        self.tls.clone().map_or(Ok(()), |files| Keys::read(files).map(drop))
+        self.tls.clone().map_or(Ok(()), |files| TlsConfig::read(files).map(drop))
     }
 }
 
@@ -173,7 +173,7 @@ impl Server {
         let (address, listener) = listen(options.listen)?;
         db.begin_compactions();
         let http = options.http.map(listen).transpose()?;
-        let clients_max = options.tls.as_ref().map_or_else(sockets_max, |_| places_max());
+        let clients_max = options.tls.as_ref().map_or_else(sockets_max, |_| connections_max());
         let parameters = Parameters::default()
             .with("appendfsync", options.appendfsync)
             .with("backup-dir", options.backup_dir.as_deref().unwrap_or_default())
@@ -193,16 +193,18 @@ impl Server {
         state.memtable_entries = options.memtable_entries;
         let state = Arc::new(state);
         // Failing to create the Unix socket affects only command-line tools.
-        let place = SocketPlace::of(dir);
-        let listened = match &place {
-            Ok(place) => place.listen().inspect_err(|_| place.note(address)),
+        let socket_path = SocketPath::of(dir);
+        let listened = match &socket_path {
+            Ok(socket_path) => {
+                socket_path.listen().inspect_err(|_| socket_path.write_address(address))
+            }
             Err(error) => Err(error.kind().into()),
         };
         let (local, socket_error) = match listened {
             Ok(local) => (Some(local), None),
             Err(error) => (None, Some(error)),
         };
-        let socket = place.ok();
+        let socket = socket_path.ok();
         // With TLS, clients connect through `Listeners`.
         let (listener, secured) = match options.tls {
             None => {
@@ -211,31 +213,41 @@ impl Server {
                     .map_err(|error| Error::io("listen on", address.to_string(), error))?;
                 (Some(mio::net::TcpListener::from_std(listener)), None)
             }
-            Some(_) => (None, Some((listener, DoorProtocol::Redis))),
+            Some(_) => (None, Some((listener, ListenerProtocol::Redis))),
         };
         let store = options.store.clone().filter(|_| options.cluster.is_none());
         let (event_loop, waker) =
             EventLoop::new(Arc::clone(&state), listener, local, Reopening::new(store))?;
         if let Some(cluster) = &options.cluster {
             let notifier = event_loop.notifier();
-            let tell = Box::new(move |news| notifier.hear(news));
-            let node = Replica::open(db, dir, cluster, state.asks_who(), tell)?;
+            let on_event = Box::new(move |event| notifier.on_cluster_event(event));
+            let node = Replica::open(db, dir, cluster, state.requires_auth(), on_event)?;
             // This cannot fail, because no other code sets `node`.
             let _ = state.node.set(node);
         }
         let http_address = http.as_ref().map(|(address, _)| *address);
-        let http = http.map(|(_, listener)| (listener, DoorProtocol::Http));
+        let http = http.map(|(_, listener)| (listener, ListenerProtocol::Http));
         let peers = options.cluster.as_ref().and_then(|it| it.tls.clone());
         let peers = peers.zip(options.peer_ca.clone());
-        let keys = options.tls.clone().map(Keys::read).transpose()?;
+        let keys = options.tls.clone().map(TlsConfig::read).transpose()?;
         let keys = keys.map(|keys| Arc::new(keys.with_peers(peers)));
         let listeners: Vec<_> = secured.into_iter().chain(http).collect();
-        let (state, notifier) = (event_loop.state_place(), event_loop.notifier());
-        let has_doors = !listeners.is_empty();
-        let doors = has_doors.then(|| Doors::open(state, notifier, keys.clone(), listeners));
-        let doors = doors.transpose()?;
+        let (state, notifier) = (event_loop.state_slot(), event_loop.notifier());
+        let has_listeners = !listeners.is_empty();
+        let running_listeners =
+            has_listeners.then(|| Listeners::open(state, notifier, keys.clone(), listeners));
+        let running_listeners = running_listeners.transpose()?;
         let http = http_address;
-        Ok(Server { address, event_loop, waker, socket, socket_error, doors, keys, http })
+        Ok(Server {
+            address,
+            event_loop,
+            waker,
+            socket,
+            socket_error,
+            listeners: running_listeners,
+            keys,
+            http,
+        })
     }
 
     /// The address for HTTP.
@@ -261,9 +273,9 @@ impl Server {
     #[must_use]
     pub fn control(&self) -> ServerControl {
         ServerControl {
-            state: self.event_loop.state_place(),
+            state: self.event_loop.state_slot(),
             keys: self.keys.clone(),
-            is_ending: self.event_loop.is_ending(),
+            is_ending: self.event_loop.stop_flag(),
             waker: Arc::clone(&self.waker),
         }
     }
@@ -275,10 +287,10 @@ impl Server {
     /// The error that made the server stop by itself. Otherwise as [`Db::close`].
     pub fn run(self) -> Result<()> {
         let (state, ended) = self.event_loop.run();
-        self.doors.into_iter().for_each(Doors::close);
+        self.listeners.into_iter().for_each(Listeners::close);
         if state.is_some() {
             // The store is still locked, so the socket cannot belong to another process.
-            self.socket.iter().for_each(SocketPlace::remove);
+            self.socket.iter().for_each(SocketPath::remove);
         }
         let closed = state.and_then(Arc::into_inner).map_or(Ok(()), |state| {
             drop(state.node);
@@ -314,3 +326,7 @@ impl ServerControl {
         let _ = self.waker.wake();
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{RespClient as Caller, RespValue as Answer};

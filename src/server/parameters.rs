@@ -70,7 +70,7 @@ impl Default for Parameters {
             latency_ms: AtomicI64::new(0),
             has_password: AtomicBool::new(false),
         };
-        parameters.settle();
+        parameters.refresh_cached();
         parameters
     }
 }
@@ -80,7 +80,7 @@ impl Parameters {
     #[must_use]
     pub(crate) fn with(self, name: &'static str, value: impl ToString) -> Parameters {
         self.values.write().insert(name, value.to_string());
-        self.settle();
+        self.refresh_cached();
         self
     }
 
@@ -102,9 +102,9 @@ impl Parameters {
     ///
     /// # Errors
     /// The error message that Redis would give.
-    pub(crate) fn set(&self, wanted: &[(&[u8], &[u8])]) -> Result<(), String> {
+    pub(crate) fn set(&self, pairs: &[(&[u8], &[u8])]) -> Result<(), String> {
         let mut changed = Vec::new();
-        for (name, value) in wanted {
+        for (name, value) in pairs {
             let known = PARAMETERS.iter().find(|(it, ..)| name.eq_ignore_ascii_case(it.as_bytes()));
             let name = String::from_utf8_lossy(name);
             let (name, _, setting) = known.ok_or_else(|| {
@@ -115,17 +115,17 @@ impl Parameters {
                     "CONFIG SET failed (possibly related to argument '{name}') - duplicate parameter"
                 ));
             }
-            let value = setting.checked(value).map_err(|why| {
+            let value = setting.validate(value).map_err(|why| {
                 format!("CONFIG SET failed (possibly related to argument '{name}') - {why}")
             })?;
             changed.push((*name, value));
         }
         self.values.write().extend(changed);
-        self.settle();
+        self.refresh_cached();
         Ok(())
     }
 
-    fn settle(&self) {
+    fn refresh_cached(&self) {
         let number = |name| self.get(name).parse::<i64>().unwrap_or(0);
         self.is_synced.store(self.get("appendfsync") == "always", Ordering::Release);
         self.slower_than_us.store(number("slowlog-log-slower-than"), Ordering::Release);
@@ -176,16 +176,16 @@ impl Parameters {
     }
 
     /// Whether `given` is the server's password.
-    pub(crate) fn is_password(&self, said: &[u8]) -> bool {
+    pub(crate) fn is_password(&self, given: &[u8]) -> bool {
         let password = self.get("requirepass");
         // The comparison takes the same time however many bytes match.
-        let differences = password.bytes().zip(said).fold(0, |sum, (a, b)| sum | (a ^ b));
-        differences == 0 && password.len() == said.len()
+        let differences = password.bytes().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
+        differences == 0 && password.len() == given.len()
     }
 }
 
 impl Setting {
-    fn checked(self, value: &[u8]) -> Result<String, String> {
+    fn validate(self, value: &[u8]) -> Result<String, String> {
         let text = || String::from_utf8_lossy(value).into_owned();
         match self {
             Setting::Fixed => Err("can't set immutable config".to_owned()),

@@ -20,23 +20,26 @@ pub(crate) struct RequestLimits {
     /// The maximum size of one argument, in bytes.
     pub(crate) argument_size: usize,
     /// The client has not authenticated yet.
-    pub(crate) is_unknown: bool,
+    pub(crate) is_unauthenticated: bool,
 }
 
 impl RequestLimits {
     /// For an authenticated client.
-    pub(crate) const KNOWN: RequestLimits =
-        RequestLimits { arguments: 1 << 20, argument_size: STRING_SIZE_MAX, is_unknown: false };
+    pub(crate) const AUTHENTICATED: RequestLimits = RequestLimits {
+        arguments: 1 << 20,
+        argument_size: STRING_SIZE_MAX,
+        is_unauthenticated: false,
+    };
 }
 
 /// How many argument positions to keep allocated for the next request.
-const PLACES_KEPT_MAX: usize = 256;
+const SPANS_KEPT_MAX: usize = 256;
 
 /// An incremental parser for one request at a time.
 #[derive(Debug, Default)]
 pub(crate) struct RequestParser {
     /// The start and end offset of each argument, in the input or in `words`.
-    places: Vec<(usize, usize)>,
+    spans: Vec<(usize, usize)>,
     /// The unquoted words of an inline command.
     words: Option<Vec<u8>>,
     /// Arguments still to come.
@@ -51,7 +54,7 @@ pub(crate) struct RequestParser {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arguments<'a> {
     bytes: &'a [u8],
-    places: &'a [(usize, usize)],
+    spans: &'a [(usize, usize)],
 }
 
 impl RequestParser {
@@ -68,12 +71,12 @@ impl RequestParser {
             match input.first() {
                 None => return Ok(None),
                 Some(b'*') => {}
-                Some(_) => return self.parse_line(input),
+                Some(_) => return self.parse_inline(input),
             }
             let Some(count) = self.length(input, "mbulk")? else { return Ok(None) };
             let count = count.filter(|count| *count <= limits.arguments as i64);
             let count = count.ok_or("invalid multibulk length")?;
-            if limits.is_unknown && count > UNKNOWN_ARGUMENTS_MAX {
+            if limits.is_unauthenticated && count > UNAUTHENTICATED_ARGUMENTS_MAX {
                 return Err("unauthenticated multibulk length".to_owned());
             }
             self.missing = usize::try_from(count).unwrap_or(0);
@@ -89,7 +92,7 @@ impl RequestParser {
             let size = size.and_then(|size| usize::try_from(size).ok());
             let size = size.filter(|size| *size <= limits.argument_size);
             let size = size.ok_or("invalid bulk length")?;
-            if limits.is_unknown && size > UNKNOWN_ARGUMENT_SIZE_MAX {
+            if limits.is_unauthenticated && size > UNAUTHENTICATED_ARGUMENT_SIZE_MAX {
                 return Err("unauthenticated bulk length".to_owned());
             }
             let begin = self.size;
@@ -97,7 +100,7 @@ impl RequestParser {
                 (self.size, self.announced_size) = (before, begin + size + 2);
                 return Ok(None);
             }
-            self.places.push((begin, begin + size));
+            self.spans.push((begin, begin + size));
             self.size = begin + size + 2;
             self.missing -= 1;
         }
@@ -116,19 +119,19 @@ impl RequestParser {
 
     /// The parser's heap memory, in bytes.
     pub(crate) fn memory_size(&self) -> usize {
-        self.places.capacity() * size_of::<(usize, usize)>()
+        self.spans.capacity() * size_of::<(usize, usize)>()
     }
 
     /// Resets the parser for the next request.
     pub(crate) fn reset(&mut self) {
-        self.places.clear();
-        self.places.shrink_to(PLACES_KEPT_MAX);
+        self.spans.clear();
+        self.spans.shrink_to(SPANS_KEPT_MAX);
         (self.words, self.missing, self.size, self.announced_size) = (None, 0, 0, 0);
     }
 
     /// The arguments of a complete request; `input` must not have changed.
     pub(crate) fn arguments<'a>(&'a self, input: &'a [u8]) -> Arguments<'a> {
-        Arguments { bytes: self.words.as_deref().unwrap_or(input), places: &self.places }
+        Arguments { bytes: self.words.as_deref().unwrap_or(input), spans: &self.spans }
     }
 
     /// Reads `*12` or `$12` and the line end. Returns `None` if the line is incomplete, and
@@ -145,7 +148,7 @@ impl RequestParser {
         }
     }
 
-    fn parse_line(&mut self, input: &[u8]) -> Result<Option<usize>, String> {
+    fn parse_inline(&mut self, input: &[u8]) -> Result<Option<usize>, String> {
         let Some(end) = input.iter().take(LINE_SIZE_MAX).position(|byte| *byte == b'\n') else {
             let is_long = input.len() >= LINE_SIZE_MAX;
             return if is_long { Err("too big inline request".to_owned()) } else { Ok(None) };
@@ -156,7 +159,7 @@ impl RequestParser {
         for word in words {
             let begin = bytes.len();
             bytes.extend(word);
-            self.places.push((begin, bytes.len()));
+            self.spans.push((begin, bytes.len()));
         }
         (self.words, self.size) = (Some(bytes), end + 1);
         Ok(Some(self.size))
@@ -164,8 +167,8 @@ impl RequestParser {
 }
 
 /// Limits for clients that have not authenticated yet.
-const UNKNOWN_ARGUMENTS_MAX: i64 = 10;
-const UNKNOWN_ARGUMENT_SIZE_MAX: usize = 16 << 10;
+const UNAUTHENTICATED_ARGUMENTS_MAX: i64 = 10;
+const UNAUTHENTICATED_ARGUMENT_SIZE_MAX: usize = 16 << 10;
 
 /// Splits a line into words, which may be quoted. Returns `None` if a quote is not closed.
 fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
@@ -231,18 +234,18 @@ fn split_quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option
 
 impl<'a> Arguments<'a> {
     /// Creates arguments from the start and end offset of each in `bytes`.
-    pub(crate) fn new(bytes: &'a [u8], places: &'a [(usize, usize)]) -> Arguments<'a> {
-        Arguments { bytes, places }
+    pub(crate) fn new(bytes: &'a [u8], spans: &'a [(usize, usize)]) -> Arguments<'a> {
+        Arguments { bytes, spans }
     }
 
     /// The number of arguments.
     pub(crate) fn count(self) -> usize {
-        self.places.len()
+        self.spans.len()
     }
 
     /// The argument at an index, if there is one.
     pub(crate) fn get(self, index: usize) -> Option<&'a [u8]> {
-        self.places.get(index).map(|(begin, end)| &self.bytes[*begin..*end])
+        self.spans.get(index).map(|(begin, end)| &self.bytes[*begin..*end])
     }
 
     /// The arguments from an index on.
@@ -250,13 +253,13 @@ impl<'a> Arguments<'a> {
         self,
         index: usize,
     ) -> impl DoubleEndedIterator<Item = &'a [u8]> + ExactSizeIterator {
-        self.places[index.min(self.count())..].iter().map(|(begin, end)| &self.bytes[*begin..*end])
+        self.spans[index.min(self.count())..].iter().map(|(begin, end)| &self.bytes[*begin..*end])
     }
 
     /// The arguments from an index on, as a request.
     #[must_use]
     pub(crate) fn skip(self, count: usize) -> Arguments<'a> {
-        Arguments { places: &self.places[count.min(self.count())..], ..self }
+        Arguments { spans: &self.spans[count.min(self.count())..], ..self }
     }
 
     /// Whether an argument is this word, ignoring case.
@@ -278,7 +281,7 @@ impl Index<usize> for Arguments<'_> {
     type Output = [u8];
 
     fn index(&self, index: usize) -> &[u8] {
-        let (begin, end) = self.places[index];
+        let (begin, end) = self.spans[index];
         &self.bytes[begin..end]
     }
 }
@@ -307,36 +310,36 @@ mod tests {
     use super::*;
 
     const LIMITS: RequestLimits =
-        RequestLimits { arguments: 1000, argument_size: 100_000, is_unknown: false };
+        RequestLimits { arguments: 1000, argument_size: 100_000, is_unauthenticated: false };
 
     #[test]
     fn requests_are_the_same_however_they_arrive() {
         let input = b"*2\r\n$3\r\nGET\r\n$4\r\na\r\nb\r\nPING\r\n\r\n*0\r\n*-1\r\n set  k \"a b\\x41\\n\" 'it\\'s'\n";
-        let wanted = read_all(input, input.len(), LIMITS).unwrap();
+        let expected = read_all(input, input.len(), LIMITS).unwrap();
         let first: &[&[u8]] = &[b"GET", b"a\r\nb"];
         let last: &[&[u8]] = &[b"set", b"k", b"a bA\n", b"it's"];
         assert_eq!(
-            (&wanted[0][..], &wanted[5][..]),
+            (&expected[0][..], &expected[5][..]),
             (
                 &first.iter().map(|word| word.to_vec()).collect::<Vec<_>>()[..],
                 &last.iter().map(|word| word.to_vec()).collect::<Vec<_>>()[..]
             )
         );
-        assert_eq!(wanted.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 0, 0, 0, 4]);
+        assert_eq!(expected.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 0, 0, 0, 4]);
         for step in 1..input.len() {
             assert_eq!(
                 read_all(input, step, LIMITS).as_ref(),
-                Ok(&wanted),
+                Ok(&expected),
                 "{step} bytes at a time"
             );
         }
     }
 
     #[test]
-    fn a_broken_request_is_told_in_words_that_clients_know() {
-        let unknown = RequestLimits { is_unknown: true, ..LIMITS };
+    fn malformed_requests_get_the_error_messages_of_redis() {
+        let unknown = RequestLimits { is_unauthenticated: true, ..LIMITS };
         let long = [b'*'; LINE_SIZE_MAX + 2];
-        for (input, limits, wanted) in [
+        for (input, limits, expected) in [
             (&b"*x\r\n"[..], LIMITS, "invalid multibulk length"),
             (b"*1001\r\n", LIMITS, "invalid multibulk length"),
             (b"*11\r\n", unknown, "unauthenticated multibulk length"),
@@ -350,16 +353,16 @@ mod tests {
             (&long[1..], LIMITS, "too big mbulk count string"),
             (&[b'a'; LINE_SIZE_MAX + 1], LIMITS, "too big inline request"),
         ] {
-            assert_eq!(read_all(input, input.len(), limits), Err(wanted.to_owned()));
+            assert_eq!(read_all(input, input.len(), limits), Err(expected.to_owned()));
         }
     }
 
     /// An announced length of a gigabyte allocates no memory before the bytes arrive.
     #[test]
-    fn promised_bytes_take_no_memory() {
+    fn announced_lengths_allocate_no_memory() {
         let limits = RequestLimits { arguments: 1 << 20, argument_size: 1 << 30, ..LIMITS };
         let mut parser = RequestParser::default();
         assert_eq!(parser.parse(b"*1000000\r\n$1000000000\r\nabc", limits), Ok(None));
-        assert!(parser.places.capacity() == 0);
+        assert!(parser.spans.capacity() == 0);
     }
 }

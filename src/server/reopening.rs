@@ -34,25 +34,28 @@ const OPENING_SIZE: usize = 1 << 20;
 /// The handle through which all threads except the event loop reach the server's state. They block
 /// while the store is being replaced.
 #[derive(Clone, Debug)]
-pub(crate) struct StatePlace(Arc<RwLock<Weak<ServerState>>>);
+pub(crate) struct StateSlot(Arc<RwLock<Weak<ServerState>>>);
 
-impl StatePlace {
-    pub(crate) fn new(state: &Arc<ServerState>) -> StatePlace {
-        StatePlace(Arc::new(RwLock::new(Arc::downgrade(state))))
+impl StateSlot {
+    pub(crate) fn new(state: &Arc<ServerState>) -> StateSlot {
+        StateSlot(Arc::new(RwLock::new(Arc::downgrade(state))))
     }
 
     /// Passes the state to `work`; `None` once the server has ended.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&ServerState) -> T) -> Option<T> {
-        let place = self.0.read();
+        let guard = self.0.read();
         // `state` is dropped before the guard, so that no thread holds the state while it is
         // replaced.
-        let state = place.upgrade()?;
+        let state = guard.upgrade()?;
         Some(work(&state))
     }
 
     /// Waits until no thread uses the state, and locks it exclusively. Returns `None` after
     /// `wait_ms`.
-    pub(crate) fn close(&self, wait_ms: u64) -> Option<RwLockWriteGuard<'_, Weak<ServerState>>> {
+    pub(crate) fn lock_exclusive(
+        &self,
+        wait_ms: u64,
+    ) -> Option<RwLockWriteGuard<'_, Weak<ServerState>>> {
         self.0.try_write_for(Duration::from_millis(wait_ms))
     }
 }
@@ -114,7 +117,7 @@ impl Reopening {
 
     /// How long to wait for busy worker threads. The timeout grows with each attempt, so that one
     /// eventually succeeds.
-    pub(crate) fn patience_ms(&self) -> u64 {
+    pub(crate) fn lock_timeout_ms(&self) -> u64 {
         self.pause_ms.clamp(PAUSE_MS_MIN, BUSY_MS_MAX)
     }
 
@@ -125,7 +128,7 @@ impl Reopening {
     }
 
     /// Resets the backoff after a successful commit.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn reset_backoff(&mut self) {
         self.pause_ms = 0;
     }
 }
@@ -160,10 +163,7 @@ fn try_disk(_: &Path) -> Result<()> {
 ///
 /// # Errors
 /// If the store cannot be opened. The server's state is then lost.
-pub(crate) fn open_again(
-    mut shared: Arc<ServerState>,
-    options: &Options,
-) -> Result<Arc<ServerState>> {
+pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<Arc<ServerState>> {
     let old = loop {
         match Arc::try_unwrap(shared) {
             Ok(state) => break state,
@@ -194,11 +194,11 @@ pub(crate) fn open_again(
         }
     };
     db.begin_compactions();
-    let databases = old.databases.read().replaced_by(&Databases::of(&db)?);
+    let databases = old.databases.read().replaced_by(&Databases::load(&db)?);
     // The writes with an unknown outcome may have been applied, including swaps of databases.
     old.watches.touch_all();
     count(&old.swaps, 1);
-    old.tallies.lock().reopened += 1;
+    old.metrics.lock().reopened += 1;
     tracing::info!("the store is open again");
     Ok(Arc::new(ServerState { db: Arc::new(db), databases: databases.into(), ..old }))
 }

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_the_form_that_the_client_speaks() {
+    fn replies_use_the_clients_protocol_version() {
         let write = |reply: &mut Reply<'_>| {
             reply.ok();
             reply.map(1);

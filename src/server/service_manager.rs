@@ -15,7 +15,7 @@ use crate::runtime::threads::system_monotonic_us;
 #[derive(Clone, Debug, Default)]
 pub struct ServiceManager {
     socket: Option<(Arc<UnixDatagram>, SocketAddr)>,
-    is_watching: bool,
+    has_watchdog: bool,
 }
 
 impl ServiceManager {
@@ -24,12 +24,12 @@ impl ServiceManager {
     pub fn from_env() -> ServiceManager {
         let own = std::process::id().to_string();
         let is_for_us = env::var("WATCHDOG_PID").map_or(true, |pid| pid == own);
-        let is_watching = is_for_us && env::var_os("WATCHDOG_USEC").is_some();
-        ServiceManager { socket: connect().ok().flatten(), is_watching }
+        let has_watchdog = is_for_us && env::var_os("WATCHDOG_USEC").is_some();
+        ServiceManager { socket: connect().ok().flatten(), has_watchdog }
     }
 
     pub(super) fn ready(&self) {
-        self.tell("READY=1");
+        self.notify("READY=1");
     }
 
     /// Reports readiness after a reload. The result goes to `systemctl status`, because the reload
@@ -39,39 +39,39 @@ impl ServiceManager {
             Ok(()) => "reloaded users, certificate and key".to_owned(),
             Err(error) => format!("could not reload, and kept the previous files: {error}"),
         };
-        self.tell(&format!("READY=1\nSTATUS={status}"));
+        self.notify(&format!("READY=1\nSTATUS={status}"));
     }
 
     /// Sends the watchdog ping. The thread that serves clients must call this regularly.
     pub(super) fn alive(&self) {
-        if self.is_watching {
-            self.tell("WATCHDOG=1");
+        if self.has_watchdog {
+            self.notify("WATCHDOG=1");
         }
     }
 
     /// Reports a reload in progress. This state lasts until the server reports readiness again.
     pub(super) fn reloading(&self) {
-        self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={}", system_monotonic_us()));
+        self.notify(&format!("RELOADING=1\nMONOTONIC_USEC={}", system_monotonic_us()));
     }
 
     pub(super) fn stopping(&self) {
-        self.tell("STOPPING=1");
+        self.notify("STOPPING=1");
     }
 
-    fn tell(&self, what: &str) {
+    fn notify(&self, message: &str) {
         if let Some((socket, address)) = &self.socket {
             // The server keeps running even if the notification is not delivered.
-            let _ = socket.send_to_addr(what.as_bytes(), address);
+            let _ = socket.send_to_addr(message.as_bytes(), address);
         }
     }
 }
 
 fn connect() -> io::Result<Option<(Arc<UnixDatagram>, SocketAddr)>> {
-    let Some(place) = env::var_os("NOTIFY_SOCKET") else { return Ok(None) };
-    let address = match place.as_bytes().strip_prefix(b"@") {
+    let Some(name_or_path) = env::var_os("NOTIFY_SOCKET") else { return Ok(None) };
+    let address = match name_or_path.as_bytes().strip_prefix(b"@") {
         #[cfg(target_os = "linux")]
         Some(name) => SocketAddr::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(&place)?,
+        _ => SocketAddr::from_pathname(&name_or_path)?,
     };
     let socket = UnixDatagram::unbound()?;
     // If a notification cannot be sent at once, it is lost: clients come first.

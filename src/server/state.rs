@@ -9,7 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use super::cursors::ScanCursors;
 use super::large::LargeValues;
 use super::log::ClientLog;
-use super::metrics::Tallies;
+use super::metrics::ServerMetrics;
 use super::parameters::Parameters;
 use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
@@ -26,7 +26,7 @@ use crate::{Db, Durability, Key, KeyRef, Keyspace, Result, Transaction, Value};
 pub(crate) const DATABASES: usize = 16;
 
 /// Disk space reserved for deletes, which have to write before they free space; at most a quarter of the disk.
-const DISK_KEPT: u64 = 256 << 20;
+const DISK_RESERVE: u64 = 256 << 20;
 
 /// File descriptors reserved for uses other than clients, mostly SSTables.
 const OTHER_FILES: u64 = 1200;
@@ -47,7 +47,7 @@ const UNUSED_MAX: usize = 10_000;
 /// Key for the names of the databases' keyspaces, one per line, once databases were swapped.
 const DATABASES_KEY: &str = "databases";
 /// Key for the last time that a test write succeeded.
-const MARK_KEY: &str = "mark";
+const PROBE_KEY: &str = "mark";
 
 /// The keyspace of each database. After the numbered databases come keyspaces that have only a name.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct Databases {
 }
 
 impl Databases {
-    pub(crate) fn of(db: &Db) -> Result<Databases> {
+    pub(crate) fn load(db: &Db) -> Result<Databases> {
         let own = |index: usize| match index {
             0 => "default".to_owned(),
             _ => index.to_string(),
@@ -153,15 +153,15 @@ impl Databases {
 }
 
 /// Writes the time to one of the server's own keys.
-pub(crate) fn write_mark(tx: &mut Transaction, now_ms: u64) -> Result<()> {
+pub(crate) fn write_probe(tx: &mut Transaction, now_ms: u64) -> Result<()> {
     let own = tx.keyspace(OWN_KEYSPACE)?;
-    tx.put(own.key(MARK_KEY), now_ms.to_string());
+    tx.put(own.key(PROBE_KEY), now_ms.to_string());
     Ok(())
 }
 
 /// The server's atomic counters.
 #[derive(Debug, Default)]
-pub(crate) struct ServerFigures {
+pub(crate) struct ServerStats {
     pub(crate) commands: AtomicU64,
     pub(crate) connections: AtomicU64,
     pub(crate) rejected: AtomicU64,
@@ -182,19 +182,19 @@ pub(crate) struct ServerFigures {
 }
 
 /// Adds to a counter.
-pub(crate) fn count(figure: &AtomicU64, by: u64) {
-    figure.fetch_add(by, Ordering::Relaxed);
+pub(crate) fn count(counter: &AtomicU64, by: u64) {
+    counter.fetch_add(by, Ordering::Relaxed);
 }
 
 /// A client's entry in `CLIENT LIST`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ClientFacts {
+pub(crate) struct ClientInfo {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) local_address: String,
     /// The client connected through the Unix socket in the store's directory, which only the
     /// store's owner can reach.
-    pub(crate) is_own: bool,
+    pub(crate) is_owner: bool,
     pub(crate) name: String,
     pub(crate) driver: String,
     pub(crate) driver_version: String,
@@ -215,7 +215,7 @@ pub(crate) struct ClientFacts {
     /// The client is marked for disconnection.
     pub(crate) is_killed: bool,
     /// The client has closed its side of the connection.
-    pub(crate) sends_no_more: bool,
+    pub(crate) is_read_closed: bool,
 }
 
 /// An entry of the slow log.
@@ -240,7 +240,7 @@ pub(crate) struct ServerState {
     /// The Raft log index of the last proposal known to this server.
     pub(crate) proposal: Arc<AtomicU64>,
     /// In a cluster: the latest time at which a read found a value expired.
-    pub(crate) relied_ms: Arc<AtomicU64>,
+    pub(crate) expiry_seen_ms: Arc<AtomicU64>,
     pub(crate) db: Arc<Db>,
     pub(crate) parameters: Parameters,
     pub(crate) users: UserFile,
@@ -254,13 +254,13 @@ pub(crate) struct ServerState {
     pub(crate) scripts: Scripts,
     pub(crate) cursors: Mutex<ScanCursors>,
     pub(crate) large_values: LargeValues,
-    pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientFacts>>>>,
+    pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientInfo>>>>,
     /// Some client in `clients` is marked for disconnection.
-    pub(crate) has_killed: AtomicBool,
-    pub(crate) figures: ServerFigures,
-    pub(crate) tallies: Mutex<Tallies>,
-    pub(crate) slow: Mutex<VecDeque<SlowCommand>>,
-    pub(crate) slow_count: AtomicI64,
+    pub(crate) has_killed_clients: AtomicBool,
+    pub(crate) stats: ServerStats,
+    pub(crate) metrics: Mutex<ServerMetrics>,
+    pub(crate) slowlog: Mutex<VecDeque<SlowCommand>>,
+    pub(crate) slowlog_next_id: AtomicI64,
     pub(crate) log: ClientLog,
     pub(crate) service_manager: ServiceManager,
     /// Latency samples by event: the time in seconds since 1970, and the latency in milliseconds.
@@ -275,7 +275,7 @@ pub(crate) struct ServerState {
     /// A client waits for `COMPACT`.
     pub(crate) is_compacting: AtomicBool,
     /// Enough was deleted that its space should be freed soon.
-    pub(crate) wants_space: AtomicBool,
+    pub(crate) wants_flush: AtomicBool,
     pub(crate) save_failure: Mutex<Option<String>>,
     /// The remaining disk space is reserved for deletes.
     pub(crate) is_disk_full: AtomicBool,
@@ -283,15 +283,15 @@ pub(crate) struct ServerState {
     /// another keyspace.
     pub(crate) swaps: AtomicU64,
     /// Commands in the last second.
-    pub(crate) pace: AtomicU64,
+    pub(crate) ops_per_sec: AtomicU64,
     /// The time of the last write, by the monotonic clock.
     pub(crate) wrote_ms: AtomicU64,
     /// The memory limit for clients' buffers.
     pub(crate) memory_max: usize,
     /// The server was asked to stop.
-    pub(crate) is_ending: Arc<AtomicBool>,
+    pub(crate) is_stopping: Arc<AtomicBool>,
     /// The server sends no more replies, so scans can stop.
-    pub(crate) gives_up: Arc<AtomicBool>,
+    pub(crate) is_drained: Arc<AtomicBool>,
     pub(crate) runtime: ThreadRuntime,
     /// When the server started, by [`ticks_ms`](ServerState::ticks_ms) and since 1970.
     pub(crate) started_ms: u64,
@@ -324,8 +324,8 @@ impl ServerState {
             node: OnceLock::new(),
             term: AtomicU64::new(0),
             proposal: Arc::default(),
-            relied_ms: Arc::default(),
-            databases: RwLock::new(Databases::of(&db)?),
+            expiry_seen_ms: Arc::default(),
+            databases: RwLock::new(Databases::load(&db)?),
             memory_max,
             db,
             parameters,
@@ -338,11 +338,11 @@ impl ServerState {
             cursors: Mutex::new(ScanCursors::new(runtime.random_u64())),
             large_values: LargeValues::new(memory_max),
             clients: Mutex::default(),
-            has_killed: AtomicBool::new(false),
-            figures: ServerFigures::default(),
-            tallies: Mutex::default(),
-            slow: Mutex::default(),
-            slow_count: AtomicI64::new(0),
+            has_killed_clients: AtomicBool::new(false),
+            stats: ServerStats::default(),
+            metrics: Mutex::default(),
+            slowlog: Mutex::default(),
+            slowlog_next_id: AtomicI64::new(0),
             log: ClientLog::default(),
             service_manager: ServiceManager::default(),
             latencies: Mutex::default(),
@@ -352,14 +352,14 @@ impl ServerState {
             is_saving: AtomicBool::new(false),
             wants_save: AtomicBool::new(false),
             is_compacting: AtomicBool::new(false),
-            wants_space: AtomicBool::new(false),
+            wants_flush: AtomicBool::new(false),
             save_failure: Mutex::default(),
             is_disk_full: AtomicBool::new(false),
             swaps: AtomicU64::new(0),
-            pace: AtomicU64::new(0),
+            ops_per_sec: AtomicU64::new(0),
             wrote_ms: AtomicU64::new(0),
-            is_ending: Arc::default(),
-            gives_up: Arc::default(),
+            is_stopping: Arc::default(),
+            is_drained: Arc::default(),
             started_ms: runtime.monotonic_us() / 1000,
             started_at_ms: now_ms,
             runtime,
@@ -371,7 +371,7 @@ impl ServerState {
     }
 
     /// Whether clients have to authenticate.
-    pub(crate) fn asks_who(&self) -> bool {
+    pub(crate) fn requires_auth(&self) -> bool {
         self.parameters.has_password() || self.users.is_used()
     }
 
@@ -381,11 +381,11 @@ impl ServerState {
     /// If the file cannot be read or is malformed. The users then stay unchanged.
     pub(crate) fn reload_users(&self) -> Result<()> {
         self.users.reload()?;
-        for facts in self.clients.lock().values() {
-            let mut facts = facts.lock();
-            facts.is_killed |= facts.user.as_ref().is_some_and(|user| !self.users.has(user));
+        for info in self.clients.lock().values() {
+            let mut info = info.lock();
+            info.is_killed |= info.user.as_ref().is_some_and(|user| !self.users.is_current(user));
         }
-        self.has_killed.store(true, Ordering::Release);
+        self.has_killed_clients.store(true, Ordering::Release);
         Ok(())
     }
 
@@ -405,7 +405,7 @@ impl ServerState {
     }
 
     /// Whether this server may execute writes: it is standalone, or the leader of its cluster.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.node.get().is_none() || self.term.load(Ordering::Acquire) > 0
     }
 
@@ -433,16 +433,16 @@ impl ServerState {
     }
 
     /// Counts an error reply.
-    pub(crate) fn note_refusal(&self, why: &str) {
-        count(&self.figures.errors, 1);
-        self.tallies.lock().refused(why);
+    pub(crate) fn record_error(&self, why: &str) {
+        count(&self.stats.errors, 1);
+        self.metrics.lock().record_error(why);
     }
 
     /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
     /// space by deleting the retained WAL.
-    pub(crate) fn look_at_disk(&self) {
+    pub(crate) fn check_disk_space(&self) {
         let is_full =
-            || self.db.disk_space().is_some_and(|(free, all)| free < DISK_KEPT.min(all / 4));
+            || self.db.disk_space().is_some_and(|(free, all)| free < DISK_RESERVE.min(all / 4));
         let is_full = is_full() && (!self.db.remove_old_logs() || is_full());
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
@@ -454,7 +454,7 @@ impl ServerState {
     }
 
     /// Records a latency sample if it reaches `latency-monitor-threshold`.
-    pub(crate) fn note_latency(&self, what: &'static str, took_us: u64) {
+    pub(crate) fn record_latency(&self, what: &'static str, took_us: u64) {
         let least_ms = self.parameters.latency_ms();
         let took_ms = i64::try_from(took_us / 1000).unwrap_or(i64::MAX);
         if least_ms == 0 || took_ms < least_ms {
@@ -493,7 +493,7 @@ mod tests {
             batch.put(StoredKey::from_stored(key), number.to_string());
         }
         db.write(batch, Durability::Buffered)?;
-        let mut databases = Databases::of(&db)?;
+        let mut databases = Databases::load(&db)?;
         let known = databases.named("tenant 11999", false).expect("it is there");
         assert_eq!(databases.known[known], db.keyspace("tenant 11999").ok());
         assert_eq!(databases.named("#11999", false), Ok(known));

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use super::client::Client;
 use super::commands::COMMANDS;
 use super::commit::{CommitGroup, run_group};
-use super::dispatch::{Pause, answer_from_disk};
-use super::state::{ClientFacts, ServerState};
+use super::dispatch::{BlockReason, process_blocking};
+use super::state::{ClientInfo, ServerState};
 use crate::runtime::inline::InlineRuntime;
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -32,7 +32,7 @@ fn request(words: &[&str]) -> Vec<u8> {
 
 /// The writes acknowledged so far. 0 means none.
 #[derive(Clone, Debug, Default)]
-struct Answered {
+struct Acknowledged {
     keys: [u64; 3],
     counter: u64,
     /// The last race for a key whose result every client has received.
@@ -40,7 +40,7 @@ struct Answered {
 }
 
 /// Checks that the acknowledged writes have survived a power loss.
-fn check(db: &Db, answered: &Answered) {
+fn check(db: &Db, answered: &Acknowledged) {
     let number = |key: String| -> u64 {
         let value = db.get(&key).unwrap();
         value.map_or(0, |value| str::from_utf8(&value).unwrap().trim_end().parse().unwrap())
@@ -63,7 +63,7 @@ fn answers_survive_a_loss_of_power() {
     let state =
         ServerState::new(Arc::new(open(&vfs)), Default::default(), address, PathBuf::from(DIR));
     let state = Arc::new(state.unwrap());
-    let answered = Arc::new(Mutex::new(Answered::default()));
+    let answered = Arc::new(Mutex::new(Acknowledged::default()));
     let (seen, plans) = (Arc::clone(&answered), CrashPlan::all(7).collect::<Vec<_>>());
     let crashes = Arc::new(Mutex::new(0));
     let counted = Arc::clone(&crashes);
@@ -72,9 +72,9 @@ fn answers_survive_a_loss_of_power() {
         check(&open(&crashed), &seen.lock().clone());
         *counted.lock() += 1;
     }));
-    let new = |id| Box::new(Client::new(ClientFacts { id, ..ClientFacts::default() }));
+    let new = |id| Box::new(Client::new(ClientInfo { id, ..ClientInfo::default() }));
     let mut clients: Vec<_> = (0..3).map(new).collect();
-    let waits = |(at, client)| (at, client, Pause::Transaction);
+    let waits = |(at, client)| (at, client, BlockReason::Transaction);
     for round in 1..=by_tier(8, 60u64) {
         for (at, client) in clients.iter_mut().enumerate() {
             let (value, race) = (format!("{round:<70}"), format!("race{round}"));
@@ -98,12 +98,12 @@ fn answers_survive_a_loss_of_power() {
         while !next.is_empty() {
             let group = Arc::new(Mutex::new(std::mem::take(&mut next)));
             state.db.transact(run_group(&state, &group, false)).unwrap();
-            for (at, mut client, pause) in std::mem::take(&mut *group.lock()) {
+            for (at, mut client, reason) in std::mem::take(&mut *group.lock()) {
                 client.confirm();
-                if pause == Pause::Disk {
-                    answer_from_disk(&mut client, &state, pause);
+                if reason == BlockReason::Disk {
+                    process_blocking(&mut client, &state, reason);
                 }
-                if pause != Pause::Input {
+                if reason != BlockReason::Input {
                     // On a slow machine it takes several turns in any case.
                     next.push(waits((at, client)));
                     continue;
@@ -133,7 +133,7 @@ fn answers_survive_a_loss_of_power() {
 
 /// The output of `COMMAND` is derived from the syntax strings, so they must be consistent.
 #[test]
-fn the_table_of_commands_is_sound() {
+fn the_command_table_is_consistent() {
     for command in COMMANDS.values().flat_map(|it| std::iter::once(*it).chain(it.subcommands)) {
         let arity = command.arity;
         assert_eq!(

@@ -16,7 +16,7 @@ use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use blake2::{Blake2s256, Digest as _};
 use parking_lot::RwLock;
 
-use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, ends_of};
+use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds};
 use super::protocol::Arguments;
 use crate::format::ranges;
 use crate::runtime::Runtime as _;
@@ -124,8 +124,8 @@ impl User {
         Ok(User { name: name.to_owned(), role, prefixes, hash: hash.to_owned() })
     }
 
-    fn is_password(&self, said: &[u8]) -> bool {
-        Argon2::default().verify_password(said, &*self.hash).is_ok()
+    fn is_password(&self, password: &[u8]) -> bool {
+        Argon2::default().verify_password(password, &*self.hash).is_ok()
     }
 
     /// Whether this user may run a command.
@@ -152,7 +152,7 @@ impl User {
                 command.name
             ));
         }
-        match self.prefixes.is_empty() || self.has_keys_of(command, args) {
+        match self.prefixes.is_empty() || self.allows_keys_of(command, args) {
             true => Ok(()),
             false => Err(
                 "NOPERM this user has no permissions to access one of the keys used as arguments"
@@ -162,41 +162,41 @@ impl User {
     }
 
     /// Whether a command touches only this user's keys.
-    fn has_keys_of(&self, command: &Command, args: Arguments<'_>) -> bool {
+    fn allows_keys_of(&self, command: &Command, args: Arguments<'_>) -> bool {
         let arg = |index| args.get(index).unwrap_or_default();
         match command.name {
             // Each command that the script calls is checked separately.
             _ if command.is(SCRIPTED) => true,
-            "range" | "delrange" => self.has_range(ends_of(args)),
-            DEL_RANGE => self.has_range((arg(2), arg(3).to_vec())),
-            "keys" => self.has_pattern(arg(1)),
+            "range" | "delrange" => self.allows_range(range_bounds(args)),
+            DEL_RANGE => self.allows_range((arg(2), arg(3).to_vec())),
+            "keys" => self.allows_pattern(arg(1)),
             "scan" => {
                 // `SCAN` uses the last `MATCH`, but all of them must be allowed, so a request with
                 // several may be rejected.
                 let patterns = (2..args.count()).step_by(2).filter(|at| args.is(*at, "MATCH"));
-                let mut patterns = patterns.map(|at| self.has_pattern(arg(at + 1))).peekable();
+                let mut patterns = patterns.map(|at| self.allows_pattern(arg(at + 1))).peekable();
                 patterns.peek().is_some() && patterns.all(|is_own| is_own)
             }
             _ => {
                 let mut keys = command.key_positions(args.count()).peekable();
                 // Commands that read or write without naming keys affect all of them.
                 (keys.peek().is_some() || !command.is(READ | WRITE | ADMIN))
-                    && keys.all(|at| self.has(arg(at)))
+                    && keys.all(|at| self.allows_key(arg(at)))
             }
         }
     }
 
-    fn has(&self, key: &[u8]) -> bool {
+    fn allows_key(&self, key: &[u8]) -> bool {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
     /// Whether every key that matches the pattern starts with an allowed prefix.
-    fn has_pattern(&self, pattern: &[u8]) -> bool {
-        self.has(&glob::literal_head(pattern))
+    fn allows_pattern(&self, pattern: &[u8]) -> bool {
+        self.allows_key(&glob::literal_head(pattern))
     }
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.
-    fn has_range(&self, (from, to): (&[u8], Vec<u8>)) -> bool {
+    fn allows_range(&self, (from, to): (&[u8], Vec<u8>)) -> bool {
         let is_last = |prefix: &Vec<u8>| match ranges::after_prefix(prefix) {
             Some(end) => !to.is_empty() && to <= end,
             None => true,
@@ -228,13 +228,13 @@ pub(crate) struct UserFile {
     /// The users whose password has been verified once, each with a fast hash of that password. The
     /// Argon2 hash takes as long as thousands of commands, and after a restart all clients of a
     /// pool log in at once.
-    proven: RwLock<BTreeMap<String, (Arc<User>, PasswordMark)>>,
+    login_cache: RwLock<BTreeMap<String, (Arc<User>, FastHash)>>,
     /// Mixed into every fast hash, so that the hash is useless outside this process.
     secret: [u64; 4],
 }
 
 /// A fast hash of a password.
-type PasswordMark = Vec<u8>;
+type FastHash = Vec<u8>;
 
 impl UserFile {
     /// Reads the file, if there is one.
@@ -268,7 +268,7 @@ impl UserFile {
         self.path.is_some()
     }
 
-    fn mark(&self, name: &str, password: &[u8]) -> PasswordMark {
+    fn fast_hash(&self, name: &str, password: &[u8]) -> FastHash {
         let mut hash = Blake2s256::new();
         self.secret.iter().for_each(|part| hash.update(part.to_le_bytes()));
         hash.update((name.len() as u64).to_le_bytes());
@@ -279,19 +279,19 @@ impl UserFile {
 
     /// Returns the user if this password was verified before and the user is unchanged in the file.
     /// Does not compute the slow hash.
-    pub(crate) fn recognise(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
-        let (user, mark) = self.proven.read().get(name).cloned()?;
-        (mark == self.mark(name, password) && self.has(&user)).then_some(user)
+    pub(crate) fn authenticate_cached(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
+        let (user, mark) = self.login_cache.read().get(name).cloned()?;
+        (mark == self.fast_hash(name, password) && self.is_current(&user)).then_some(user)
     }
 
     /// The user with this name and password. A wrong name takes as long as a wrong password.
-    pub(crate) fn find(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
-        if let Some(user) = self.recognise(name, password) {
+    pub(crate) fn authenticate(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
+        if let Some(user) = self.authenticate_cached(name, password) {
             return Some(user);
         }
         let found = self.verified(name, password)?;
-        let proven = (Arc::clone(&found), self.mark(name, password));
-        self.proven.write().insert(name.to_owned(), proven);
+        let proven = (Arc::clone(&found), self.fast_hash(name, password));
+        self.login_cache.write().insert(name.to_owned(), proven);
         Some(found)
     }
 
@@ -310,7 +310,7 @@ impl UserFile {
     }
 
     /// Whether a user is unchanged in the file. The built-in owner is always considered unchanged.
-    pub(crate) fn has(&self, user: &Arc<User>) -> bool {
+    pub(crate) fn is_current(&self, user: &Arc<User>) -> bool {
         Arc::ptr_eq(user, &OWNER) || self.users.read().get(&user.name).is_some_and(|it| it == user)
     }
 }

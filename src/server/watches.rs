@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 /// A key and its database.
-pub(crate) type KeyPlace = (usize, Vec<u8>);
+pub(crate) type DatabaseKey = (usize, Vec<u8>);
 
 /// The watched keys of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     /// The number of watched keys, which is usually zero.
     count: AtomicUsize,
-    keys: Mutex<HashMap<KeyPlace, KeyWatch>>,
+    keys: Mutex<HashMap<DatabaseKey, KeyWatch>>,
 }
 
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub(crate) struct WatchedKey {
 
 impl Watches {
     /// Starts to watch a key.
-    pub(crate) fn watch(&self, key: &KeyPlace, expires_ms: Option<u64>) -> WatchedKey {
+    pub(crate) fn watch(&self, key: &DatabaseKey, expires_ms: Option<u64>) -> WatchedKey {
         let mut keys = self.keys.lock();
         let watch = keys.entry(key.clone()).or_default();
         watch.watchers += 1;
@@ -42,12 +42,12 @@ impl Watches {
     }
 
     /// Whether a key has changed since a client began to watch it.
-    pub(crate) fn has_changed(&self, key: &KeyPlace, watched: &WatchedKey) -> bool {
+    pub(crate) fn has_changed(&self, key: &DatabaseKey, watched: &WatchedKey) -> bool {
         self.keys.lock().get(key).is_none_or(|watch| watch.changes != watched.changes)
     }
 
     /// Stops watching a key.
-    pub(crate) fn release(&self, key: &KeyPlace) {
+    pub(crate) fn release(&self, key: &DatabaseKey) {
         let mut keys = self.keys.lock();
         let Some(watch) = keys.get_mut(key) else { return };
         watch.watchers -= 1;
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_sees_what_changed_since_it_began() {
+    fn a_watch_detects_only_later_changes() {
         let watches = Watches::default();
         let key = |database| (database, b"a".to_vec());
         watches.touch(0, b"a");

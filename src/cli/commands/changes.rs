@@ -50,8 +50,8 @@ pub(super) fn changes(
 /// Asks the server, if one is running, to sync its buffered writes.
 fn request_sync(_dir: &std::path::Path) {
     #[cfg(feature = "server")]
-    if let Some(mut server) = crate::server::Caller::beside(_dir) {
+    if let Some(mut server) = crate::server::RespClient::connect_local(_dir) {
         // If the sync fails, the writes are not durable, so it is correct not to show them.
-        let _ = server.ask(&["CHANGES"]);
+        let _ = server.call(&["CHANGES"]);
     }
 }

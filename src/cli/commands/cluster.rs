@@ -10,7 +10,7 @@ use super::stage::DemoServerArgs;
 use crate::cli::crew::parse_status;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{ClusterStatus, leave};
-use crate::server::{Answer, Caller};
+use crate::server::{RespClient, RespValue};
 use crate::{Clock, Options};
 
 /// `cluster`.
@@ -67,16 +67,16 @@ pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> C
     }
 }
 
-fn call_server(args: &Args, words: &[&str]) -> CliResult<Answer> {
+fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
     let dir = args.store.dir()?;
     let no_server = || {
         let what =
             format!("no server has {} open; give the store of a running server", dir.display());
         CommandError::Usage(what)
     };
-    let answer = Caller::beside(dir).ok_or_else(no_server)?.ask(words);
+    let answer = RespClient::connect_local(dir).ok_or_else(no_server)?.call(words);
     match answer.map_err(CommandError::trying("talk to the server"))? {
-        Answer::Refusal(why) => {
+        RespValue::Refusal(why) => {
             Err(CommandError::Usage(why.split_once(' ').map_or(&*why, |(_, why)| why).to_owned()))
         }
         answer => Ok(answer),

@@ -8,16 +8,16 @@ use std::time::Duration;
 use super::session;
 use crate::Attributes;
 use crate::cli::{Args, CliResult, CommandError, Output};
-use crate::server::{Answer, Caller, QueuedBatch};
+use crate::server::{QueuedBatch, RespClient, RespValue};
 use crate::text::operation::{BatchEnd, PendingBatch};
 
 /// A connection to the server that has the store open.
-pub(super) struct RemoteStore(Caller);
+pub(super) struct RemoteStore(RespClient);
 
 impl RemoteStore {
     /// Connects to the server of the store on the command line; `None` if no server has it open.
     pub(super) fn of(args: &Args) -> CliResult<Option<RemoteStore>> {
-        let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
+        let Some(caller) = RespClient::connect_local(args.store.dir()?) else { return Ok(None) };
         let mut server = RemoteStore(caller);
         // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may be a
         // different keyspace.
@@ -29,12 +29,13 @@ impl RemoteStore {
     /// Runs `COMPACT` with these arguments on the local server, even if it is not its cluster's
     /// leader. Returns `None` if no server has the store open.
     pub(super) fn compact(args: &Args, words: &[&[u8]]) -> CliResult<Option<Vec<u64>>> {
-        let Some(caller) = Caller::beside(args.store.dir()?) else { return Ok(None) };
+        let Some(caller) = RespClient::connect_local(args.store.dir()?) else { return Ok(None) };
         let answers = match RemoteStore(caller).call(&[&[&b"COMPACT"[..]], words].concat())? {
-            Answer::List(Some(answers)) => answers,
+            RespValue::List(Some(answers)) => answers,
             one => vec![one],
         };
-        let number = |it| if let Answer::Number(it) = it { u64::try_from(it).ok() } else { None };
+        let number =
+            |it| if let RespValue::Number(it) = it { u64::try_from(it).ok() } else { None };
         Ok(Some(answers.into_iter().filter_map(number).collect()))
     }
 
@@ -43,10 +44,10 @@ impl RemoteStore {
     pub(super) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
         // Ignore errors, because an older server does not support this command.
         if args.store.keyspace.is_some()
-            && let Ok(Answer::List(Some(names))) = self.0.ask(&["KEYSPACES"])
+            && let Ok(RespValue::List(Some(names))) = self.0.call(&["KEYSPACES"])
         {
             let names = names.into_iter().filter_map(|name| match name {
-                Answer::Bytes(name) => String::from_utf8(name?).ok(),
+                RespValue::Bytes(name) => String::from_utf8(name?).ok(),
                 _ => None,
             });
             session::hint_if_keyspace_not_in(args, "the store", names, out);
@@ -55,15 +56,15 @@ impl RemoteStore {
 
     /// Returns the server's trace of a get, as JSON. Returns `None` if the get fails there.
     pub(super) fn explain(&mut self, key: &[u8]) -> CliResult<Option<Vec<u8>>> {
-        match self.0.ask(&[b"EXPLAIN", key]).map_err(connection_error())? {
-            Answer::Bytes(steps) => Ok(steps),
+        match self.0.call(&[b"EXPLAIN", key]).map_err(connection_error())? {
+            RespValue::Bytes(steps) => Ok(steps),
             _ => Ok(None),
         }
     }
 
     /// Deletes a key if it has the `old` value; returns whether it did.
     pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
-        Ok(self.call(&[b"DELIFEQ", key, old])? == Answer::Number(1))
+        Ok(self.call(&[b"DELIFEQ", key, old])? == RespValue::Number(1))
     }
 
     /// Stores a value, optionally only if the key is absent or has the value `old`. Returns whether
@@ -80,7 +81,7 @@ impl RemoteStore {
         words.extend(ms.iter().flat_map(|ms| [b"PX", ms.as_bytes()]));
         words.extend(if_absent.then_some(&b"NX"[..]));
         words.extend(old.into_iter().flat_map(|old| [b"IFEQ", old]));
-        Ok(self.call(&words)? != Answer::Bytes(None))
+        Ok(self.call(&words)? != RespValue::Bytes(None))
     }
 
     /// Adds to a number and returns the sum.
@@ -89,16 +90,19 @@ impl RemoteStore {
         let invalid = |what| {
             CommandError::Usage(format!("invalid argument: {what} \"{}\"", key.escape_ascii()))
         };
-        match self.0.ask(&[b"INCRBY", key, by.to_string().as_bytes()]).map_err(connection_error())?
+        match self
+            .0
+            .call(&[b"INCRBY", key, by.to_string().as_bytes()])
+            .map_err(connection_error())?
         {
-            Answer::Number(sum) => Ok(sum),
-            Answer::Refusal(why) if why.contains("not an integer") => {
+            RespValue::Number(sum) => Ok(sum),
+            RespValue::Refusal(why) if why.contains("not an integer") => {
                 Err(invalid("there is no integer under"))
             }
-            Answer::Refusal(why) if why.contains("overflow") => {
+            RespValue::Refusal(why) if why.contains("overflow") => {
                 Err(invalid("the sum is too large for"))
             }
-            Answer::Refusal(why) => Err(reply_error(&why)),
+            RespValue::Refusal(why) => Err(reply_error(&why)),
             other => Err(unexpected_reply(&other)),
         }
     }
@@ -106,10 +110,10 @@ impl RemoteStore {
     /// The value of a key and its expiry time.
     pub(super) fn get(&mut self, key: &[u8]) -> CliResult<Option<(Vec<u8>, Attributes)>> {
         let answers = self.transact(&[&[b"GET", key], &[b"PEXPIRETIME", key]])?;
-        let [Answer::Bytes(value), Answer::Number(expires_ms)] = &answers[..] else {
+        let [RespValue::Bytes(value), RespValue::Number(expires_ms)] = &answers[..] else {
             return Err(answers
                 .first()
-                .map_or_else(|| unexpected_reply(&Answer::List(None)), unexpected_reply));
+                .map_or_else(|| unexpected_reply(&RespValue::List(None)), unexpected_reply));
         };
         let expires_ms = u64::try_from(*expires_ms).ok();
         Ok(value.clone().map(|value| (value, Attributes { expires_ms, tag: 0 })))
@@ -133,7 +137,7 @@ impl RemoteStore {
             Ok(queued) => queued,
             Err(refused) => return Ok(refused),
         };
-        let mut chunks = queued.pieces(batch).peekable();
+        let mut chunks = queued.chunks(batch).peekable();
         while let Some(chunk) = chunks.next() {
             self.0.add_encoded(&chunk.requests);
             if chunks.peek().is_none() {
@@ -152,7 +156,7 @@ impl RemoteStore {
     }
 
     /// Runs several requests as one transaction, in one round trip, and returns their replies; any error reply fails.
-    fn transact(&mut self, requests: &[&[&[u8]]]) -> CliResult<Vec<Answer>> {
+    fn transact(&mut self, requests: &[&[&[u8]]]) -> CliResult<Vec<RespValue>> {
         self.0.add(&[b"MULTI"]);
         requests.iter().for_each(|request| self.0.add(request));
         self.0.add(&[b"EXEC"]);
@@ -161,7 +165,7 @@ impl RemoteStore {
             check_reply(self.0.answer().map_err(connection_error())?)?;
         }
         match check_reply(self.0.answer().map_err(connection_error())?)? {
-            Answer::List(Some(answers)) => answers.into_iter().map(check_reply).collect(),
+            RespValue::List(Some(answers)) => answers.into_iter().map(check_reply).collect(),
             other => Err(unexpected_reply(&other)),
         }
     }
@@ -169,7 +173,7 @@ impl RemoteStore {
     /// The sequence number of the last operation in the store.
     pub(super) fn last_seqno(&mut self) -> CliResult<u64> {
         let answer = self.call(&[&b"INFO"[..], b"stats"])?;
-        let Answer::Bytes(Some(text)) = &answer else { return Err(unexpected_reply(&answer)) };
+        let RespValue::Bytes(Some(text)) = &answer else { return Err(unexpected_reply(&answer)) };
         let text = String::from_utf8_lossy(text);
         let field = text.lines().find_map(|line| line.strip_prefix("last_seqno:"));
         field.and_then(|digits| digits.parse().ok()).ok_or_else(|| unexpected_reply(&answer))
@@ -178,23 +182,25 @@ impl RemoteStore {
     /// The server's time, in milliseconds since 1970.
     pub(super) fn now_ms(&mut self) -> CliResult<u64> {
         let answer = self.call(&[b"TIME"])?;
-        let Answer::List(Some(parts)) = &answer else { return Err(unexpected_reply(&answer)) };
-        let number = |part: Option<&Answer>| match part {
-            Some(Answer::Bytes(Some(digits))) => str::from_utf8(digits).ok()?.parse::<u64>().ok(),
+        let RespValue::List(Some(parts)) = &answer else { return Err(unexpected_reply(&answer)) };
+        let number = |part: Option<&RespValue>| match part {
+            Some(RespValue::Bytes(Some(digits))) => {
+                str::from_utf8(digits).ok()?.parse::<u64>().ok()
+            }
             _ => None,
         };
         let (seconds, us) = (number(parts.first()), number(parts.get(1)));
         seconds.zip(us).map(|(s, us)| s * 1000 + us / 1000).ok_or_else(|| unexpected_reply(&answer))
     }
 
-    fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<Answer> {
-        check_reply(self.0.ask(words).map_err(connection_error())?)
+    fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<RespValue> {
+        check_reply(self.0.call(words).map_err(connection_error())?)
     }
 }
 
-fn check_reply(answer: Answer) -> CliResult<Answer> {
+fn check_reply(answer: RespValue) -> CliResult<RespValue> {
     match answer {
-        Answer::Refusal(why) => Err(reply_error(&why)),
+        RespValue::Refusal(why) => Err(reply_error(&why)),
         answer => Ok(answer),
     }
 }
@@ -213,7 +219,7 @@ fn reply_error(why: &str) -> CommandError {
     }
 }
 
-fn unexpected_reply(answer: &Answer) -> CommandError {
+fn unexpected_reply(answer: &RespValue) -> CommandError {
     let what = io::Error::other(format!("{answer:?}"));
     CommandError::Stream("unexpected reply from the server".to_owned(), what)
 }

@@ -262,7 +262,7 @@ pub(super) fn open_writer_with(
 /// Whether a server has the store open.
 #[cfg(feature = "server")]
 pub(super) fn is_served(dir: &Path) -> bool {
-    crate::server::Caller::beside(dir).is_some()
+    crate::server::RespClient::connect_local(dir).is_some()
 }
 
 /// Returns a more specific error for a locked store if a server holds the lock.

@@ -19,7 +19,7 @@ use super::campaign;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
 use crate::lab::{SeededRng, tiny_options};
 use crate::runtime::processes::ChildProcess;
-use crate::server::{Answer, Caller, Server, ServerOptions};
+use crate::server::{RespClient, RespValue, Server, ServerOptions};
 
 /// `server`.
 #[derive(Clone, Debug, clap::Args)]
@@ -118,7 +118,7 @@ fn write(
     rng: &mut SeededRng,
 ) -> Result<(), ViolationMessage> {
     records.keys.resize(KEYS as usize, (0, 0));
-    let Ok(mut connection) = Caller::connect(address) else { return Ok(()) };
+    let Ok(mut connection) = RespClient::connect(address) else { return Ok(()) };
     loop {
         let mut sent = Vec::new();
         for _ in 0..1 + rng.below(PIPELINE) {
@@ -164,15 +164,15 @@ fn write(
         for sent in sent {
             let Ok(reply) = connection.answer() else { return Ok(()) };
             records.answered += 1;
-            let is_ok = reply == Answer::Word("OK".to_owned());
+            let is_ok = reply == RespValue::Word("OK".to_owned());
             match (sent, &reply) {
-                (Sent::Begun, Answer::Word(_)) => {}
+                (Sent::Begun, RespValue::Word(_)) => {}
                 (Sent::Set { key, number }, _) if is_ok => records.keys[key as usize].0 = number,
-                (Sent::Pair { number }, Answer::List(Some(_))) => records.pair.0 = number,
-                (Sent::Add, Answer::Number(sum)) if *sum > records.counter => {
+                (Sent::Pair { number }, RespValue::List(Some(_))) => records.pair.0 = number,
+                (Sent::Add, RespValue::Number(sum)) if *sum > records.counter => {
                     records.counter = *sum
                 }
-                (Sent::Race { number }, Answer::Bytes(None) | Answer::Word(_)) => {
+                (Sent::Race { number }, RespValue::Bytes(None) | RespValue::Word(_)) => {
                     records.race = number;
                 }
                 _ => return Err(format!("{sent:?} was answered {reply:?}")),
@@ -183,9 +183,9 @@ fn write(
 
 /// Checks a restarted server against all clients' records.
 fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), ViolationMessage> {
-    let mut connection = Caller::connect(address).map_err(|error| error.to_string())?;
-    let mut get = |key: &str| match connection.ask(&["GET", key]) {
-        Ok(Answer::Bytes(value)) => Ok(value),
+    let mut connection = RespClient::connect(address).map_err(|error| error.to_string())?;
+    let mut get = |key: &str| match connection.call(&["GET", key]) {
+        Ok(RespValue::Bytes(value)) => Ok(value),
         other => Err(format!("GET {key} was answered {other:?}")),
     };
     let fits = |what: &str, found: u64, (answered, sent): (u64, u64)| {

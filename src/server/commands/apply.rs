@@ -15,16 +15,16 @@ pub(crate) const COMMANDS: &[Command] = &[
         OPERATION.command(WRITE | GROWS, ("apply|incr", "key increment"), apply, "Runs the operation incr"),
         OPERATION.command(READ, ("apply|expect", "key [value]"), apply, "Runs the operation expect"),
         OPERATION.command(WRITE, ("apply|del", "key"), apply, "Runs the operation del"),
-        OPERATION.on((2, 3, 1)).command(WRITE, (DEL_RANGE, "from [to]"), apply, "Runs the operation del_range"),
+        OPERATION.with_keys((2, 3, 1)).command(WRITE, (DEL_RANGE, "from [to]"), apply, "Runs the operation del_range"),
         OPERATION.command(WRITE | GROWS, ("apply|reserve", "prefix number"), apply, "Makes an append log continue after this number, or a higher one"),
-        OPERATION.on(NO_KEY).command(LOADING | STALE, ("apply|help", ""), help, "Lists these commands"),
+        OPERATION.with_keys(NO_KEY).command(LOADING | STALE, ("apply|help", ""), help, "Lists these commands"),
     ]),
 ];
 
 /// The command whose arguments are a range of keys.
 pub(crate) const DEL_RANGE: &str = "apply|del_range";
 
-fn apply(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.command.name.trim_start_matches("apply|");
     let arguments: Vec<&[u8]> = call.args.from(2).collect();
     match execute(call, name.as_bytes(), &arguments) {
@@ -32,29 +32,34 @@ fn apply(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         Ok(Executed::Unmet) => refuse(UNMET),
         Ok(Executed::Key(key)) => call.reply.bulk(key).finish(),
         Ok(Executed::Sum(sum)) => call.reply.integer(sum).finish(),
-        Err(Refusal::Store(Error::InvalidArgument(why))) => Err(Refusal::plain(why)),
+        Err(RequestError::Store(Error::InvalidArgument(why))) => Err(RequestError::plain(why)),
         Err(other) => Err(other),
     }
 }
 
-impl BatchTransaction for Call<'_, '_> {
-    type Error = Refusal;
+impl BatchTransaction for CommandContext<'_, '_> {
+    type Error = RequestError;
 
-    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Refusal> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, RequestError> {
         self.data.get(self.session.database, key)
     }
 
-    fn put(&mut self, key: &[u8], value: &[u8], attributes: Attributes) -> Result<(), Refusal> {
+    fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+    ) -> Result<(), RequestError> {
         check_size(value.len())?;
         self.data.put(self.session.database, key, value, attributes)
     }
 
-    fn delete(&mut self, key: &[u8]) -> Result<(), Refusal> {
+    fn delete(&mut self, key: &[u8]) -> Result<(), RequestError> {
         self.data.delete(self.session.database, key);
         Ok(())
     }
 
-    fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), Refusal> {
+    fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), RequestError> {
         self.data.delete_range(self.session.database, from, to.unwrap_or_default())
     }
 
@@ -63,12 +68,12 @@ impl BatchTransaction for Call<'_, '_> {
         prefix: &[u8],
         value: &[u8],
         attributes: Attributes,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, RequestError> {
         check_size(value.len())?;
         self.data.append(self.session.database, prefix, value, attributes)
     }
 
-    fn raise_append_counter(&mut self, prefix: &[u8], last: u64) -> Result<(), Refusal> {
+    fn raise_append_counter(&mut self, prefix: &[u8], last: u64) -> Result<(), RequestError> {
         self.data.raise_append_counter(self.session.database, prefix, last)
     }
 

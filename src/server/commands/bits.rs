@@ -1,6 +1,6 @@
 //! Strings as bit arrays; bit 0 is the highest bit of the first byte.
 
-use super::strings::{is_backwards, within};
+use super::strings::{clamp_range, is_backwards};
 use super::*;
 
 const BITS: Family = Family { group: "bitmap", flags: 0, keys: ONE_KEY };
@@ -12,16 +12,16 @@ pub(crate) const COMMANDS: &[Command] = &[
     BITS.command(READ | FAST, ("getbit", "key offset"), get_bit, "Returns a bit"),
     BITS.command(READ, ("bitcount", "key [start end [BYTE | BIT]]"), count_bits, "Counts the bits that are 1"),
     BITS.command(READ, ("bitpos", "key bit [start [end [BYTE | BIT]]]"), find_bit, "Finds the first bit that is 1, or 0"),
-    BITS.on((2, -1, 1)).command(WRITE | GROWS, ("bitop", "operation destkey key [key ...]"), combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
-    BITS.command(WRITE | GROWS, ("bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]"), fields, "Reads and changes whole numbers of any width within a string"),
-    BITS.command(READ | FAST, ("bitfield_ro", "key [GET encoding offset ...]"), fields, "Reads whole numbers of any width within a string"),
+    BITS.with_keys((2, -1, 1)).command(WRITE | GROWS, ("bitop", "operation destkey key [key ...]"), combine, "Stores what AND, OR, XOR or NOT make of strings, and returns its length"),
+    BITS.command(WRITE | GROWS, ("bitfield", "key [GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW behaviour ...]"), bitfield, "Reads and changes whole numbers of any width within a string"),
+    BITS.command(READ | FAST, ("bitfield_ro", "key [GET encoding offset ...]"), bitfield, "Reads whole numbers of any width within a string"),
 ];
 
 const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
-fn offset(text: &[u8]) -> Result<usize, Refusal> {
+fn offset(text: &[u8]) -> Result<usize, RequestError> {
     let offset = parse_integer(text).and_then(|offset| usize::try_from(offset).ok());
-    offset.filter(|it| it / 8 < STRING_SIZE_MAX).ok_or(Refusal::Error(BAD_OFFSET.into()))
+    offset.filter(|it| it / 8 < STRING_SIZE_MAX).ok_or(RequestError::Error(BAD_OFFSET.into()))
 }
 
 fn bit(bytes: &[u8], offset: usize) -> bool {
@@ -37,7 +37,7 @@ fn put_bit(bytes: &mut [u8], offset: usize, is_one: bool) {
     }
 }
 
-fn set_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let offset = offset(call.arg(2))?;
     let is_one = match call.arg(3) {
         b"0" => false,
@@ -55,25 +55,25 @@ fn set_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.flag(old).finish()
 }
 
-fn get_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let offset = offset(call.arg(2))?;
     let value = call.string(1)?;
     call.reply.flag(bit(value.as_deref().unwrap_or_default(), offset)).finish()
 }
 
 /// Whether a range is given in bits.
-fn in_bits(call: &Call<'_, '_>, index: usize) -> Result<bool, Refusal> {
+fn in_bits(call: &CommandContext<'_, '_>, index: usize) -> Result<bool, RequestError> {
     call.args.get(index).map_or(Ok(false), |_| call.choice(index, [("BYTE", false), ("BIT", true)]))
 }
 
 /// The bits covered by a range of bytes or bits.
 fn covered(start: i64, end: i64, size: usize, in_bits: bool) -> std::ops::Range<usize> {
     let scale = if in_bits { 1 } else { 8 };
-    let range = within(start, end, size * 8 / scale);
+    let range = clamp_range(start, end, size * 8 / scale);
     range.start * scale..range.end * scale
 }
 
-fn count_bits(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn count_bits(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let Some(value) = call.string(1)? else {
         return call.reply.integer(0).finish();
     };
@@ -101,7 +101,7 @@ fn count_bits(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.count(count).finish()
 }
 
-fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn find_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let wanted = match call.integer(2)? {
         0 => false,
         1 => true,
@@ -133,7 +133,7 @@ fn find_bit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// Combines two bytes.
 type BitOperation = fn(u8, u8) -> u8;
 
-fn combine(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn combine(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let operations: [(&str, BitOperation); 4] =
         [("AND", |a, b| a & b), ("OR", |a, b| a | b), ("XOR", |a, b| a ^ b), ("NOT", |a, _| !a)];
     let (operation, is_not) = (call.choice(1, operations)?, call.args.is(1, "NOT"));
@@ -155,7 +155,7 @@ fn combine(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     }
     if size > 0 {
         call.put(2, &result, Attributes::default())?;
-    } else if call.found(2)?.is_some() {
+    } else if call.lookup(2)?.is_some() {
         call.delete(2);
     }
     call.reply.count(size).finish()
@@ -193,7 +193,7 @@ enum FieldChange {
 }
 
 impl BitField {
-    fn parse(kind: &[u8], offset_text: &[u8]) -> Result<BitField, Refusal> {
+    fn parse(kind: &[u8], offset_text: &[u8]) -> Result<BitField, RequestError> {
         let bad = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
         let (is_signed, width) = match kind {
             [b'i', width @ ..] => (true, parse_integer(width)),
@@ -222,7 +222,7 @@ impl BitField {
 
     fn get(self, bytes: &[u8]) -> i64 {
         let positions = self.offset..self.offset + self.width as usize;
-        self.fitted(positions.fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
+        self.wrap(positions.fold(0, |number, at| number << 1 | i128::from(bit(bytes, at))))
     }
 
     fn set(self, bytes: &mut [u8], number: i64) {
@@ -233,7 +233,7 @@ impl BitField {
     }
 
     /// Truncates a number to the field's width, and sign-extends it if the field is signed.
-    fn fitted(self, number: i128) -> i64 {
+    fn wrap(self, number: i128) -> i64 {
         let low = number & ((1 << self.width) - 1);
         let is_negative = self.is_signed && low >> (self.width - 1) == 1;
         (if is_negative { low - (1 << self.width) } else { low }) as i64
@@ -256,14 +256,14 @@ impl BitField {
             || (is_narrow || by < 0 && (number < 0 || !self.is_signed)) && by < down;
         match overflow {
             _ if !is_above && !is_below => Some(number.wrapping_add(by)),
-            Overflow::Wrap => Some(self.fitted(i128::from(number) + i128::from(by))),
+            Overflow::Wrap => Some(self.wrap(i128::from(number) + i128::from(by))),
             Overflow::Saturate => Some(if is_above { most } else { least }),
             Overflow::Fail => None,
         }
     }
 }
 
-fn fields(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn bitfield(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let operations = field_changes(call)?;
     let writes = |it: &&FieldOperation| !matches!(it.change, FieldChange::Get);
     let value = call.string(1)?;
@@ -293,7 +293,7 @@ fn fields(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if has_changed {
         call.put(1, &bytes, attributes)?;
     } else if bytes.len() > old_size {
-        call.data.put_untold(call.session.database, call.arg(1), &bytes, attributes)?;
+        call.data.put_silently(call.session.database, call.arg(1), &bytes, attributes)?;
     }
     call.reply.array(answers.len());
     for answer in answers {
@@ -306,7 +306,7 @@ fn fields(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 /// Parses the operations of a `BITFIELD`, each with its overflow handling.
-fn field_changes(call: &Call<'_, '_>) -> Result<Vec<FieldOperation>, Refusal> {
+fn field_changes(call: &CommandContext<'_, '_>) -> Result<Vec<FieldOperation>, RequestError> {
     let mut operations = Vec::new();
     let (mut overflow, mut index) = (Overflow::Wrap, 2);
     while index < call.args.count() {

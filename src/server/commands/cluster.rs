@@ -21,23 +21,30 @@ pub(crate) const COMMANDS: &[Command] = &[
     ]),
 ];
 
-fn node<'d>(call: &Call<'_, 'd>) -> Result<&'d Replica, Refusal> {
-    call.server().node.get().ok_or(Refusal::Error("ERR this server belongs to no cluster".into()))
+fn node<'d>(call: &CommandContext<'_, 'd>) -> Result<&'d Replica, RequestError> {
+    call.server()
+        .node
+        .get()
+        .ok_or(RequestError::Error("ERR this server belongs to no cluster".into()))
 }
 
-fn status(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let status = node(call)?.status().and_then(|status| serde_json::to_string(&status).ok());
     call.reply.bulk_or_null(status).finish()
 }
 
-fn isolate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn isolate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_isolated = call.switch(2)?;
     node(call)?.isolate(is_isolated);
     call.reply.ok().finish()
 }
 
-fn change(call: &mut Call<'_, '_>, change: fn(u64) -> MemberChange) -> Result<(), Refusal> {
-    let wanted = u64::try_from(call.integer(2)?).map_err(|_| Refusal::Error(NO_INTEGER.into()))?;
-    node(call)?.change(change(wanted)).map_err(Refusal::plain)?;
+fn change(
+    call: &mut CommandContext<'_, '_>,
+    change: fn(u64) -> MemberChange,
+) -> Result<(), RequestError> {
+    let node_id =
+        u64::try_from(call.integer(2)?).map_err(|_| RequestError::Error(NO_INTEGER.into()))?;
+    node(call)?.change(change(node_id)).map_err(RequestError::plain)?;
     call.reply.ok().finish()
 }

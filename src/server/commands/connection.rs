@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use super::keys::database;
 use super::*;
-use crate::server::client::Answers;
-use crate::server::state::ClientFacts;
+use crate::server::client::ReplyMode;
+use crate::server::state::ClientInfo;
 use crate::server::users::{DEFAULT_USER, OWNER, Role};
 
 const HANDSHAKE: u32 = NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH;
@@ -23,8 +23,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     CONNECTION.command(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
     CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Chooses a keyspace by its name, as `beach --in` does"),
     CONNECTION.command(READ | ORDERED, ("keyspaces", ""), list_keyspaces, "Returns the names of the keyspaces that have been written to, and the default one"),
-    CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("quit", ""), quit, "Ends the connection"),
-    CONNECTION.command(HANDSHAKE | AT_ONCE | HERE, ("reset", ""), reset, "Resets the connection to its initial state"),
+    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("quit", ""), quit, "Ends the connection"),
+    CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("reset", ""), reset, "Resets the connection to its initial state"),
     Command::group_of("connection", "client", "What the server knows about its clients", &[
         CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|id", ""), |call| call.reply.integer(call.session.id as i64).finish(), "Returns the number of this connection"),
         CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|getname", ""), name, "Returns the name of this connection"),
@@ -33,14 +33,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|info", ""), info, "Describes this connection"),
         CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|list", "[TYPE type] [ID client-id [client-id ...]]"), list, "Describes all connections"),
         CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|kill", "address-or-filter [value ...]"), kill, "Ends connections: by ADDR, LADDR, ID, TYPE, USER, SKIPME"),
-        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|reply", "ON | OFF | SKIP"), answers, "Chooses which commands are answered"),
-        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|no-evict", "ON | OFF"), keep, "Chooses whether this connection may never be closed for its memory use"),
+        CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|reply", "ON | OFF | SKIP"), set_reply_mode, "Chooses which commands are answered"),
+        CONNECTION.command(ADMIN | LOADING | STALE | NO_SCRIPT, ("client|no-evict", "ON | OFF"), set_no_evict, "Chooses whether this connection may never be closed for its memory use"),
         CONNECTION.command(LOADING | STALE | NO_SCRIPT, ("client|no-touch", "ON | OFF"), accept_switch, "Changes nothing: the server does not record when a key is read"),
         CONNECTION.command(LOADING | STALE, ("client|help", ""), help, "Lists these commands"),
     ]),
 ];
 
-fn ping(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn ping(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     match call.args.count() {
         1 => call.reply.simple("PONG").finish(),
         2 => call.reply.bulk(&call.args[1]).finish(),
@@ -48,7 +48,7 @@ fn ping(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     }
 }
 
-fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn hello(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let version = match call.args.get(1).map(parse_integer) {
         None => None,
         Some(Some(2)) => Some(false),
@@ -70,13 +70,13 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         index += 1;
     }
-    if call.server().asks_who() && call.session.user.is_none() {
+    if call.server().requires_auth() && call.session.user.is_none() {
         return refuse(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         );
     }
     if let Some(name) = name {
-        call.session.facts.lock().name = name;
+        call.session.info.lock().name = name;
     }
     call.session.is_resp3 = version.unwrap_or(call.session.is_resp3);
     let reply = &mut call.reply;
@@ -94,9 +94,9 @@ fn hello(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// The Redis version whose commands are implemented. Some clients enable features based on it.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
-fn authenticate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn authenticate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     match call.args.count() {
-        2 if !call.server().asks_who() => {
+        2 if !call.server().requires_auth() => {
             return refuse(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
             );
@@ -109,10 +109,10 @@ fn authenticate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 }
 
 fn check_password(
-    call: &mut Call<'_, '_>,
+    call: &mut CommandContext<'_, '_>,
     user: Option<usize>,
     password: usize,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let name = user.map_or(DEFAULT_USER.into(), |index| call.text(index));
     let (server, password) = (call.server(), call.arg(password));
     let is_owner =
@@ -121,56 +121,62 @@ fn check_password(
         let is_right = !server.parameters.has_password() || server.parameters.is_password(password);
         is_right.then(|| Arc::clone(&OWNER))
     } else if call.data.checks_passwords || !server.users.is_used() {
-        server.users.find(&name, password)
+        server.users.authenticate(&name, password)
     } else {
         // The password hash is slow by design, so it must be computed on a login thread.
-        Some(server.users.recognise(&name, password).ok_or(Refusal::Login)?)
+        Some(
+            server
+                .users
+                .authenticate_cached(&name, password)
+                .ok_or(RequestError::NeedsPasswordCheck)?,
+        )
     };
     let Some(found) = found else {
-        server.log.refused_login(&call.session.facts.lock().address, &name);
+        server.log.refused_login(&call.session.info.lock().address, &name);
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     };
-    call.session.facts.lock().user = Some(Arc::clone(&found));
+    call.session.info.lock().user = Some(Arc::clone(&found));
     // From here on, a reload of the users file sees this client. Check for a reload that has just
     // happened.
-    if !server.users.has(&found) {
+    if !server.users.is_current(&found) {
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     }
     call.session.user = Some(found);
     Ok(())
 }
 
-fn select(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn select(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.session.database = database(call, 1)?;
     call.reply.ok().finish()
 }
 
-fn choose_keyspace(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.text(1);
     // A read-only user would find nothing in a new keyspace, and could exhaust the limit on unused
     // keyspaces.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
     // Register the name globally, because the session keeps the database number even if this
     // transaction fails.
-    if call.data.is_writable() && !call.data.is_rehearsal {
+    if call.data.is_writable() && !call.data.is_dry_run {
         let _ = call.server().databases.write().named(&name, may_add);
     }
-    call.session.database = call.data.databases.named(&name, may_add).map_err(Refusal::plain)?;
+    call.session.database =
+        call.data.databases.named(&name, may_add).map_err(RequestError::plain)?;
     call.reply.ok().finish()
 }
 
-fn list_keyspaces(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn list_keyspaces(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let all = call.data.databases.names.iter().zip(&*call.data.databases.known);
     let names: Vec<_> = all.filter(|(_, known)| known.is_some()).map(|(name, _)| name).collect();
     call.reply.bulks(&names).finish()
 }
 
-fn quit(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.session.is_leaving = true;
+fn quit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    call.session.close_after_reply = true;
     call.reply.ok().finish()
 }
 
-fn reset(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn reset(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.session.reset(call.data.server);
     call.reply.is_resp3 = false;
     call.reply.simple("RESET").finish()
@@ -179,7 +185,7 @@ fn reset(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// The maximum size of a client name, library name or library version, in bytes.
 const NAME_SIZE_MAX: usize = 1024;
 
-fn valid_name(name: &[u8]) -> Result<String, Refusal> {
+fn valid_name(name: &[u8]) -> Result<String, RequestError> {
     if name.len() > NAME_SIZE_MAX {
         return refuse(format!("ERR Client names cannot have more than {NAME_SIZE_MAX} bytes."));
     }
@@ -189,54 +195,54 @@ fn valid_name(name: &[u8]) -> Result<String, Refusal> {
     }
 }
 
-fn name(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let name = call.session.facts.lock().name.clone();
+fn name(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let name = call.session.info.lock().name.clone();
     call.reply.bulk_or_null((!name.is_empty()).then_some(name)).finish()
 }
 
-fn set_name(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.session.facts.lock().name = valid_name(call.arg(2))?;
+fn set_name(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    call.session.info.lock().name = valid_name(call.arg(2))?;
     call.reply.ok().finish()
 }
 
-fn set_library(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_library(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let text = valid_name(call.arg(3))?;
-    let facts = &mut *call.session.facts.lock();
-    let fields = [("LIB-NAME", &mut facts.driver), ("LIB-VER", &mut facts.driver_version)];
+    let info = &mut *call.session.info.lock();
+    let fields = [("LIB-NAME", &mut info.driver), ("LIB-VER", &mut info.driver_version)];
     *call.choice(2, fields)? = text;
     call.reply.ok().finish()
 }
 
 /// Formats a client's line for `CLIENT LIST`, with the fields that Redis tools expect.
-fn line(facts: &ClientFacts, now_ms: u64) -> String {
-    let ClientFacts { id, address, local_address, name, driver, driver_version, .. } = facts;
+fn client_line(info: &ClientInfo, now_ms: u64) -> String {
+    let ClientInfo { id, address, local_address, name, driver, driver_version, .. } = info;
     let seconds = |since_ms: u64| now_ms.saturating_sub(since_ms) / 1000;
-    let (age, idle, db) = (seconds(facts.since_ms), seconds(facts.active_ms), facts.database);
-    let flags = if facts.is_monitor {
+    let (age, idle, db) = (seconds(info.since_ms), seconds(info.active_ms), info.database);
+    let flags = if info.is_monitor {
         "O"
-    } else if facts.queued.is_some() {
+    } else if info.queued.is_some() {
         "x"
     } else {
         "N"
     };
-    let multi = facts.queued.map_or(-1, |count| count as i64);
-    let (input, output, watch) = (facts.input_size, facts.output_size, facts.watched);
-    let (command, resp) = (facts.command, facts.protocol);
-    let user = facts.user.as_ref().map_or(DEFAULT_USER, |user| &user.name);
+    let multi = info.queued.map_or(-1, |count| count as i64);
+    let (input, output, watch) = (info.input_size, info.output_size, info.watched);
+    let (command, resp) = (info.command, info.protocol);
+    let user = info.user.as_ref().map_or(DEFAULT_USER, |user| &user.name);
     format!(
         "id={id} addr={address} laddr={local_address} fd=0 name={name} age={age} idle={idle} flags={flags} db={db} sub=0 psub=0 ssub=0 multi={multi} watch={watch} qbuf={input} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={output} oll=0 omem=0 tot-mem={} events=r cmd={command} user={user} redir=-1 resp={resp} lib-name={driver} lib-ver={driver_version}\n",
-        facts.memory_size
+        info.memory_size
     )
 }
 
-fn info(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let mut facts = call.session.facts.lock().clone();
-    call.session.tell(&mut facts);
+fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let mut info = call.session.info.lock().clone();
+    call.session.fill_info(&mut info);
     let now_ms = call.server().ticks_ms();
-    call.reply.text(&line(&facts, now_ms)).finish()
+    call.reply.text(&client_line(&info, now_ms)).finish()
 }
 
-fn check_client_type(kind: &str) -> Result<(), Refusal> {
+fn check_client_type(kind: &str) -> Result<(), RequestError> {
     let known = ["normal", "master", "replica", "slave", "pubsub"];
     match known.iter().any(|it| kind.eq_ignore_ascii_case(it)) {
         true => Ok(()),
@@ -244,7 +250,7 @@ fn check_client_type(kind: &str) -> Result<(), Refusal> {
     }
 }
 
-fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut ids = None;
     if call.args.is(2, "ID") && call.args.count() > 3 {
         let numbers = call.args.from(3).map(parse_integer).collect::<Option<Vec<_>>>();
@@ -262,22 +268,22 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let clients = call.server().clients.lock();
     let is_asked = |id: u64| ids.as_ref().is_none_or(|ids| ids.contains(&(id as i64)));
     let asked = clients.iter().filter(|(id, _)| is_asked(**id));
-    let lines: String = asked.map(|(_, facts)| line(&facts.lock(), now_ms)).collect();
+    let lines: String = asked.map(|(_, info)| client_line(&info.lock(), now_ms)).collect();
     call.reply.text(&lines).finish()
 }
 
-fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_old_form = call.args.count() == 3;
     if !is_old_form && !call.args.count().is_multiple_of(2) {
         return refuse(SYNTAX_ERROR);
     }
     let own = call.session.id;
-    let (mut skips_own, mut wanted) =
-        (!is_old_form, Vec::<Box<dyn Fn(&ClientFacts) -> bool>>::new());
+    let (mut skips_own, mut filters) =
+        (!is_old_form, Vec::<Box<dyn Fn(&ClientInfo) -> bool>>::new());
     let text = |index| call.text(index).into_owned();
     if is_old_form {
         let address = text(2);
-        wanted.push(Box::new(move |facts| facts.address == address));
+        filters.push(Box::new(move |info| info.address == address));
     }
     for index in (2..call.args.count()).step_by(2).filter(|_| !is_old_form) {
         let value = text(index + 1);
@@ -285,20 +291,20 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             let Some(id) = parse_integer(call.arg(index + 1)).filter(|id| *id > 0) else {
                 return refuse("ERR client-id should be greater than 0");
             };
-            wanted.push(Box::new(move |facts| facts.id == id as u64));
+            filters.push(Box::new(move |info| info.id == id as u64));
         } else if call.args.is(index, "ADDR") {
-            wanted.push(Box::new(move |facts| facts.address == value));
+            filters.push(Box::new(move |info| info.address == value));
         } else if call.args.is(index, "LADDR") {
-            wanted.push(Box::new(move |facts| facts.local_address == value));
+            filters.push(Box::new(move |info| info.local_address == value));
         } else if call.args.is(index, "TYPE") {
             check_client_type(&value)?;
-            wanted.push(Box::new(move |_| value.eq_ignore_ascii_case("normal")));
+            filters.push(Box::new(move |_| value.eq_ignore_ascii_case("normal")));
         } else if call.args.is(index, "USER") {
             if value != DEFAULT_USER && call.server().users.named(&value).is_none() {
                 return refuse(format!("ERR No such user '{value}'"));
             }
-            wanted.push(Box::new(move |facts| {
-                facts.user.as_ref().map_or(DEFAULT_USER, |user| &user.name) == value
+            filters.push(Box::new(move |info| {
+                info.user.as_ref().map_or(DEFAULT_USER, |user| &user.name) == value
             }));
         } else if call.args.is(index, "SKIPME") {
             skips_own = call.choice(index + 1, [("yes", true), ("no", false)])?;
@@ -307,15 +313,15 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
     }
     let mut count = 0;
-    for facts in call.data.server.clients.lock().values() {
-        let mut facts = facts.lock();
-        if wanted.iter().all(|it| it(&facts)) && !(skips_own && facts.id == own) {
-            facts.is_killed = true;
+    for info in call.data.server.clients.lock().values() {
+        let mut info = info.lock();
+        if filters.iter().all(|it| it(&info)) && !(skips_own && info.id == own) {
+            info.is_killed = true;
             count += 1;
         }
     }
     if count > 0 {
-        call.server().has_killed.store(true, Ordering::Release);
+        call.server().has_killed_clients.store(true, Ordering::Release);
     }
     match (is_old_form, count) {
         (true, 0) => refuse("ERR No such client"),
@@ -324,18 +330,18 @@ fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     }
 }
 
-fn answers(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let choices = [("ON", Answers::All), ("OFF", Answers::None), ("SKIP", Answers::SkipNext)];
-    call.session.answers = call.choice(2, choices)?;
+fn set_reply_mode(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let choices = [("ON", ReplyMode::All), ("OFF", ReplyMode::None), ("SKIP", ReplyMode::SkipNext)];
+    call.session.reply_mode = call.choice(2, choices)?;
     call.reply.ok().finish()
 }
 
-fn keep(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    call.session.stays = call.switch(2)?;
+fn set_no_evict(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    call.session.no_evict = call.switch(2)?;
     call.reply.ok().finish()
 }
 
-fn accept_switch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn accept_switch(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.switch(2)?;
     call.reply.ok().finish()
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const DEADLINE: Family = Family { group: "generic", flags: FAST, keys: ONE_KEY };
+const EXPIRY: Family = Family { group: "generic", flags: FAST, keys: ONE_KEY };
 
 pub(super) const S: TimeUnit = TimeUnit { is_seconds: true, is_absolute: false };
 pub(super) const MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: false };
@@ -12,15 +12,15 @@ const AT_MS: TimeUnit = TimeUnit { is_seconds: false, is_absolute: true };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    DEADLINE.command(WRITE, ("expire", "key seconds [NX | XX | GT | LT]"), |call| expire(call, S), "Makes a key expire after a time in seconds"),
-    DEADLINE.command(WRITE, ("pexpire", "key milliseconds [NX | XX | GT | LT]"), |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
-    DEADLINE.command(WRITE, ("expireat", "key unix-time-seconds [NX | XX | GT | LT]"), |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
-    DEADLINE.command(WRITE, ("pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]"), |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
-    DEADLINE.command(WRITE, ("persist", "key"), persist, "Removes the expiry of a key"),
-    DEADLINE.command(READ, ("ttl", "key"), |call| left(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
-    DEADLINE.command(READ, ("pttl", "key"), |call| left(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
-    DEADLINE.command(READ, ("expiretime", "key"), |call| left(call, AT_S), "Returns when a key expires, in seconds since 1970"),
-    DEADLINE.command(READ, ("pexpiretime", "key"), |call| left(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
+    EXPIRY.command(WRITE, ("expire", "key seconds [NX | XX | GT | LT]"), |call| expire(call, S), "Makes a key expire after a time in seconds"),
+    EXPIRY.command(WRITE, ("pexpire", "key milliseconds [NX | XX | GT | LT]"), |call| expire(call, MS), "Makes a key expire after a time in milliseconds"),
+    EXPIRY.command(WRITE, ("expireat", "key unix-time-seconds [NX | XX | GT | LT]"), |call| expire(call, AT_S), "Makes a key expire at a time, in seconds since 1970"),
+    EXPIRY.command(WRITE, ("pexpireat", "key unix-time-milliseconds [NX | XX | GT | LT]"), |call| expire(call, AT_MS), "Makes a key expire at a time, in milliseconds since 1970"),
+    EXPIRY.command(WRITE, ("persist", "key"), persist, "Removes the expiry of a key"),
+    EXPIRY.command(READ, ("ttl", "key"), |call| ttl(call, S), "Returns the time until a key expires, in seconds; -1 if it never does, -2 if it is absent"),
+    EXPIRY.command(READ, ("pttl", "key"), |call| ttl(call, MS), "Returns the time until a key expires, in milliseconds; -1 if it never does, -2 if it is absent"),
+    EXPIRY.command(READ, ("expiretime", "key"), |call| ttl(call, AT_S), "Returns when a key expires, in seconds since 1970"),
+    EXPIRY.command(READ, ("pexpiretime", "key"), |call| ttl(call, AT_MS), "Returns when a key expires, in milliseconds since 1970"),
 ];
 
 /// The unit of a time argument, and whether the time is absolute or relative.
@@ -33,35 +33,35 @@ pub(super) struct TimeUnit {
 
 /// The expiry option of `SET` or `GETEX`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Lifetime {
+pub(super) enum ExpiryOption {
     #[default]
-    Unsaid,
+    Unspecified,
     /// `KEEPTTL`, or `PERSIST`.
     Same,
     /// An expiry option with its unit and the index of its time argument.
     Until(TimeUnit, usize),
 }
 
-impl Lifetime {
+impl ExpiryOption {
     /// Parses the expiry option at `index`, and returns how many further arguments it consumes.
     /// `same` is the keyword that takes no time: `KEEPTTL` or `PERSIST`.
-    pub(super) fn read(
+    pub(super) fn parse(
         &mut self,
         args: Arguments<'_>,
         index: usize,
         same: &str,
-    ) -> Result<usize, Refusal> {
+    ) -> Result<usize, RequestError> {
         let units = [("EX", S), ("PX", MS), ("EXAT", AT_S), ("PXAT", AT_MS)];
         match (*self, args.choice(index, units)) {
-            (Lifetime::Unsaid | Lifetime::Same, None) if args.is(index, same) => {
-                *self = Lifetime::Same;
+            (ExpiryOption::Unspecified | ExpiryOption::Same, None) if args.is(index, same) => {
+                *self = ExpiryOption::Same;
                 Ok(0)
             }
-            (Lifetime::Same, _) => refuse(SYNTAX_ERROR),
+            (ExpiryOption::Same, _) => refuse(SYNTAX_ERROR),
             // The same option may be repeated. The last one wins.
-            (Lifetime::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
+            (ExpiryOption::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
             (_, Some(unit)) if index + 1 < args.count() => {
-                *self = Lifetime::Until(unit, index + 1);
+                *self = ExpiryOption::Until(unit, index + 1);
                 Ok(1)
             }
             _ => refuse(SYNTAX_ERROR),
@@ -69,10 +69,13 @@ impl Lifetime {
     }
 
     /// The resulting expiry time, in milliseconds since 1970.
-    pub(super) fn deadline(self, call: &Call<'_, '_>) -> Result<Option<u64>, Refusal> {
-        let Lifetime::Until(unit, index) = self else { return Ok(None) };
+    pub(super) fn expires_ms(
+        self,
+        call: &CommandContext<'_, '_>,
+    ) -> Result<Option<u64>, RequestError> {
+        let ExpiryOption::Until(unit, index) = self else { return Ok(None) };
         let time = call.integer(index)?;
-        let deadline = unit.deadline(call, time).filter(|_| time > 0);
+        let deadline = unit.to_expires_ms(call, time).filter(|_| time > 0);
         match deadline.and_then(|at| u64::try_from(at).ok()) {
             Some(at) => Ok(Some(at)),
             None => refuse(invalid_time(call)),
@@ -82,23 +85,23 @@ impl Lifetime {
 
 impl TimeUnit {
     /// Converts a time argument to milliseconds since 1970. Returns `None` if it is out of range.
-    fn deadline(self, call: &Call<'_, '_>, time: i64) -> Option<i64> {
+    fn to_expires_ms(self, call: &CommandContext<'_, '_>, time: i64) -> Option<i64> {
         let ms = if self.is_seconds { time.checked_mul(1000)? } else { time };
         ms.checked_add(i64::try_from(self.origin_ms(call)).ok()?)
     }
 
     /// The offset that converts a time in this unit to the expiry clock. Clients give absolute
     /// times by the system clock, which may be behind the expiry clock.
-    fn origin_ms(self, call: &Call<'_, '_>) -> u64 {
+    fn origin_ms(self, call: &CommandContext<'_, '_>) -> u64 {
         if self.is_absolute { call.data.ahead_ms() } else { call.data.now_ms() }
     }
 }
 
-fn invalid_time(call: &Call<'_, '_>) -> String {
+fn invalid_time(call: &CommandContext<'_, '_>) -> String {
     format!("ERR invalid expire time in '{}' command", call.command.name)
 }
 
-fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
+fn expire(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), RequestError> {
     let [mut if_none, mut if_some, mut if_later, mut if_earlier] = [false; 4];
     for index in 3..call.args.count() {
         let options = [
@@ -119,8 +122,8 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
         return refuse("ERR GT and LT options at the same time are not compatible");
     }
     let time = call.integer(2)?;
-    let Some(deadline) = unit.deadline(call, time) else { return refuse(invalid_time(call)) };
-    let Some(value) = call.found(1)? else {
+    let Some(deadline) = unit.to_expires_ms(call, time) else { return refuse(invalid_time(call)) };
+    let Some(value) = call.lookup(1)? else {
         return call.reply.flag(false).finish();
     };
     let new = u64::try_from(deadline).unwrap_or(0);
@@ -138,16 +141,16 @@ fn expire(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
     call.reply.flag(is_done).finish()
 }
 
-fn persist(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let found = call.found(1)?.filter(|value| value.attributes().expires_ms.is_some());
+fn persist(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let found = call.lookup(1)?.filter(|value| value.attributes().expires_ms.is_some());
     if let Some(value) = &found {
         call.put(1, value, Attributes { expires_ms: None, ..value.attributes() })?;
     }
     call.reply.flag(found.is_some()).finish()
 }
 
-fn left(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
-    let Some(value) = call.found(1)? else {
+fn ttl(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), RequestError> {
+    let Some(value) = call.lookup(1)? else {
         return call.reply.integer(-2).finish();
     };
     let Some(deadline) = value.attributes().expires_ms else {

@@ -14,7 +14,7 @@ pub(crate) const COMMANDS: &[Command] = &[Command {
     arity: -1,
     ..Command::group_of("server", "command", "Information about the commands", &[
         DESCRIBING.command(0, ("command|count", ""), |call| call.reply.count(COMMANDS_BY_NAME.len()).finish(), "Returns how many there are"),
-        DESCRIBING.command(0, ("command|info", "[command-name ...]"), some, "Returns the properties of commands"),
+        DESCRIBING.command(0, ("command|info", "[command-name ...]"), command_info, "Returns the properties of commands"),
         DESCRIBING.command(0, ("command|docs", "[command-name ...]"), docs, "Returns how commands are called and what they do"),
         DESCRIBING.command(0, ("command|list", "[FILTERBY MODULE module-name | ACLCAT category | PATTERN pattern]"), list, "Returns the names of the commands"),
         DESCRIBING.command(0, ("command|getkeys", "command arg [arg ...]"), keys_of, "Returns the keys of a command line"),
@@ -38,14 +38,14 @@ fn named(name: &[u8]) -> Option<&'static Command> {
     std::iter::once(group).chain(group.subcommands).find(|command| command.name == name)
 }
 
-fn all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let commands = sorted();
     call.reply.array(commands.len());
     commands.into_iter().for_each(|command| row(&mut call.reply, command));
     Ok(())
 }
 
-fn some(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn command_info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() == 2 {
         return all(call);
     }
@@ -119,7 +119,7 @@ fn key_specification(reply: &mut Reply<'_>, command: &Command) {
     reply.bulk("limit").integer(0);
 }
 
-fn docs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn docs(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let asked = match call.args.count() {
         2 => sorted(),
         _ => call.args.from(2).filter_map(named).collect(),
@@ -160,7 +160,7 @@ fn arguments(reply: &mut Reply<'_>, parts: &[SyntaxPart]) {
         let flags: Vec<_> =
             flags.iter().filter(|(_, holds)| *holds).map(|(name, _)| *name).collect();
         let optional = [is_word, !flags.is_empty(), inner.is_some()];
-        reply.map(2 + optional.into_iter().filter(|is_there| *is_there).count());
+        reply.map(2 + optional.into_iter().filter(|is_present| *is_present).count());
         reply.bulk("name").bulk(&part.name);
         reply.bulk("type").bulk(kind);
         if is_word {
@@ -175,7 +175,7 @@ fn arguments(reply: &mut Reply<'_>, parts: &[SyntaxPart]) {
     }
 }
 
-fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn list(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let asked: Box<dyn Fn(&Command) -> bool> = match call.args.count() {
         2 => Box::new(|_| true),
         5 if call.args.is(2, "FILTERBY") => {
@@ -198,7 +198,7 @@ fn list(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulks(&found).finish()
 }
 
-fn keys_of(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn keys_of(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let args = call.args.skip(2);
     let Ok(command) = find(args, &mut None) else {
         return refuse("ERR Invalid command specified");

@@ -8,28 +8,28 @@ const GENERIC: Family = Family { group: "generic", flags: 0, keys: ONE_KEY };
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    GENERIC.on(ALL_KEYS).command(WRITE, ("del", "key [key ...]"), delete, "Deletes keys and returns how many there were"),
-    GENERIC.on(ALL_KEYS).command(WRITE | FAST, ("unlink", "key [key ...]"), delete, "Deletes keys and returns how many there were; the same as DEL"),
-    GENERIC.on(ALL_KEYS).command(READ | FAST, ("exists", "key [key ...]"), count_there, "Returns how many of the keys are there"),
-    GENERIC.on(ALL_KEYS).command(READ | FAST, ("touch", "key [key ...]"), count_there, "Returns how many of the keys are there"),
+    GENERIC.with_keys(ALL_KEYS).command(WRITE, ("del", "key [key ...]"), delete, "Deletes keys and returns how many there were"),
+    GENERIC.with_keys(ALL_KEYS).command(WRITE | FAST, ("unlink", "key [key ...]"), delete, "Deletes keys and returns how many there were; the same as DEL"),
+    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, ("exists", "key [key ...]"), count_existing, "Returns how many of the keys are there"),
+    GENERIC.with_keys(ALL_KEYS).command(READ | FAST, ("touch", "key [key ...]"), count_existing, "Returns how many of the keys are there"),
     GENERIC.command(READ | FAST, ("type", "key"), kind, "Returns the type of a value"),
-    GENERIC.on(TWO_KEYS).command(WRITE, ("rename", "key newkey"), rename, "Gives a value another key"),
-    GENERIC.on(TWO_KEYS).command(WRITE | FAST, ("renamenx", "key newkey"), rename_if_absent, "Gives a value another key if that is absent"),
-    GENERIC.on(TWO_KEYS).command(WRITE | GROWS, ("copy", "source destination [DB destination-db] [REPLACE]"), copy, "Copies a value to another key"),
-    GENERIC.command(WRITE | FAST, ("move", "key db"), move_away, "Moves a key to another database"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE, ("rename", "key newkey"), rename, "Gives a value another key"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE | FAST, ("renamenx", "key newkey"), rename_if_absent, "Gives a value another key if that is absent"),
+    GENERIC.with_keys(TWO_KEYS).command(WRITE | GROWS, ("copy", "source destination [DB destination-db] [REPLACE]"), copy, "Copies a value to another key"),
+    GENERIC.command(WRITE | FAST, ("move", "key db"), move_key, "Moves a key to another database"),
     Command::group_of("generic", "object", "What the server knows about a value", &[
-        GENERIC.on((2, 2, 1)).command(READ, ("object|encoding", "key"), encoding, "Returns how Redis would keep the value"),
-        GENERIC.on((2, 2, 1)).command(READ, ("object|freq", "key"), frequency, "Always fails: the server does not count how often a key is read"),
-        GENERIC.on((2, 2, 1)).command(READ, ("object|idletime", "key"), idle, "Returns 0: the server does not record when a key was read"),
-        GENERIC.on((2, 2, 1)).command(READ, ("object|refcount", "key"), references, "Returns 1"),
-        GENERIC.on(NO_KEY).command(LOADING | STALE, ("object|help", ""), help, "Lists these commands"),
+        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|encoding", "key"), encoding, "Returns how Redis would keep the value"),
+        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|freq", "key"), frequency, "Always fails: the server does not count how often a key is read"),
+        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|idletime", "key"), idle, "Returns 0: the server does not record when a key was read"),
+        GENERIC.with_keys((2, 2, 1)).command(READ, ("object|refcount", "key"), references, "Returns 1"),
+        GENERIC.with_keys(NO_KEY).command(LOADING | STALE, ("object|help", ""), help, "Lists these commands"),
     ]),
 ];
 
-fn delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn delete(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut count = 0;
     for index in 1..call.args.count() {
-        if call.found(index)?.is_some() {
+        if call.lookup(index)?.is_some() {
             call.delete(index);
             count += 1;
         }
@@ -37,16 +37,16 @@ fn delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.integer(count).finish()
 }
 
-fn count_there(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn count_existing(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut count = 0;
     for index in 1..call.args.count() {
-        count += i64::from(call.found(index)?.is_some());
+        count += i64::from(call.lookup(index)?.is_some());
     }
     call.reply.integer(count).finish()
 }
 
-fn kind(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let kind = match call.found(1)? {
+fn kind(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let kind = match call.lookup(1)? {
         None => "none",
         Some(value) if is_string(&value) => "string",
         Some(_) => "unknown",
@@ -54,20 +54,20 @@ fn kind(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.simple(kind).finish()
 }
 
-fn rename(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn rename(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     rename_to(call, false)?;
     call.reply.ok().finish()
 }
 
-fn rename_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn rename_if_absent(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_done = rename_to(call, true)?;
     call.reply.flag(is_done).finish()
 }
 
-fn rename_to(call: &mut Call<'_, '_>, if_absent: bool) -> Result<bool, Refusal> {
-    let Some(value) = call.found(1)? else { return refuse("ERR no such key") };
+fn rename_to(call: &mut CommandContext<'_, '_>, if_absent: bool) -> Result<bool, RequestError> {
+    let Some(value) = call.lookup(1)? else { return refuse("ERR no such key") };
     let is_same = call.arg(1) == call.arg(2);
-    if if_absent && call.found(2)?.is_some() {
+    if if_absent && call.lookup(2)?.is_some() {
         return Ok(false);
     }
     if !is_same {
@@ -78,7 +78,7 @@ fn rename_to(call: &mut Call<'_, '_>, if_absent: bool) -> Result<bool, Refusal> 
 }
 
 /// The database named by an argument.
-pub(super) fn database(call: &Call<'_, '_>, index: usize) -> Result<usize, Refusal> {
+pub(super) fn database(call: &CommandContext<'_, '_>, index: usize) -> Result<usize, RequestError> {
     let number = call.integer(index)?;
     match usize::try_from(number).ok().filter(|it| *it < DATABASES) {
         Some(database) => Ok(database),
@@ -89,7 +89,7 @@ pub(super) fn database(call: &Call<'_, '_>, index: usize) -> Result<usize, Refus
 
 const SAME_PLACE: &str = "ERR source and destination objects are the same";
 
-fn copy(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn copy(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (mut target, mut replaces, mut index) = (call.session.database, false, 3);
     while index < call.args.count() {
         if call.args.is(index, "REPLACE") {
@@ -105,16 +105,16 @@ fn copy(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     if target == call.session.database && call.arg(1) == call.arg(2) {
         return refuse(SAME_PLACE);
     }
-    let is_done = put_elsewhere(call, target, 2, replaces)?;
+    let is_done = copy_to(call, target, 2, replaces)?;
     call.reply.flag(is_done).finish()
 }
 
-fn move_away(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn move_key(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let target = database(call, 2)?;
     if target == call.session.database {
         return refuse(SAME_PLACE);
     }
-    let is_done = put_elsewhere(call, target, 1, false)?;
+    let is_done = copy_to(call, target, 1, false)?;
     if is_done {
         call.delete(1);
     }
@@ -123,13 +123,13 @@ fn move_away(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 /// Copies the value of the first key to the key at argument `key` in `database`. Returns whether
 /// the value was copied.
-fn put_elsewhere(
-    call: &mut Call<'_, '_>,
+fn copy_to(
+    call: &mut CommandContext<'_, '_>,
     database: usize,
     key: usize,
     replaces: bool,
-) -> Result<bool, Refusal> {
-    let Some(value) = call.found(1)? else { return Ok(false) };
+) -> Result<bool, RequestError> {
+    let Some(value) = call.lookup(1)? else { return Ok(false) };
     let target = call.arg(key);
     if !replaces && call.data.get(database, target)?.is_some() {
         return Ok(false);
@@ -140,16 +140,16 @@ fn put_elsewhere(
 
 /// Replies with a property of the key's value, or with null if the key does not exist.
 fn about_value(
-    call: &mut Call<'_, '_>,
-    answer: fn(&mut Reply<'_>, &Value) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
-    match call.found(2)? {
+    call: &mut CommandContext<'_, '_>,
+    answer: fn(&mut Reply<'_>, &Value) -> Result<(), RequestError>,
+) -> Result<(), RequestError> {
+    match call.lookup(2)? {
         Some(value) => answer(&mut call.reply, &value),
         None => call.reply.null().finish(),
     }
 }
 
-fn encoding(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn encoding(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     about_value(call, |reply, value| {
         let kind = match value.len() {
             ..=20 if parse_integer(value).is_some() => "int",
@@ -160,7 +160,7 @@ fn encoding(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     })
 }
 
-fn frequency(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn frequency(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     about_value(call, |_, _| {
         refuse(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.",
@@ -168,10 +168,10 @@ fn frequency(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     })
 }
 
-fn idle(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn idle(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     about_value(call, |reply, _| reply.integer(0).finish())
 }
 
-fn references(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn references(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     about_value(call, |reply, _| reply.integer(1).finish())
 }

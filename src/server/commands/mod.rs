@@ -22,11 +22,11 @@ use std::sync::LazyLock;
 
 pub(crate) use apply::DEL_RANGE;
 pub(crate) use connection::REDIS_VERSION;
-pub(crate) use ranges::ends_of;
+pub(crate) use ranges::range_bounds;
 pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 
 use super::client::{ClientSession, QueuedRequests};
-use super::dataset::{Dataset, NAME_SIZE_MAX, Refusal, STRING_SIZE_MAX, WRONG_TYPE, refuse};
+use super::dataset::{Dataset, NAME_SIZE_MAX, RequestError, STRING_SIZE_MAX, WRONG_TYPE, refuse};
 use super::number::parse_integer;
 use super::protocol::Arguments;
 use super::reply::Reply;
@@ -67,11 +67,11 @@ pub(crate) const NO_MULTI: u32 = 1 << 9;
 /// Reads many keys or computes for a long time, so it runs on a thread for slow commands.
 pub(crate) const SLOW: u32 = 1 << 10;
 /// Runs at once between `MULTI` and `EXEC`, instead of being queued.
-pub(crate) const AT_ONCE: u32 = 1 << 11;
+pub(crate) const IMMEDIATE: u32 = 1 << 11;
 /// Must see the writes that are being committed, so it runs in a transaction.
 pub(crate) const ORDERED: u32 = 1 << 13;
 /// Runs on this server, even if another server is the cluster's leader.
-pub(crate) const HERE: u32 = 1 << 14;
+pub(crate) const LOCAL: u32 = 1 << 14;
 /// Concerns the cluster: only the leader runs it.
 pub(crate) const LEADER: u32 = 1 << 15;
 /// The reply may contain stored values.
@@ -82,7 +82,7 @@ pub(crate) const SCRIPTED: u32 = 1 << 20;
 pub(crate) const DANGEROUS: u32 = 1 << 12;
 
 /// The function that runs a command.
-pub(crate) type RunCommand = fn(&mut Call<'_, '_>) -> Result<(), Refusal>;
+pub(crate) type RunCommand = fn(&mut CommandContext<'_, '_>) -> Result<(), RequestError>;
 
 /// A command, or a group of subcommands.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ struct Family {
 
 impl Family {
     /// Returns this family with different key positions.
-    const fn on(self, keys: (i32, i32, i32)) -> Family {
+    const fn with_keys(self, keys: (i32, i32, i32)) -> Family {
         Family { keys, ..self }
     }
 
@@ -146,7 +146,7 @@ impl Command {
         summary: &'static str,
         subcommands: &'static [Command],
     ) -> Command {
-        let run = |_: &mut Call<'_, '_>| refuse(SYNTAX_ERROR);
+        let run = |_: &mut CommandContext<'_, '_>| refuse(SYNTAX_ERROR);
         let syntax = "subcommand [argument ...]";
         Command {
             name,
@@ -171,7 +171,7 @@ impl Command {
     /// starts a transaction.
     #[inline]
     pub(crate) fn needs_leader(&self) -> bool {
-        self.is(READ | WRITE | ORDERED | AT_ONCE | LEADER) && !self.is(HERE)
+        self.is(READ | WRITE | ORDERED | IMMEDIATE | LEADER) && !self.is(LOCAL)
     }
 
     /// The positions of keys among `count` arguments.
@@ -216,12 +216,12 @@ pub(crate) fn find(
     args: Arguments<'_>,
     last: &mut Option<&'static Command>,
 ) -> Result<&'static Command, String> {
-    let said = args.get(0).unwrap_or_default();
+    let name = args.get(0).unwrap_or_default();
     let is_again =
-        |it: &&Command| it.subcommands.is_empty() && said.eq_ignore_ascii_case(it.name.as_bytes());
+        |it: &&Command| it.subcommands.is_empty() && name.eq_ignore_ascii_case(it.name.as_bytes());
     let command = match last.filter(is_again) {
         Some(again) => again,
-        None => *last.insert(look_up(said, args)?),
+        None => *last.insert(look_up(name, args)?),
     };
     let (arity, count) = (command.arity, args.count() as i64);
     if arity > 0 && count != arity || count < -arity {
@@ -234,10 +234,10 @@ pub(crate) fn find(
 }
 
 /// Looks up a command or subcommand by name, without checking its arguments.
-pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
+pub(crate) fn look_up(requested: &[u8], args: Arguments<'_>) -> Result<&'static Command, String> {
     let mut name = [0; COMMAND_NAME_SIZE_MAX];
-    let known = name.get_mut(..said.len()).and_then(|name| {
-        name.copy_from_slice(said);
+    let known = name.get_mut(..requested.len()).and_then(|name| {
+        name.copy_from_slice(requested);
         name.make_ascii_lowercase();
         COMMANDS.get(str::from_utf8(name).ok()?).copied()
     });
@@ -250,20 +250,20 @@ pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Comma
             let size = argument.len().min(128 - shown.len());
             shown += &format!("'{}' ", String::from_utf8_lossy(&argument[..size]));
         }
-        let name = String::from_utf8_lossy(&said[..said.len().min(128)]);
+        let name = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
         return Err(format!("unknown command '{name}', with args beginning with: {shown}"));
     };
     match args.get(1) {
-        Some(said) if !command.subcommands.is_empty() => {
-            let is_said = |it: &&Command| {
+        Some(requested) if !command.subcommands.is_empty() => {
+            let is_requested = |it: &&Command| {
                 it.name
                     .split_once('|')
-                    .is_some_and(|(_, it)| said.eq_ignore_ascii_case(it.as_bytes()))
+                    .is_some_and(|(_, it)| requested.eq_ignore_ascii_case(it.as_bytes()))
             };
-            command.subcommands.iter().find(is_said).ok_or_else(|| {
-                let said = String::from_utf8_lossy(&said[..said.len().min(128)]);
+            command.subcommands.iter().find(is_requested).ok_or_else(|| {
+                let requested = String::from_utf8_lossy(&requested[..requested.len().min(128)]);
                 let group = command.name.to_uppercase();
-                format!("unknown subcommand '{said}'. Try {group} HELP.")
+                format!("unknown subcommand '{requested}'. Try {group} HELP.")
             })
         }
         _ => Ok(command),
@@ -272,7 +272,7 @@ pub(crate) fn look_up(said: &[u8], args: Arguments<'_>) -> Result<&'static Comma
 
 /// The context of a running command.
 #[derive(Debug)]
-pub(crate) struct Call<'a, 'd> {
+pub(crate) struct CommandContext<'a, 'd> {
     pub(crate) args: Arguments<'a>,
     pub(crate) data: &'a mut Dataset<'d>,
     pub(crate) session: &'a mut ClientSession,
@@ -284,7 +284,7 @@ pub(crate) struct Call<'a, 'd> {
 const SYNTAX_ERROR: &str = "ERR syntax error";
 const NO_INTEGER: &str = "ERR value is not an integer or out of range";
 
-impl<'a, 'd> Call<'a, 'd> {
+impl<'a, 'd> CommandContext<'a, 'd> {
     /// Returns an argument that the arity check guarantees to be present.
     fn arg(&self, index: usize) -> &'a [u8] {
         self.args.get(index).unwrap_or_default()
@@ -304,35 +304,40 @@ impl<'a, 'd> Call<'a, 'd> {
         &self,
         index: usize,
         choices: [(&'static str, T); N],
-    ) -> Result<T, Refusal> {
-        self.args.choice(index, choices).ok_or(Refusal::Error(SYNTAX_ERROR.into()))
+    ) -> Result<T, RequestError> {
+        self.args.choice(index, choices).ok_or(RequestError::Error(SYNTAX_ERROR.into()))
     }
 
     /// An argument that must be `ON` or `OFF`.
-    fn switch(&self, index: usize) -> Result<bool, Refusal> {
+    fn switch(&self, index: usize) -> Result<bool, RequestError> {
         self.choice(index, [("ON", true), ("OFF", false)])
     }
 
     /// An argument that must be an integer.
-    fn integer(&self, index: usize) -> Result<i64, Refusal> {
-        parse_integer(self.arg(index)).ok_or(Refusal::Error(NO_INTEGER.into()))
+    fn integer(&self, index: usize) -> Result<i64, RequestError> {
+        parse_integer(self.arg(index)).ok_or(RequestError::Error(NO_INTEGER.into()))
     }
 
     /// Reads the key named by argument `index`, whatever the type of its value.
-    fn found(&mut self, index: usize) -> Result<Option<Value>, Refusal> {
+    fn lookup(&mut self, index: usize) -> Result<Option<Value>, RequestError> {
         self.data.get(self.session.database, self.arg(index))
     }
 
     /// Reads the key named by argument `index`, and fails if its value is not a string.
-    fn string(&mut self, index: usize) -> Result<Option<Value>, Refusal> {
-        let found = self.found(index)?;
+    fn string(&mut self, index: usize) -> Result<Option<Value>, RequestError> {
+        let found = self.lookup(index)?;
         match &found {
             Some(value) if !is_string(value) => refuse(WRONG_TYPE),
             _ => Ok(found),
         }
     }
 
-    fn put(&mut self, index: usize, value: &[u8], attributes: Attributes) -> Result<(), Refusal> {
+    fn put(
+        &mut self,
+        index: usize,
+        value: &[u8],
+        attributes: Attributes,
+    ) -> Result<(), RequestError> {
         check_size(value.len())?;
         self.data.put(self.session.database, self.arg(index), value, attributes)
     }
@@ -354,17 +359,18 @@ pub(crate) fn run(
     data: &mut Dataset<'_>,
     session: &mut ClientSession,
     output: &mut Vec<u8>,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let reply = Reply::new(output, session.is_resp3);
-    Call { args, data, session, reply, command }.answer(Call::attempt)
+    CommandContext { args, data, session, reply, command }.run_and_reply(CommandContext::attempt)
 }
 
-impl Call<'_, '_> {
+impl CommandContext<'_, '_> {
     /// Runs the command atomically: on failure, nothing changes and no reply is written.
     #[inline]
-    fn attempt(&mut self) -> Result<(), Refusal> {
-        let (mark, begin, database) = (self.data.mark(), self.reply.size(), self.session.database);
-        let done = match self.command.is(SLOW) && !self.data.is_patient {
+    fn attempt(&mut self) -> Result<(), RequestError> {
+        let (mark, begin, database) =
+            (self.data.savepoint(), self.reply.size(), self.session.database);
+        let done = match self.command.is(SLOW) && !self.data.may_block {
             true => Db::from_memory(|| (self.command.run)(self)),
             false => (self.command.run)(self),
         };
@@ -378,27 +384,27 @@ impl Call<'_, '_> {
 
     /// Like `attempt`, for a command inside an `EXEC` or a script, which may later be rolled back
     /// as a whole.
-    pub(crate) fn attempt_among_others(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn attempt_nested(&mut self) -> Result<(), RequestError> {
         // These commands may change the connection or the server, which cannot be rolled back.
         if self.command.is(ADMIN | NO_SCRIPT) && !self.command.is(SCRIPTED) {
-            if self.data.is_rehearsal {
+            if self.data.is_dry_run {
                 return self.reply.null().finish();
             }
-            self.data.insist()?;
+            self.data.make_irrevocable()?;
         }
         self.attempt()
     }
 
     /// Runs `attempt`. If it fails with an error for the client, writes that error as the reply.
     #[inline]
-    fn answer(
+    fn run_and_reply(
         &mut self,
-        attempt: impl Fn(&mut Self) -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
-        if let Err(refusal) = attempt(self) {
-            let text = refusal.into_text()?;
+        attempt: impl Fn(&mut Self) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        if let Err(error) = attempt(self) {
+            let text = error.into_text()?;
             self.reply.error(&text);
-            self.data.count_refusal(text);
+            self.data.count_error(text);
         }
         Ok(())
     }
@@ -409,7 +415,7 @@ fn is_string(value: &Value) -> bool {
     value.attributes().tag == 0
 }
 
-fn check_size(size: usize) -> Result<(), Refusal> {
+fn check_size(size: usize) -> Result<(), RequestError> {
     match size > STRING_SIZE_MAX {
         true => refuse("ERR string exceeds maximum allowed size (proto-max-bulk-len)"),
         false => Ok(()),
@@ -422,7 +428,7 @@ fn attributes_of(value: Option<&Value>) -> Attributes {
 }
 
 /// Replies to `HELP` with the subcommands of a group.
-fn help(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn help(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let group = call.command.name.split('|').next().unwrap_or_default();
     let commands = COMMANDS.get(group).map_or(&[][..], |group| group.subcommands);
     let shown = |it: &Command| it.name.split_once('|').map_or("", |(_, name)| name).to_uppercase();

@@ -12,10 +12,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     NUMBER.command(0, ("decr", "key"), |call| add(call, -1), "Subtracts 1 from a whole number and returns the difference"),
     NUMBER.command(0, ("incrby", "key increment"), |call| { let by = call.integer(2)?; add(call, by) }, "Adds to a whole number and returns the sum"),
     NUMBER.command(0, ("decrby", "key decrement"), subtract, "Subtracts from a whole number and returns the difference"),
-    NUMBER.command(0, ("incrbyfloat", "key increment"), add_fraction, "Adds to a number with a fraction and returns the sum"),
+    NUMBER.command(0, ("incrbyfloat", "key increment"), add_float, "Adds to a number with a fraction and returns the sum"),
 ];
 
-fn add(call: &mut Call<'_, '_>, by: i64) -> Result<(), Refusal> {
+fn add(call: &mut CommandContext<'_, '_>, by: i64) -> Result<(), RequestError> {
     let old = call.string(1)?;
     let number = old.as_deref().map_or(Some(0), parse_integer);
     let Some(number) = number else { return refuse(NO_INTEGER) };
@@ -26,14 +26,14 @@ fn add(call: &mut Call<'_, '_>, by: i64) -> Result<(), Refusal> {
     call.reply.integer(sum).finish()
 }
 
-fn subtract(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn subtract(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     match call.integer(2)?.checked_neg() {
         Some(by) => add(call, by),
         None => refuse("ERR decrement would overflow"),
     }
 }
 
-fn add_fraction(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn add_float(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let old = call.string(1)?;
     let number = LongDouble::parse(old.as_deref().unwrap_or(b"0"));
     let (Some(number), Some(by)) = (number, LongDouble::parse(call.arg(2))) else {

@@ -21,14 +21,14 @@ const MEMORY: Family = Family { group: "server", flags: 0, keys: (2, 2, 1) };
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     OPERATION.command(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
-    OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::page(call.data.server)).finish(), "Returns all metrics in Prometheus's format"),
-    OPERATION.command(READ | FAST | HERE, ("events", ""), |call| { call.session.is_watching = true; call.reply.ok().finish() }, "Answers OK if this client may watch the store through /v1/events"),
-    OPERATION.command(READ | SLOW | HERE | NO_SCRIPT | NO_MULTI, ("changes", ""), |call| { call.session.is_watching = true; call.data.server.db.sync()?; call.reply.ok().finish() }, "Makes buffered writes durable, so that /v1/changes and beach changes show them"),
+    OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::render(call.data.server)).finish(), "Returns all metrics in Prometheus's format"),
+    OPERATION.command(READ | FAST | LOCAL, ("events", ""), |call| { call.session.is_observer = true; call.reply.ok().finish() }, "Answers OK if this client may watch the store through /v1/events"),
+    OPERATION.command(READ | SLOW | LOCAL | NO_SCRIPT | NO_MULTI, ("changes", ""), |call| { call.session.is_observer = true; call.data.server.db.sync()?; call.reply.ok().finish() }, "Makes buffered writes durable, so that /v1/changes and beach changes show them"),
     OPERATION.command(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Answers OK if a write has succeeded within the last second, or makes one: for health checks"),
     OPERATION.command(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
     OPERATION.command(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("save", ""), save, "Makes a checkpoint of the store beside it, and answers when it is there"),
-    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), save_later, "Makes a checkpoint of the store beside it, and answers at once"),
+    OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("bgsave", "[SCHEDULE]"), background_save, "Makes a checkpoint of the store beside it, and answers at once"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("backup", "[directory]"), back_up, "Makes a verified backup in the server's --backup-dir, and returns its path"),
     OPERATION.command(ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS, ("compact", "[LOG | keyspace from to]"), compact, "Merges all tables, or those of a range, and returns what that has done; with LOG it only flushes"),
     OPERATION.command(NO_SCRIPT | NO_MULTI | SLOW, ("waitaof", "numlocal numreplicas timeout"), sync, "Answers once everything written so far is on disk, whatever --durability is"),
@@ -38,13 +38,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("server", "config", "Parameters of the server", &[
         OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|get", "parameter [parameter ...]"), get_parameters, "Returns parameters; the names may be patterns"),
         OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|set", "parameter value [parameter value ...]"), set_parameters, "Sets parameters until the server ends, all or none"),
-        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|resetstat", ""), reset_figures, "Resets the statistics of INFO"),
+        OPERATION.command(ADMIN | NO_SCRIPT | DANGEROUS, ("config|resetstat", ""), reset_stats, "Resets the statistics of INFO"),
         OPERATION.command(NO_SCRIPT, ("config|help", ""), help, "Lists these commands"),
     ]),
     Command::group_of("server", "slowlog", "Commands that took long", &[
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|get", "[count]"), slow, "Returns the last slow commands"),
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|len", ""), |call| call.reply.count(call.data.server.slow.lock().len()).finish(), "Returns how many are kept"),
-        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|reset", ""), |call| { call.server().slow.lock().clear(); call.reply.ok().finish() }, "Forgets them"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|get", "[count]"), slowlog_get, "Returns the last slow commands"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|len", ""), |call| call.reply.count(call.data.server.slowlog.lock().len()).finish(), "Returns how many are kept"),
+        OPERATION.command(ADMIN | DANGEROUS, ("slowlog|reset", ""), |call| { call.server().slowlog.lock().clear(); call.reply.ok().finish() }, "Forgets them"),
         OPERATION.command(0, ("slowlog|help", ""), help, "Lists these commands"),
     ]),
     Command::group_of("server", "latency", "What took long in the server", &[
@@ -59,16 +59,16 @@ pub(crate) const COMMANDS: &[Command] = &[
     ]),
 ];
 
-fn info(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let wanted: Vec<String> =
+fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let sections: Vec<String> =
         call.args.from(1).map(|it| String::from_utf8_lossy(it).to_lowercase()).collect();
     let is_wanted = |name: &str| {
         let all = ["all", "everything", "default"];
-        wanted.is_empty() || wanted.iter().any(|it| it == name || all.contains(&it.as_str()))
+        sections.is_empty() || sections.iter().any(|it| it == name || all.contains(&it.as_str()))
     };
     if is_wanted("keyspace") {
         // Counting keys may need the disk.
-        call.data.insist()?;
+        call.data.make_irrevocable()?;
     }
     let server = call.server();
     let mut text = String::new();
@@ -135,7 +135,7 @@ fn memory_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, Str
     let memory = server.db.stats().memory;
     let held = memory.memtable_bytes + memory.block_cache_bytes + memory.index_bytes;
     let (used, resident) = (held + memory.filter_bytes, usage::rss_bytes().unwrap_or_default());
-    let (scripts, scripts_size) = server.scripts.kept();
+    let (scripts, scripts_size) = server.scripts.cache_stats();
     fields(&[
         ("used_memory", &used),
         ("used_memory_human", &human(used)),
@@ -167,24 +167,24 @@ fn persistence_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String
 }
 
 fn stats_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
-    let figures = &server.figures;
-    let value = |figure: &std::sync::atomic::AtomicU64| figure.load(Ordering::Relaxed);
+    let stats = &server.stats;
+    let value = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     fields(&[
-        ("total_connections_received", &value(&figures.connections)),
-        ("total_commands_processed", &value(&figures.commands)),
-        ("instantaneous_ops_per_sec", &value(&server.pace)),
-        ("total_net_input_bytes", &value(&figures.read_bytes)),
-        ("total_net_output_bytes", &value(&figures.written_bytes)),
-        ("rejected_connections", &value(&figures.rejected)),
-        ("evicted_clients", &value(&figures.evicted)),
+        ("total_connections_received", &value(&stats.connections)),
+        ("total_commands_processed", &value(&stats.commands)),
+        ("instantaneous_ops_per_sec", &value(&server.ops_per_sec)),
+        ("total_net_input_bytes", &value(&stats.read_bytes)),
+        ("total_net_output_bytes", &value(&stats.written_bytes)),
+        ("rejected_connections", &value(&stats.rejected)),
+        ("evicted_clients", &value(&stats.evicted)),
         ("expired_keys", &server.db.expired_count()),
         ("evicted_keys", &0),
-        ("keyspace_hits", &value(&figures.hits)),
-        ("keyspace_misses", &value(&figures.misses)),
-        ("total_error_replies", &value(&figures.errors)),
-        ("commits", &value(&figures.commits)),
-        ("committed_commands", &value(&figures.committed_commands)),
-        ("commands_from_disk", &value(&figures.cold)),
+        ("keyspace_hits", &value(&stats.hits)),
+        ("keyspace_misses", &value(&stats.misses)),
+        ("total_error_replies", &value(&stats.errors)),
+        ("commits", &value(&stats.commits)),
+        ("committed_commands", &value(&stats.committed_commands)),
+        ("commands_from_disk", &value(&stats.cold)),
         ("last_seqno", &server.db.stats().last_seqno),
     ])
 }
@@ -205,8 +205,8 @@ fn human(bytes: u64) -> String {
 }
 
 fn command_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String, String)> {
-    let tallies = server.tallies.lock();
-    let line = |(name, times): (&&str, &metrics::SizeCounts)| {
+    let tallies = server.metrics.lock();
+    let line = |(name, times): (&&str, &metrics::Histogram)| {
         let (calls, us) = (times.count(), times.sum);
         let mean = us as f64 / calls.max(1) as f64;
         (format!("cmdstat_{name}"), format!("calls={calls},usec={us},usec_per_call={mean:.2}"))
@@ -243,43 +243,43 @@ fn keyspace_section(_: &ServerState, data: &mut Dataset<'_>) -> Vec<(String, Str
     .collect()
 }
 
-fn time(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn time(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let now_us = call.server().now_us();
     let parts = [now_us / 1_000_000, now_us % 1_000_000];
     call.reply.bulks(&parts.map(|part| part.to_string())).finish()
 }
 
-fn last_save(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn last_save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let saved_s = call.server().saved_s.load(Ordering::Acquire);
     call.reply.integer(saved_s).finish()
 }
 
-fn begin_saving(server: &ServerState) -> Result<(), Refusal> {
+fn begin_saving(server: &ServerState) -> Result<(), RequestError> {
     match server.is_saving.swap(true, Ordering::AcqRel) {
         true => refuse("ERR Background save already in progress"),
         false => Ok(()),
     }
 }
 
-fn save(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     begin_saving(call.server())?;
-    checkpoint::save(call.server()).map_err(Refusal::plain)?;
+    checkpoint::save(call.server()).map_err(RequestError::plain)?;
     call.reply.ok().finish()
 }
 
 /// How long a successful write is accepted as proof that the store is writable.
 const READY_MS: u64 = 1000;
 
-fn ready(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn ready(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let server = call.server();
     let wrote_ms = server.wrote_ms.load(Ordering::Acquire);
     if wrote_ms == 0 || wrote_ms + READY_MS < server.ticks_ms() {
-        call.data.write_mark()?;
+        call.data.write_probe()?;
     }
     call.reply.ok().finish()
 }
 
-fn save_later(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn background_save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() > 2 || call.args.count() == 2 && !call.args.is(1, "SCHEDULE") {
         return refuse(SYNTAX_ERROR);
     }
@@ -288,17 +288,17 @@ fn save_later(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.simple("Background saving started").finish()
 }
 
-fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let (server, said) = (call.server(), call.args.get(1));
+fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let (server, argument) = (call.server(), call.args.get(1));
     // A client that may choose the path could overwrite files outside the store.
-    if said.is_some() && !call.session.facts.lock().is_own {
+    if argument.is_some() && !call.session.info.lock().is_owner {
         return refuse(
             "NOPERM only the store's owner may choose a directory, through its socket; send BACKUP without one, or run beach backup",
         );
     }
     let own = server.parameters.get("backup-dir");
-    let dir = said.map_or(Path::new(&own), |said| Path::new(OsStr::from_bytes(said)));
-    if said.is_none() && own.is_empty() {
+    let dir = argument.map_or(Path::new(&own), |argument| Path::new(OsStr::from_bytes(argument)));
+    if argument.is_none() && own.is_empty() {
         return refuse(
             "ERR the server has no directory for backups; start it with --backup-dir DIR, or run beach backup DIR",
         );
@@ -314,7 +314,7 @@ fn back_up(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulk(made.path.as_os_str().as_bytes()).finish()
 }
 
-fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let server = call.server();
     let (from, to) = match call.args.count() {
         1 => (Bound::Unbounded, Bound::Unbounded),
@@ -332,7 +332,7 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         _ => return refuse(SYNTAX_ERROR),
     };
-    if server.is_ending.load(Ordering::Acquire) {
+    if server.is_stopping.load(Ordering::Acquire) {
         return refuse("TRYAGAIN the server is stopping");
     }
     // Concurrent compactions would occupy all threads for slow commands.
@@ -342,7 +342,7 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let before = server.db.stats().compaction_counters();
     let compacted = server.db.compact((from, to));
     server.is_compacting.store(false, Ordering::Release);
-    compacted.map_err(|error| Refusal::Error(format!("IOERR {error}").into()))?;
+    compacted.map_err(|error| RequestError::Error(format!("IOERR {error}").into()))?;
     call.reply.map(before.len());
     for ((name, after), (_, before)) in
         server.db.stats().compaction_counters().into_iter().zip(before)
@@ -354,13 +354,13 @@ fn compact(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 /// `WAITAOF`, as in Redis without replicas. A cluster acknowledges a write only after a majority of
 /// its servers have it on disk.
-fn sync(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn sync(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     (1..=3).try_for_each(|index| call.integer(index).map(drop))?;
     call.server().db.sync()?;
     call.reply.array(2).integer(1).integer(0).finish()
 }
 
-fn shut_down(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn shut_down(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let words = ["NOSAVE", "SAVE", "NOW", "FORCE"];
     if (1..call.args.count()).any(|index| !words.iter().any(|word| call.args.is(index, word))) {
         return refuse(if call.args.is(1, "ABORT") {
@@ -369,24 +369,24 @@ fn shut_down(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
             SYNTAX_ERROR
         });
     }
-    call.server().is_ending.store(true, Ordering::Release);
-    call.session.is_leaving = true;
+    call.server().is_stopping.store(true, Ordering::Release);
+    call.session.close_after_reply = true;
     Ok(())
 }
 
-fn role(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn role(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.array(3).bulk("master").integer(0).array(0).finish()
 }
 
-fn monitor(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn monitor(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if !std::mem::replace(&mut call.session.is_monitor, true) {
-        call.session.facts.lock().is_monitor = true;
+        call.session.info.lock().is_monitor = true;
         call.server().monitors.fetch_add(1, Ordering::AcqRel);
     }
     call.reply.ok().finish()
 }
 
-fn get_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let patterns: Vec<&[u8]> = call.args.from(2).collect();
     let found = call.server().parameters.matching(&patterns);
     call.reply.map(found.len());
@@ -396,7 +396,7 @@ fn get_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn set_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if !call.args.count().is_multiple_of(2) {
         return refuse("ERR wrong number of arguments for 'config|set' command");
     }
@@ -408,7 +408,7 @@ fn set_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     let words: Vec<&[u8]> = call.args.from(2).collect();
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
-    call.server().parameters.set(&pairs).map_err(Refusal::plain)?;
+    call.server().parameters.set(&pairs).map_err(RequestError::plain)?;
     // From now on, replies may depend only on durable data. Inside a transaction, the commit does
     // the sync.
     if !was_synced && call.server().parameters.is_synced() && !call.data.is_writable() {
@@ -417,30 +417,30 @@ fn set_parameters(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-fn reset_figures(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let figures = &call.server().figures;
-    for figure in [
-        &figures.commands,
-        &figures.connections,
-        &figures.rejected,
-        &figures.evicted,
-        &figures.stalled,
-        &figures.hits,
-        &figures.misses,
-        &figures.errors,
-        &figures.read_bytes,
-        &figures.written_bytes,
-        &figures.commits,
-        &figures.committed_commands,
-        &figures.cold,
+fn reset_stats(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let stats = &call.server().stats;
+    for counter in [
+        &stats.commands,
+        &stats.connections,
+        &stats.rejected,
+        &stats.evicted,
+        &stats.stalled,
+        &stats.hits,
+        &stats.misses,
+        &stats.errors,
+        &stats.read_bytes,
+        &stats.written_bytes,
+        &stats.commits,
+        &stats.committed_commands,
+        &stats.cold,
     ] {
-        figure.store(0, Ordering::Relaxed);
+        counter.store(0, Ordering::Relaxed);
     }
-    *call.server().tallies.lock() = metrics::Tallies::default();
+    *call.server().metrics.lock() = metrics::ServerMetrics::default();
     call.reply.ok().finish()
 }
 
-fn slow(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn slowlog_get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() > 3 {
         return refuse(
             "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.",
@@ -452,7 +452,7 @@ fn slow(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         Some(Some(count)) if count >= 0 => count,
         _ => return refuse("ERR count should be greater than or equal to -1"),
     };
-    let commands = call.data.server.slow.lock();
+    let commands = call.data.server.slowlog.lock();
     let asked = commands.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
     call.reply.array(asked.len());
     for command in asked {
@@ -462,7 +462,7 @@ fn slow(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn latest_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn latest_latencies(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let events = call.data.server.latencies.lock();
     call.reply.array(events.len());
     for (name, delays) in events.iter() {
@@ -473,7 +473,7 @@ fn latest_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn latency_history(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn latency_history(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let events = call.data.server.latencies.lock();
     let delays = events.get(&*call.text(2));
     call.reply.array(delays.map_or(0, std::collections::VecDeque::len));
@@ -483,7 +483,7 @@ fn latency_history(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn reset_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn reset_latencies(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let mut events = call.data.server.latencies.lock();
     let before = events.len();
     let names: Vec<_> = call.args.from(2).collect();
@@ -494,11 +494,11 @@ fn reset_latencies(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// The bytes that the WAL and an SSTable need per entry, in addition to key and value.
 const ENTRY_OVERHEAD: usize = 24;
 
-fn usage(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let is_asked = call.args.count() == 3 || call.args.count() == 5 && call.args.is(3, "SAMPLES");
-    if !is_asked {
+fn usage(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let is_valid = call.args.count() == 3 || call.args.count() == 5 && call.args.is(3, "SAMPLES");
+    if !is_valid {
         return refuse(SYNTAX_ERROR);
     }
-    let Some(value) = call.found(2)? else { return call.reply.null().finish() };
+    let Some(value) = call.lookup(2)? else { return call.reply.null().finish() };
     call.reply.count(call.args[2].len() + value.len() + ENTRY_OVERHEAD).finish()
 }

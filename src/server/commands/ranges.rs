@@ -18,7 +18,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     RANGE.command(READ | SLOW, ("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
     RANGE.command(READ | SLOW | VALUES, ("range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]"), range, "Returns the pairs from one key up to but excluding another, in order, or their number; an empty end means no limit"),
     RANGE.command(READ | SLOW, ("randomkey", ""), random, "Returns some key"),
-    RANGE.on(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
+    RANGE.with_keys(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
     WHOLE.command(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
     WHOLE.command(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
     WHOLE.command(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),
@@ -26,10 +26,10 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// The maximum size of a reply that is built in memory.
-const ANSWER_SIZE_MAX: usize = 256 << 20;
+const REPLY_SIZE_MAX: usize = 256 << 20;
 
-pub(super) fn check_answer(size: usize) -> Result<(), Refusal> {
-    match size > ANSWER_SIZE_MAX {
+pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
+    match size > REPLY_SIZE_MAX {
         true => refuse("ERR the answer would be larger than 256 MiB; ask for less at a time"),
         false => Ok(()),
     }
@@ -43,7 +43,7 @@ fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (head, end)
 }
 
-fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let cursor = str::from_utf8(call.arg(1)).ok().and_then(|text| text.parse::<u64>().ok());
     let Some(cursor) = cursor else { return refuse("ERR invalid cursor") };
     let (mut pattern, mut count, mut of_type, mut index) = (None, 10, true, 2);
@@ -89,15 +89,15 @@ fn scan(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         }
         if is_wanted {
             size += key.len() + 16;
-            check_answer(size)?;
+            check_reply_size(size)?;
             keys.push(key);
         }
     }
-    let cursor = next.map_or(0, |key| call.server().cursors.lock().remember(key));
+    let cursor = next.map_or(0, |key| call.server().cursors.lock().insert(key));
     call.reply.array(2).bulk(cursor.to_string()).bulks(&keys).finish()
 }
 
-fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let pattern = call.arg(1);
     let (mut keys, mut size) = (Vec::new(), 0);
     let (first, end) = matching_range(pattern);
@@ -105,7 +105,7 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let (key, _) = pair?;
         if glob::matches(pattern, &key) {
             size += key.len() + 32;
-            check_answer(size)?;
+            check_reply_size(size)?;
             keys.push(key);
         }
     }
@@ -114,13 +114,13 @@ fn all_matching(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 /// Returns the bounds of `RANGE` or `DELRANGE`, narrowed to its `PREFIX`. Permission checks use
 /// these bounds too.
-pub(crate) fn ends_of(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
+pub(crate) fn range_bounds(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
     let arg = |index| args.get(index).unwrap_or_default();
     let option = (3..args.count()).find(|index| args.is(*index, "PREFIX"));
     ranges::within_prefix(arg(1), arg(2), option.map_or(&[], |index| arg(index + 1)))
 }
 
-fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (mut limit, mut size_max) = (i64::MAX, i64::MAX);
     let (mut is_reversed, mut only_keys, mut index) = (false, false, 3);
     let (mut has_prefix, mut only_count) = (false, false);
@@ -145,7 +145,7 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         index += 1;
     }
     let Ok(limit) = usize::try_from(limit) else { return refuse("ERR LIMIT must not be negative") };
-    let (from, to) = ends_of(call.args);
+    let (from, to) = range_bounds(call.args);
     let pairs = call.data.range(call.session.database, from, &to);
     if only_count {
         let count = pairs.take(limit).try_fold(0, |count, pair| pair.map(|_| count + 1))?;
@@ -158,7 +158,7 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
         let (key, value) = pair?;
         let value_size = if only_keys { 0 } else { value.len() };
         size += key.len() + PAIR_SIZE + value_size;
-        check_answer(size)?;
+        check_reply_size(size)?;
         call.data.count_value(value_size)?;
         found.push((key, (!only_keys).then_some(value)));
         if size as i64 >= size_max {
@@ -182,7 +182,7 @@ fn range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 
 /// `RANDOMKEY`: returns the first key after a random byte string. Keys that are close together are
 /// therefore chosen less often.
-fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn random(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let database = call.session.database;
     let mut ends = call.data.range(database, b"", b"");
     let (first, last) = (ends.next().transpose()?, ends.next_back().transpose()?);
@@ -202,11 +202,11 @@ fn random(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulk(next.map_or(first, |(key, _)| key)).finish()
 }
 
-fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() > 3 && (call.args.count() != 5 || !call.args.is(3, "PREFIX")) {
         return refuse(SYNTAX_ERROR);
     }
-    let (from, to) = ends_of(call.args);
+    let (from, to) = range_bounds(call.args);
     let to = &to[..];
     if from.is_empty() && to.is_empty() {
         return refuse("ERR both ends are empty; FLUSHDB deletes all keys");
@@ -220,7 +220,7 @@ fn delete_range(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// The maximum number of keys that are counted exactly.
 const COUNTED_MAX: usize = 1_000_000;
 
-fn count_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn count_all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     // Count fewer keys inside a transaction, because it blocks all other writers.
     let counted_max = if call.data.is_writable() { COUNTED_MAX / 100 } else { COUNTED_MAX };
     let count = count_keys(call.data, call.session.database, counted_max)?;
@@ -232,7 +232,7 @@ pub(super) fn count_keys(
     data: &mut Dataset<'_>,
     database: usize,
     counted_max: usize,
-) -> Result<usize, Refusal> {
+) -> Result<usize, RequestError> {
     let (mut count, mut last) = (0, None);
     for pair in data.range(database, b"", b"").take(counted_max) {
         (count, last) = (count + 1, Some(pair?.0));
@@ -248,7 +248,7 @@ pub(super) fn count_keys(
     Ok((u128::from(all) * count as u128 / u128::from(counted)) as usize)
 }
 
-fn check_flush(call: &Call<'_, '_>) -> Result<(), Refusal> {
+fn check_flush(call: &CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_known = call.args.is(1, "ASYNC") || call.args.is(1, "SYNC");
     match call.args.count() {
         1 => Ok(()),
@@ -257,30 +257,30 @@ fn check_flush(call: &Call<'_, '_>) -> Result<(), Refusal> {
     }
 }
 
-fn flush_one(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn flush_one(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     check_flush(call)?;
     call.data.delete_range(call.session.database, b"", b"")?;
-    call.server().wants_space.store(true, Ordering::Release);
+    call.server().wants_flush.store(true, Ordering::Release);
     call.reply.ok().finish()
 }
 
-fn flush_all(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn flush_all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     check_flush(call)?;
     for database in call.data.used_databases() {
         call.data.delete_range(database, b"", b"")?;
     }
-    call.server().wants_space.store(true, Ordering::Release);
+    call.server().wants_flush.store(true, Ordering::Release);
     call.reply.ok().finish()
 }
 
-fn swap(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn swap(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let number = |index: usize, which: &str| {
         let number = parse_integer(call.arg(index)).filter(|it| i32::try_from(*it).is_ok());
-        number.ok_or(Refusal::Error(format!("ERR invalid {which} DB index").into()))
+        number.ok_or(RequestError::Error(format!("ERR invalid {which} DB index").into()))
     };
     let numbers = [number(1, "first")?, number(2, "second")?];
-    let is_there = |number: i64| (0..crate::server::state::DATABASES as i64).contains(&number);
-    if !numbers.into_iter().all(is_there) {
+    let is_valid = |number: i64| (0..crate::server::state::DATABASES as i64).contains(&number);
+    if !numbers.into_iter().all(is_valid) {
         return refuse("ERR DB index is out of range");
     }
     let [a, b] = numbers.map(|number| number as usize);

@@ -3,32 +3,32 @@
 use super::*;
 use crate::server::scripts::{self, LuaScript};
 
-const RUNNING: Family =
+const EVAL: Family =
     Family { group: "scripting", flags: SCRIPTED | NO_SCRIPT | STALE | VALUES, keys: NO_KEY };
 /// The script cache is on the server that runs the scripts: in a cluster, the leader.
-const KEEPING: Family = Family { group: "scripting", flags: NO_SCRIPT | LEADER, keys: NO_KEY };
+const CACHE: Family = Family { group: "scripting", flags: NO_SCRIPT | LEADER, keys: NO_KEY };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    RUNNING.command(ORDERED, ("eval", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script in Lua, as one transaction"),
-    RUNNING.command(READ, ("eval_ro", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that only reads, for which no writer waits"),
-    RUNNING.command(ORDERED, ("evalsha", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before"),
-    RUNNING.command(READ, ("evalsha_ro", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before and only reads"),
+    EVAL.command(ORDERED, ("eval", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script in Lua, as one transaction"),
+    EVAL.command(READ, ("eval_ro", "script numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that only reads, for which no writer waits"),
+    EVAL.command(ORDERED, ("evalsha", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before"),
+    EVAL.command(READ, ("evalsha_ro", "sha1 numkeys [key [key ...]] [arg [arg ...]]"), evaluate, "Runs a script that was sent before and only reads"),
     Command::group_of("scripting", "script", "The scripts that the server keeps", &[
-        KEEPING.command(STALE, ("script|load", "script"), load, "Keeps a script and returns its SHA-1"),
-        KEEPING.command(0, ("script|exists", "sha1 [sha1 ...]"), exists, "Returns which of the scripts are kept"),
-        KEEPING.command(0, ("script|flush", "[ASYNC | SYNC]"), flush, "Forgets the user's scripts; for an admin, everybody's"),
-        KEEPING.command(0, ("script|kill", ""), kill, "Ends the user's running scripts and undoes what they wrote; for an admin, everybody's"),
-        KEEPING.command(0, ("script|debug", "YES | SYNC | NO"), debug, "Takes only NO: there is no debugger"),
-        Family { flags: 0, ..KEEPING }.command(LOADING | STALE, ("script|help", ""), help, "Lists these commands"),
+        CACHE.command(STALE, ("script|load", "script"), load, "Keeps a script and returns its SHA-1"),
+        CACHE.command(0, ("script|exists", "sha1 [sha1 ...]"), exists, "Returns which of the scripts are kept"),
+        CACHE.command(0, ("script|flush", "[ASYNC | SYNC]"), flush, "Forgets the user's scripts; for an admin, everybody's"),
+        CACHE.command(0, ("script|kill", ""), kill, "Ends the user's running scripts and undoes what they wrote; for an admin, everybody's"),
+        CACHE.command(0, ("script|debug", "YES | SYNC | NO"), debug, "Takes only NO: there is no debugger"),
+        Family { flags: 0, ..CACHE }.command(LOADING | STALE, ("script|help", ""), help, "Lists these commands"),
     ]),
 ];
 
 const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 /// Parses the `numkeys` argument of a script request.
-pub(super) fn key_count(args: Arguments<'_>) -> Result<usize, Refusal> {
+pub(super) fn key_count(args: Arguments<'_>) -> Result<usize, RequestError> {
     match parse_integer(&args[2]).map(usize::try_from) {
         None => refuse(NO_INTEGER),
         Some(Err(_)) => refuse("ERR Number of keys can't be negative"),
@@ -37,7 +37,7 @@ pub(super) fn key_count(args: Arguments<'_>) -> Result<usize, Refusal> {
     }
 }
 
-fn evaluate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn evaluate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_named = call.command.name.starts_with("evalsha");
     if is_named && call.arg(1).len() != size_of::<scripts::ScriptName>() {
         return refuse(UNKNOWN);
@@ -54,13 +54,13 @@ fn evaluate(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     scripts::run(call, &script, key_count, !is_named)
 }
 
-fn load(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn load(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let script = LuaScript::new(call.arg(2))?;
     scripts::load(call, &script)?;
     call.reply.bulk(script.name).finish()
 }
 
-fn exists(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn exists(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.array(call.args.count() - 2);
     for name in call.args.from(2) {
         call.reply.flag(call.data.server.scripts.find(call.session, name).is_some());
@@ -68,7 +68,7 @@ fn exists(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn flush(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn flush(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let has_option = call.args.is(2, "ASYNC") || call.args.is(2, "SYNC");
     if call.args.count() != 2 + usize::from(has_option) {
         return refuse("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
@@ -77,14 +77,14 @@ fn flush(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-fn kill(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn kill(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     match call.server().scripts.kill(call.session) {
         true => call.reply.ok().finish(),
         false => refuse("NOTBUSY No scripts in execution right now."),
     }
 }
 
-fn debug(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn debug(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     match call.args.choice(2, [("YES", true), ("SYNC", true), ("NO", false)]) {
         Some(false) => call.reply.ok().finish(),
         Some(true) => refuse("ERR this server has no debugger for scripts"),

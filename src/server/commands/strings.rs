@@ -1,7 +1,7 @@
 //! Strings: set, read, and modify.
 
-use super::deadlines::{Lifetime, MS, S, TimeUnit};
-use super::ranges::check_answer;
+use super::deadlines::{ExpiryOption, MS, S, TimeUnit};
+use super::ranges::check_reply_size;
 use super::*;
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
@@ -13,47 +13,47 @@ pub(crate) const COMMANDS: &[Command] = &[
     STRING.command(READ | SLOW, ("explain", "key"), explain, "Returns how a get of the key goes, step by step, as JSON"),
     STRING.command(WRITE | GROWS, ("set", "key value [NX | XX | IFEQ old-value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"), set, "Stores a value, perhaps only if the key is absent or present, and perhaps for a time"),
     STRING.command(WRITE | GROWS | FAST, ("setnx", "key value"), set_if_absent, "Stores a value if the key is absent"),
-    STRING.command(WRITE | GROWS, ("setex", "key seconds value"), |call| set_for(call, S), "Stores a value for a time in seconds"),
-    STRING.command(WRITE | GROWS, ("psetex", "key milliseconds value"), |call| set_for(call, MS), "Stores a value for a time in milliseconds"),
+    STRING.command(WRITE | GROWS, ("setex", "key seconds value"), |call| set_with_ttl(call, S), "Stores a value for a time in seconds"),
+    STRING.command(WRITE | GROWS, ("psetex", "key milliseconds value"), |call| set_with_ttl(call, MS), "Stores a value for a time in milliseconds"),
     STRING.command(WRITE | GROWS | FAST | VALUES, ("getset", "key value"), get_and_set, "Stores a value and returns the old one"),
     STRING.command(WRITE | FAST | VALUES, ("getdel", "key"), get_and_delete, "Returns a value and deletes the key"),
     STRING.command(WRITE | FAST, ("delifeq", "key value"), delete_if_equal, "Deletes a key if it has this value, and returns whether it did"),
     STRING.command(WRITE | FAST | VALUES, ("getex", "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]"), get_and_expire, "Returns a value and changes when it expires"),
-    STRING.on(ALL_KEYS).command(READ | FAST | VALUES, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
-    STRING.on(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
-    STRING.on(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
+    STRING.with_keys(ALL_KEYS).command(READ | FAST | VALUES, ("mget", "key [key ...]"), get_many, "Returns the values of several keys, as of one moment"),
+    STRING.with_keys(PAIRS).command(WRITE | GROWS, ("mset", "key value [key value ...]"), set_many, "Stores several pairs, all or none"),
+    STRING.with_keys(PAIRS).command(WRITE | GROWS, ("msetnx", "key value [key value ...]"), set_many_if_absent, "Stores several pairs if all keys are absent"),
     STRING.command(WRITE | GROWS | FAST, ("append", "key value"), append, "Adds to the end of a string and returns its length"),
     STRING.command(WRITE | GROWS | FAST, ("logadd", "prefix value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds]"), add_to_log, "Stores a value under the next key of a log, and returns that key"),
     STRING.command(READ | FAST, ("strlen", "key"), length, "Returns the length of a string"),
-    STRING.command(READ | VALUES, ("getrange", "key start end"), part, "Returns a part of a string"),
-    STRING.command(READ | VALUES, ("substr", "key start end"), part, "Returns a part of a string; the older name of GETRANGE"),
-    STRING.command(WRITE | GROWS, ("setrange", "key offset value"), overwrite, "Writes over a part of a string, from an offset on"),
-    STRING.on(TWO_KEYS).command(READ | SLOW, ("lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]"), common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
+    STRING.command(READ | VALUES, ("getrange", "key start end"), get_range, "Returns a part of a string"),
+    STRING.command(READ | VALUES, ("substr", "key start end"), get_range, "Returns a part of a string; the older name of GETRANGE"),
+    STRING.command(WRITE | GROWS, ("setrange", "key offset value"), set_range, "Writes over a part of a string, from an offset on"),
+    STRING.with_keys(TWO_KEYS).command(READ | SLOW, ("lcs", "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]"), common_subsequence, "Finds the longest sequence of bytes that two strings have in common"),
 ];
 
-fn get(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let found = call.string(1)?;
     call.data.count_read(found.is_some());
     call.reply.bulk_or_null(found).finish()
 }
 
-fn explain(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn explain(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let steps = call.data.explain(call.session.database, call.arg(1))?;
     call.reply.bulk(steps).finish()
 }
 
-fn get_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let count = call.args.count() - 1;
     call.reply.array(count);
     let begin = call.reply.size();
     for index in 1..=count {
         if let Some(later) =
-            call.args.get(index + crate::Db::READS_AHEAD).filter(|_| call.data.is_patient)
+            call.args.get(index + crate::Db::READS_AHEAD).filter(|_| call.data.may_block)
         {
-            call.data.ask_for(call.session.database, later);
+            call.data.prefetch(call.session.database, later);
         }
-        let found = call.found(index)?.filter(is_string);
-        check_answer(call.reply.size() - begin)?;
+        let found = call.lookup(index)?.filter(is_string);
+        check_reply_size(call.reply.size() - begin)?;
         call.data.count_read(found.is_some());
         call.reply.bulk_or_null(found);
     }
@@ -66,50 +66,50 @@ struct SetOptions<'a> {
     /// Only if the current value equals this.
     if_equal: Option<&'a [u8]>,
     /// `Some(true)` for `XX` (the key must exist), `Some(false)` for `NX` (it must not).
-    if_there: Option<bool>,
+    if_exists: Option<bool>,
     returns_old: bool,
-    lifetime: Lifetime,
+    expiry: ExpiryOption,
 }
 
-fn set_options<'a>(call: &Call<'a, '_>) -> Result<SetOptions<'a>, Refusal> {
+fn set_options<'a>(call: &CommandContext<'a, '_>) -> Result<SetOptions<'a>, RequestError> {
     let (mut options, mut index) = (SetOptions::default(), 3);
     while index < call.args.count() {
-        if call.args.is(index, "NX") && options.if_there != Some(true) {
-            options.if_there = Some(false);
-        } else if call.args.is(index, "XX") && options.if_there != Some(false) {
-            options.if_there = Some(true);
+        if call.args.is(index, "NX") && options.if_exists != Some(true) {
+            options.if_exists = Some(false);
+        } else if call.args.is(index, "XX") && options.if_exists != Some(false) {
+            options.if_exists = Some(true);
         } else if call.args.is(index, "GET") {
             options.returns_old = true;
         } else if call.args.is(index, "IFEQ")
             && index + 1 < call.args.count()
-            && options.if_there != Some(false)
+            && options.if_exists != Some(false)
         {
             index += 1;
-            (options.if_equal, options.if_there) = (call.args.get(index), Some(true));
+            (options.if_equal, options.if_exists) = (call.args.get(index), Some(true));
         } else {
-            index += options.lifetime.read(call.args, index, "KEEPTTL")?;
+            index += options.expiry.parse(call.args, index, "KEEPTTL")?;
         }
         index += 1;
     }
     Ok(options)
 }
 
-fn set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let SetOptions { if_equal, if_there, returns_old, lifetime } = match call.args.count() {
+fn set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let SetOptions { if_equal, if_exists, returns_old, expiry } = match call.args.count() {
         3 => SetOptions::default(),
         _ => set_options(call)?,
     };
-    let deadline = lifetime.deadline(call)?;
-    let needs_old = returns_old || if_there.is_some() || matches!(lifetime, Lifetime::Same);
-    let old = if needs_old { call.found(1)? } else { None };
+    let deadline = expiry.expires_ms(call)?;
+    let needs_old = returns_old || if_exists.is_some() || matches!(expiry, ExpiryOption::Same);
+    let old = if needs_old { call.lookup(1)? } else { None };
     if returns_old && old.as_ref().is_some_and(|old| !is_string(old)) {
         return refuse(WRONG_TYPE);
     }
-    let is_equal = if_equal.is_none_or(|wanted| old.as_deref() == Some(wanted));
-    let is_done = is_equal && if_there.is_none_or(|wanted| wanted == old.is_some());
+    let is_equal = if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
+    let is_done = is_equal && if_exists.is_none_or(|expected| expected == old.is_some());
     if is_done {
         let kept = attributes_of(old.as_ref()).expires_ms;
-        let expires_ms = if matches!(lifetime, Lifetime::Same) { kept } else { deadline };
+        let expires_ms = if matches!(expiry, ExpiryOption::Same) { kept } else { deadline };
         call.put(1, call.arg(2), Attributes { expires_ms, tag: 0 })?;
     }
     match (returns_old, is_done) {
@@ -119,38 +119,38 @@ fn set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     }
 }
 
-fn add_to_log(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let mut lifetime = Lifetime::Unsaid;
-    if call.args.count() > 3 && (call.args.count() != 5 || lifetime.read(call.args, 3, "")? == 0) {
+fn add_to_log(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let mut expiry = ExpiryOption::Unspecified;
+    if call.args.count() > 3 && (call.args.count() != 5 || expiry.parse(call.args, 3, "")? == 0) {
         return refuse(SYNTAX_ERROR);
     }
-    let attributes = Attributes { expires_ms: lifetime.deadline(call)?, tag: 0 };
+    let attributes = Attributes { expires_ms: expiry.expires_ms(call)?, tag: 0 };
     check_size(call.arg(2).len())?;
     let key = call.data.append(call.session.database, call.arg(1), call.arg(2), attributes)?;
     call.reply.bulk(key).finish()
 }
 
-fn set_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let is_absent = call.found(1)?.is_none();
+fn set_if_absent(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let is_absent = call.lookup(1)?.is_none();
     if is_absent {
         call.put(1, call.arg(2), Attributes::default())?;
     }
     call.reply.flag(is_absent).finish()
 }
 
-fn set_for(call: &mut Call<'_, '_>, unit: TimeUnit) -> Result<(), Refusal> {
-    let expires_ms = Lifetime::Until(unit, 2).deadline(call)?;
+fn set_with_ttl(call: &mut CommandContext<'_, '_>, unit: TimeUnit) -> Result<(), RequestError> {
+    let expires_ms = ExpiryOption::Until(unit, 2).expires_ms(call)?;
     call.put(1, call.arg(3), Attributes { expires_ms, tag: 0 })?;
     call.reply.ok().finish()
 }
 
-fn get_and_set(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_and_set(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let old = call.string(1)?;
     call.put(1, call.arg(2), Attributes::default())?;
     call.reply.bulk_or_null(old).finish()
 }
 
-fn get_and_delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_and_delete(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let old = call.string(1)?;
     if old.is_some() {
         call.delete(1);
@@ -158,42 +158,42 @@ fn get_and_delete(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.bulk_or_null(old).finish()
 }
 
-fn delete_if_equal(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let is_equal = call.found(1)?.as_deref() == Some(call.arg(2));
+fn delete_if_equal(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let is_equal = call.lookup(1)?.as_deref() == Some(call.arg(2));
     if is_equal {
         call.delete(1);
     }
     call.reply.flag(is_equal).finish()
 }
 
-fn get_and_expire(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let (mut lifetime, mut index) = (Lifetime::default(), 2);
+fn get_and_expire(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let (mut expiry, mut index) = (ExpiryOption::default(), 2);
     while index < call.args.count() {
-        index += 1 + lifetime.read(call.args, index, "PERSIST")?;
+        index += 1 + expiry.parse(call.args, index, "PERSIST")?;
     }
     let Some(value) = call.string(1)? else {
         return call.reply.null().finish();
     };
-    let deadline = lifetime.deadline(call)?;
+    let deadline = expiry.expires_ms(call)?;
     let old = value.attributes();
     let new = Attributes { expires_ms: deadline, ..old };
     if deadline.is_some_and(|at| at <= call.data.now_ms()) {
         call.delete(1);
-    } else if !matches!(lifetime, Lifetime::Unsaid) && (new != old || deadline.is_some()) {
+    } else if !matches!(expiry, ExpiryOption::Unspecified) && (new != old || deadline.is_some()) {
         call.put(1, &value, new)?;
     }
     call.reply.bulk(value).finish()
 }
 
-fn set_many(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     put_pairs(call)?;
     call.reply.ok().finish()
 }
 
-fn set_many_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_many_if_absent(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     check_pairs(call)?;
     for index in (1..call.args.count()).step_by(2) {
-        if call.found(index)?.is_some() {
+        if call.lookup(index)?.is_some() {
             return call.reply.flag(false).finish();
         }
     }
@@ -201,7 +201,7 @@ fn set_many_if_absent(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.flag(true).finish()
 }
 
-fn check_pairs(call: &Call<'_, '_>) -> Result<(), Refusal> {
+fn check_pairs(call: &CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.command.name;
     match call.args.count() % 2 {
         0 => refuse(format!("ERR wrong number of arguments for '{name}' command")),
@@ -209,7 +209,7 @@ fn check_pairs(call: &Call<'_, '_>) -> Result<(), Refusal> {
     }
 }
 
-fn put_pairs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn put_pairs(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     check_pairs(call)?;
     for index in (1..call.args.count()).step_by(2) {
         call.put(index, call.arg(index + 1), Attributes::default())?;
@@ -217,21 +217,21 @@ fn put_pairs(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn append(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn append(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let old = call.string(1)?;
     let new = [old.as_deref().unwrap_or_default(), call.arg(2)].concat();
     call.put(1, &new, attributes_of(old.as_ref()))?;
     call.reply.count(new.len()).finish()
 }
 
-fn length(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn length(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let size = call.string(1)?.map_or(0, |value| value.len());
     call.reply.count(size).finish()
 }
 
 /// Converts the inclusive positions `start` and `end` to a range within `count` items. Negative
 /// positions count from the end.
-pub(super) fn within(start: i64, end: i64, count: usize) -> std::ops::Range<usize> {
+pub(super) fn clamp_range(start: i64, end: i64, count: usize) -> std::ops::Range<usize> {
     let count = i64::try_from(count).unwrap_or(i64::MAX);
     let from_end = |at: i64| if at < 0 { at.saturating_add(count).max(0) } else { at };
     let (start, end) = (from_end(start), from_end(end).min(count - 1));
@@ -243,15 +243,15 @@ pub(super) fn is_backwards(start: i64, end: i64) -> bool {
     start < 0 && end < 0 && start > end
 }
 
-fn part(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn get_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (start, end) = (call.integer(2)?, call.integer(3)?);
     let value = call.string(1)?;
     let value = value.as_deref().unwrap_or_default();
-    let range = if is_backwards(start, end) { 0..0 } else { within(start, end, value.len()) };
+    let range = if is_backwards(start, end) { 0..0 } else { clamp_range(start, end, value.len()) };
     call.reply.bulk(&value[range]).finish()
 }
 
-fn overwrite(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn set_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (offset, part) = (call.integer(2)?, call.arg(3));
     let Ok(offset) = usize::try_from(offset) else { return refuse("ERR offset is out of range") };
     let old = call.string(1)?;
@@ -270,8 +270,8 @@ fn overwrite(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
 /// Memory limit for `LCS`: four bytes for each pair of positions.
 const LCS_CELLS_MAX: usize = 64 << 20;
 
-fn common_subsequence(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
-    let (a, b) = (call.found(1)?, call.found(2)?);
+fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let (a, b) = (call.lookup(1)?, call.lookup(2)?);
     if !a.iter().chain(&b).all(is_string) {
         return refuse("ERR The specified keys must contain string values");
     }

@@ -1,6 +1,6 @@
 //! Transactions: commands between `MULTI` and `EXEC` are queued, then run without interleaving.
 
-use super::ranges::check_answer;
+use super::ranges::check_reply_size;
 use super::*;
 
 const TRANSACTION: Family =
@@ -10,12 +10,12 @@ const CONDITION: Family = Family { group: "transactions", flags: FAST, keys: ONE
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    TRANSACTION.command(AT_ONCE | FAST, ("multi", ""), begin, "Queues the following commands until EXEC"),
-    TRANSACTION.command(AT_ONCE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
-    TRANSACTION.command(AT_ONCE | FAST, ("discard", ""), discard, "Discards the queued commands"),
-    TRANSACTION.on(ALL_KEYS).command(AT_ONCE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
+    TRANSACTION.command(IMMEDIATE | FAST, ("multi", ""), begin, "Queues the following commands until EXEC"),
+    TRANSACTION.command(IMMEDIATE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
+    TRANSACTION.command(IMMEDIATE | FAST, ("discard", ""), discard, "Discards the queued commands"),
+    TRANSACTION.with_keys(ALL_KEYS).command(IMMEDIATE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
     CONDITION.command(READ, (EXPECT, "key [value]"), expect, "Fails unless the key has this value or, without one, is absent; after MULTI, EXEC then fails and writes nothing"),
-    CONDITION.on(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
+    CONDITION.with_keys(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
     TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
@@ -33,7 +33,7 @@ pub(crate) const UNMET: &str = "UNMET the key is not as expected";
 /// number (from 1), a colon, and that command's error.
 pub(crate) const UNDONE: &str = "EXECABORT nothing was written because of command ";
 
-fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn begin(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.session.queue.is_some() {
         return refuse("ERR MULTI calls can not be nested");
     }
@@ -41,10 +41,10 @@ fn begin(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     call.reply.ok().finish()
 }
 
-fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn execute(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let Some(queue) = call.session.queue.take() else { return refuse("ERR EXEC without MULTI") };
     let done = run_queued(call, &queue);
-    if call.data.is_rehearsal || !matches!(done, Ok(()) | Err(Refusal::Error(_))) {
+    if call.data.is_dry_run || !matches!(done, Ok(()) | Err(RequestError::Error(_))) {
         // `EXEC` will be retried, so keep the queue.
         call.session.queue = Some(queue);
     } else {
@@ -53,11 +53,14 @@ fn execute(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
     done
 }
 
-fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Refusal> {
-    if queue.is_spoilt {
+fn run_queued(
+    call: &mut CommandContext<'_, '_>,
+    queue: &QueuedRequests,
+) -> Result<(), RequestError> {
+    if queue.is_aborted {
         return refuse("EXECABORT Transaction discarded because of previous errors.");
     }
-    if call.session.sees_change(call.data.server) {
+    if call.session.has_watched_key_changed(call.data.server) {
         return call.reply.null_array().finish();
     }
     call.reply.array(queue.count);
@@ -66,11 +69,12 @@ fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Ref
     queue.each(|command, args| {
         (number, is_atomic) = (number + 1, is_atomic || command.name == ATOMIC);
         let reply = Reply::new(call.reply.output(), call.session.is_resp3);
-        let mut call = Call { args, data: call.data, session: call.session, reply, command };
-        let attempt = |call: &mut Call<'_, '_>| {
-            check_answer(call.reply.size() - begin)?;
+        let mut call =
+            CommandContext { args, data: call.data, session: call.session, reply, command };
+        let attempt = |call: &mut CommandContext<'_, '_>| {
+            check_reply_size(call.reply.size() - begin)?;
             let at = call.reply.size();
-            call.attempt_among_others()?;
+            call.attempt_nested()?;
             // A script reports its error as its reply.
             match call.reply.output()[at..].strip_prefix(b"-").filter(|_| is_atomic) {
                 Some(why) => refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
@@ -80,43 +84,43 @@ fn run_queued(call: &mut Call<'_, '_>, queue: &QueuedRequests) -> Result<(), Ref
         match is_atomic || command.name == EXPECT {
             true => attempt(&mut call)
                 .or_else(|why| refuse(format!("{UNDONE}{number}: {}", why.into_text()?))),
-            false => call.answer(attempt),
+            false => call.run_and_reply(attempt),
         }
     })
 }
 
-fn expect(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn expect(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.args.count() > 3 {
         return refuse(SYNTAX_ERROR);
     }
-    let is_met = call.found(1)?.as_deref() == call.args.get(2);
+    let is_met = call.lookup(1)?.as_deref() == call.args.get(2);
     if is_met { call.reply.ok().finish() } else { refuse(UNMET) }
 }
 
-fn discard(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn discard(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.session.queue.take().is_none() {
         return refuse("ERR DISCARD without MULTI");
     }
     unwatch(call)
 }
 
-fn watch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn watch(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if call.session.queue.is_some() {
         return refuse("ERR WATCH inside MULTI is not allowed");
     }
     let database = call.session.database;
     let mut found = Vec::new();
     for index in 1..call.args.count() {
-        found.push(call.found(index)?.map(|value| value.attributes().expires_ms));
+        found.push(call.lookup(index)?.map(|value| value.attributes().expires_ms));
     }
-    for (index, found) in (1..).zip(found).filter(|_| !call.data.is_rehearsal) {
+    for (index, found) in (1..).zip(found).filter(|_| !call.data.is_dry_run) {
         let key = (database, call.arg(index).to_vec());
         call.session.watch(call.data.server, key, found.flatten());
     }
     call.reply.ok().finish()
 }
 
-fn unwatch(call: &mut Call<'_, '_>) -> Result<(), Refusal> {
+fn unwatch(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.session.unwatch(call.data.server);
     call.reply.ok().finish()
 }

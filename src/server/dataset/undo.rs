@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::{Dataset, Refusal};
+use super::{Dataset, RequestError};
 use crate::server::client::ClientSession;
 use crate::server::protocol::Arguments;
 use crate::server::state::count;
@@ -30,7 +30,7 @@ enum Effect {
     /// A key was changed while some client was watching keys.
     Changed(usize, Vec<u8>),
     /// A keyspace was created for this database.
-    Made(usize),
+    Created(usize),
     Swapped(usize, usize),
     Refused(Cow<'static, str>),
     /// A log line from a script.
@@ -38,8 +38,8 @@ enum Effect {
 }
 
 impl Effects {
-    pub(super) fn made(&mut self, database: usize) {
-        self.list.push(Effect::Made(database));
+    pub(super) fn created(&mut self, database: usize) {
+        self.list.push(Effect::Created(database));
     }
 
     pub(super) fn swapped(&mut self, a: usize, b: usize) {
@@ -49,7 +49,7 @@ impl Effects {
 
 /// A savepoint: the state before a command.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CommandMark {
+pub(crate) struct Savepoint {
     writes: Option<UndoMark>,
     written_size: usize,
     effects: usize,
@@ -66,8 +66,8 @@ impl Dataset<'_> {
     }
 
     #[inline]
-    pub(crate) fn mark(&self) -> CommandMark {
-        CommandMark {
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        Savepoint {
             writes: self.transaction.as_deref().map(Transaction::inner_mark),
             written_size: self.written_size,
             effects: self.effects.list.len(),
@@ -77,13 +77,15 @@ impl Dataset<'_> {
     }
 
     /// Rolls back everything since `mark`.
-    pub(crate) fn undo_to(&mut self, mark: CommandMark) {
+    pub(crate) fn undo_to(&mut self, mark: Savepoint) {
         mark.writes.map(|writes| self.writer().undo_to(writes));
         (self.written_size, self.effects.reads) = (mark.written_size, mark.reads);
         self.effects.monitored.truncate(mark.monitored);
         for effect in self.effects.list.drain(mark.effects..).rev() {
             match effect {
-                Effect::Made(database) => Arc::make_mut(&mut self.databases.known)[database] = None,
+                Effect::Created(database) => {
+                    Arc::make_mut(&mut self.databases.known)[database] = None
+                }
                 Effect::Swapped(a, b) => self.databases.exchange(a, b),
                 Effect::Changed(..) | Effect::Refused(_) | Effect::Logged(_) => {}
             }
@@ -94,10 +96,10 @@ impl Dataset<'_> {
     #[inline]
     pub(crate) fn end_request(&mut self) {
         let (server, effects) = (self.server, &mut self.effects);
-        let figures = [&server.figures.misses, &server.figures.hits];
-        for (figure, reads) in figures.into_iter().zip(&mut effects.reads) {
+        let stats = [&server.stats.misses, &server.stats.hits];
+        for (counter, reads) in stats.into_iter().zip(&mut effects.reads) {
             if *reads > 0 {
-                count(figure, std::mem::take(reads));
+                count(counter, std::mem::take(reads));
             }
         }
         if effects.list.is_empty() && effects.monitored.is_empty() {
@@ -107,9 +109,9 @@ impl Dataset<'_> {
             match effect {
                 Effect::Changed(database, key) => server.watches.touch(database, &key),
                 Effect::Swapped(..) => count(&server.swaps, 1),
-                Effect::Refused(why) => server.note_refusal(&why),
+                Effect::Refused(why) => server.record_error(&why),
                 Effect::Logged(text) => tracing::info!(text, "a script says"),
-                Effect::Made(_) => {}
+                Effect::Created(_) => {}
             }
         }
         if !effects.monitored.is_empty() {
@@ -122,14 +124,14 @@ impl Dataset<'_> {
     ///
     /// # Errors
     /// If the request needs a dry run first, or must move off the event loop's thread.
-    pub(crate) fn insist(&mut self) -> Result<(), Refusal> {
-        if !self.is_patient && !self.is_rehearsed {
-            return Err(Refusal::Cold);
+    pub(crate) fn make_irrevocable(&mut self) -> Result<(), RequestError> {
+        if !self.may_block && !self.had_dry_run {
+            return Err(RequestError::NotInMemory);
         }
-        if self.is_hurried {
-            return Err(Refusal::Large);
+        if self.is_inline {
+            return Err(RequestError::TooExpensive);
         }
-        self.is_patient = true;
+        self.may_block = true;
         Ok(())
     }
 
@@ -139,7 +141,7 @@ impl Dataset<'_> {
     }
 
     /// Counts an error reply.
-    pub(crate) fn count_refusal(&mut self, why: Cow<'static, str>) {
+    pub(crate) fn count_error(&mut self, why: Cow<'static, str>) {
         self.effects.list.push(Effect::Refused(why));
     }
 
@@ -148,7 +150,7 @@ impl Dataset<'_> {
         self.effects.list.push(Effect::Logged(text));
     }
 
-    pub(super) fn tell_watchers(&mut self, database: usize, key: &[u8]) {
+    pub(super) fn notify_watchers(&mut self, database: usize, key: &[u8]) {
         if self.server.watches.any() {
             self.effects.list.push(Effect::Changed(database, key.to_vec()));
         }
@@ -157,7 +159,7 @@ impl Dataset<'_> {
     /// Adds a client's request to the `MONITOR` output, ahead of the commands that its scripts ran.
     pub(crate) fn monitor_request(&mut self, args: Arguments<'_>, session: &ClientSession) {
         let mut later = std::mem::take(&mut self.effects.monitored);
-        self.monitor(args, session.database, &session.facts.lock().address);
+        self.monitor(args, session.database, &session.info.lock().address);
         self.effects.monitored.append(&mut later);
     }
 

@@ -5,18 +5,18 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::server::caller::{Answer, AnswerHead, write_request};
+use crate::server::caller::{RespHeader, RespValue, write_request};
 
 /// A connection to the event loop.
 #[derive(Debug)]
-pub(super) struct Asker {
+pub(super) struct AsyncRespClient {
     stream: BufReader<UnixStream>,
     line: Vec<u8>,
 }
 
-impl Asker {
-    pub(super) fn new(stream: UnixStream) -> Asker {
-        Asker { stream: BufReader::new(stream), line: Vec::new() }
+impl AsyncRespClient {
+    pub(super) fn new(stream: UnixStream) -> AsyncRespClient {
+        AsyncRespClient { stream: BufReader::new(stream), line: Vec::new() }
     }
 
     /// Whether the event loop's end is still open. Only valid while no reply is pending.
@@ -31,22 +31,22 @@ impl Asker {
     }
 
     /// Sends a request and waits for its reply.
-    pub(super) async fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Answer> {
+    pub(super) async fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<RespValue> {
         let mut request = Vec::new();
         write_request(&mut request, words);
         self.send(&request).await?;
-        self.answer().await
+        self.read_reply().await
     }
 
     /// Reads the first line of the next reply or array element.
-    pub(super) async fn head(&mut self) -> io::Result<AnswerHead> {
+    pub(super) async fn read_header(&mut self) -> io::Result<RespHeader> {
         self.line.clear();
         self.stream.read_until(b'\n', &mut self.line).await?;
-        AnswerHead::parse(&self.line)
+        RespHeader::parse(&self.line)
     }
 
     /// Reads the payload of a bulk string whose header announced `size` bytes.
-    pub(super) async fn bytes(&mut self, size: usize) -> io::Result<Vec<u8>> {
+    pub(super) async fn read_bulk(&mut self, size: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(size + 2);
         (&mut self.stream).take(size as u64 + 2).read_to_end(&mut bytes).await?;
         if bytes.len() != size + 2 {
@@ -57,16 +57,16 @@ impl Asker {
     }
 
     /// Reads the next complete reply.
-    pub(super) async fn answer(&mut self) -> io::Result<Answer> {
-        Ok(match self.head().await? {
-            AnswerHead::Whole(answer) => answer,
-            AnswerHead::Bytes(size) => Answer::Bytes(Some(self.bytes(size).await?)),
-            AnswerHead::List(count) => {
+    pub(super) async fn read_reply(&mut self) -> io::Result<RespValue> {
+        Ok(match self.read_header().await? {
+            RespHeader::Whole(answer) => answer,
+            RespHeader::Bytes(size) => RespValue::Bytes(Some(self.read_bulk(size).await?)),
+            RespHeader::List(count) => {
                 let mut answers = Vec::new();
                 for _ in 0..count {
-                    answers.push(Box::pin(self.answer()).await?);
+                    answers.push(Box::pin(self.read_reply()).await?);
                 }
-                Answer::List(Some(answers))
+                RespValue::List(Some(answers))
             }
         })
     }

@@ -24,28 +24,28 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::DoorState;
-use super::asker::Asker;
-use crate::server::caller::Answer;
+use super::ListenerState;
+use super::asker::AsyncRespClient;
+use crate::server::caller::RespValue;
 use crate::text::encode::decode_base64;
 use crate::text::{fields, parse_duration};
-use answers::{HttpPage, HttpRefusal, object, text};
+use answers::{HttpError, HttpResponse, object, text};
 
 /// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("../../../docs/openapi.json");
 
 /// While the body of a failed request is drained, a client that sends nothing for this long is
 /// assumed to be waiting for the response.
-const PATIENCE: Duration = Duration::from_millis(300);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A health check fails if the event loop does not reply within this time.
-const LIFE_MAX: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to the event loop, with its user and keyspace.
 #[derive(Debug)]
-struct Introduced {
-    asker: Asker,
-    who: Option<HeaderValue>,
+struct LoopSession {
+    conn: AsyncRespClient,
+    authorization: Option<HeaderValue>,
     /// `None` until a request needs a keyspace.
     keyspace: Option<Vec<u8>>,
     /// The server's count of database swaps when this session was opened.
@@ -55,9 +55,9 @@ struct Introduced {
 /// The state of one HTTP connection.
 #[derive(Debug)]
 pub(super) struct HttpClient<'a> {
-    state: &'a Arc<DoorState>,
+    state: &'a Arc<ListenerState>,
     address: SocketAddr,
-    introduced: Mutex<Option<Introduced>>,
+    session: Mutex<Option<LoopSession>>,
 }
 
 /// The query parameters.
@@ -69,7 +69,7 @@ fn decoded(text: &str) -> Vec<u8> {
 
 /// Parses a request's query parameters. Unknown ones are rejected, because ignoring a misspelt
 /// parameter would do something unintended.
-fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpRefusal> {
+fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpError> {
     let parts = request.uri().query().unwrap_or_default().split('&').filter(|it| !it.is_empty());
     let pairs = parts.map(|part| part.split_once('=').unwrap_or((part, "")));
     let read = |(name, value): (&str, &str)| {
@@ -77,7 +77,7 @@ fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpRe
             return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
         }
         let known = known.join(", ");
-        Err(HttpRefusal::wrong(format!("unknown parameter {name:?}; there are {known}")))
+        Err(HttpError::bad_request(format!("unknown parameter {name:?}; there are {known}")))
     };
     pairs.map(read).collect()
 }
@@ -88,9 +88,9 @@ fn find<'q>(query: &'q Query, name: &str) -> Option<&'q [u8]> {
 }
 
 /// Parses a parameter as a duration, if it is given.
-fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpRefusal> {
+fn duration_in(query: &Query, name: &str) -> Result<Option<Duration>, HttpError> {
     let length = find(query, name).map(|it| parse_duration(&String::from_utf8_lossy(it)));
-    length.transpose().map_err(|why| HttpRefusal::wrong(format!("{name}: {why}")))
+    length.transpose().map_err(|why| HttpError::bad_request(format!("{name}: {why}")))
 }
 
 /// The keyspace that a request selects.
@@ -99,59 +99,61 @@ fn keyspace_in(query: &Query) -> &[u8] {
 }
 
 impl<'a> HttpClient<'a> {
-    pub(super) fn new(state: &'a Arc<DoorState>, address: SocketAddr) -> HttpClient<'a> {
-        HttpClient { state, address, introduced: Mutex::default() }
+    pub(super) fn new(state: &'a Arc<ListenerState>, address: SocketAddr) -> HttpClient<'a> {
+        HttpClient { state, address, session: Mutex::default() }
     }
 
     /// Answers a request.
-    pub(super) async fn answer(
+    pub(super) async fn handle(
         &self,
         mut request: Request<Incoming>,
-    ) -> Result<HttpPage, Infallible> {
-        let refusal = match self.route(&mut request).await {
-            Ok(page) => return Ok(page),
-            Err(refusal) => refusal,
+    ) -> Result<HttpResponse, Infallible> {
+        let error = match self.route(&mut request).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
         };
         // Drain the body, or a client that is still sending may see only a broken connection. A
         // client that sent `Expect` is already waiting for the response.
-        let has_asked = request.headers().contains_key(EXPECT);
+        let expects_continue = request.headers().contains_key(EXPECT);
         let mut is_read = request.body().is_end_stream();
-        while !has_asked && !is_read {
-            match timeout(PATIENCE, request.body_mut().frame()).await {
+        while !expects_continue && !is_read {
+            match timeout(DRAIN_TIMEOUT, request.body_mut().frame()).await {
                 Ok(Some(Ok(_))) => {}
                 Ok(None) => is_read = true,
                 _ => break,
             }
         }
-        let mut page = refusal.page();
+        let mut response = error.into_response();
         if !is_read {
             // The body is unread, so the client must not reuse this connection.
-            page.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok(page)
+        Ok(response)
     }
 
-    async fn route(&self, request: &mut Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
+    async fn route(&self, request: &mut Request<Incoming>) -> Result<HttpResponse, HttpError> {
         let hosts = request.headers().get_all(HOST).iter().count();
         if hosts > 1 || hosts == 0 && request.version() == Version::HTTP_11 {
-            return Err(HttpRefusal::wrong(format!("{hosts} Host headers instead of one")));
+            return Err(HttpError::bad_request(format!("{hosts} Host headers instead of one")));
         }
-        let is_open = self.state.server.with(|server| !server.asks_who()).unwrap_or(false);
-        check_origin(request.headers(), is_open).map_err(HttpRefusal::forbidden)?;
+        let is_open = self.state.server.with(|server| !server.requires_auth()).unwrap_or(false);
+        check_origin(request.headers(), is_open).map_err(HttpError::forbidden)?;
         let path = request.uri().path().to_owned();
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         if let Some(key) = path.strip_prefix("/v1/keys/") {
             return self.key(request, &decoded(key)).await;
         }
-        let only_reads = || Err(HttpRefusal::Method("GET, HEAD"));
+        let only_reads = || Err(HttpError::MethodNotAllowed("GET, HEAD"));
         if let Some(key) = path.strip_prefix("/v1/explain/") {
             return if is_read { self.explain(request, &decoded(key)).await } else { only_reads() };
         }
         if let Some(name) = path.strip_prefix("/v1/files/") {
             return if is_read { self.file(request, name).await } else { only_reads() };
         }
-        if let Some(page) = path.strip_prefix("/page/").filter(|_| is_read).and_then(page::asset) {
-            return Ok(page);
+        if let Some(response) =
+            path.strip_prefix("/page/").filter(|_| is_read).and_then(page::asset)
+        {
+            return Ok(response);
         }
         match &*path {
             "/v1/keys" if is_read => self.range(request).await,
@@ -162,136 +164,141 @@ impl<'a> HttpClient<'a> {
             "/health/live" if is_read => self.live().await,
             "/health/ready" if is_read => self.ready().await,
             "/openapi.json" if is_read => Ok(text(StatusCode::OK, "application/json", OPENAPI)),
-            "/" if is_read => self.front(request).await,
-            "/v1/batch" => Err(HttpRefusal::Method("POST")),
+            "/" if is_read => self.index(request).await,
+            "/v1/batch" => Err(HttpError::MethodNotAllowed("POST")),
             "/v1/keys" | "/v1/events" | "/metrics" | "/health/live" | "/health/ready"
             | "/v1/changes" | "/openapi.json" | "/" => only_reads(),
             _ => {
                 let what = format!("there is nothing at {path}; see /openapi.json");
-                Err(HttpRefusal::Wrong(StatusCode::NOT_FOUND, what))
+                Err(HttpError::Status(StatusCode::NOT_FOUND, what))
             }
         }
     }
 
     /// `/health/live`: whether the event loop replies.
-    async fn live(&self) -> Result<HttpPage, HttpRefusal> {
+    async fn live(&self) -> Result<HttpResponse, HttpError> {
         // Any reply will do.
         match self.probe("PING").await {
             Ok(_) => Ok(object(StatusCode::OK, &fields!("live", live: true))),
-            Err(_) => Err(HttpRefusal::unavailable("no answer".to_owned())),
+            Err(_) => Err(HttpError::unavailable("no answer".to_owned())),
         }
     }
 
     /// `/health/ready`: whether a write succeeds.
-    async fn ready(&self) -> Result<HttpPage, HttpRefusal> {
+    async fn ready(&self) -> Result<HttpResponse, HttpError> {
         match self.probe("READY").await {
-            Ok(Answer::Refusal(why)) => Err(HttpRefusal::unavailable(why)),
+            Ok(RespValue::Refusal(why)) => Err(HttpError::unavailable(why)),
             Ok(_) => Ok(object(StatusCode::OK, &fields!("ready", ready: true))),
             Err(error) if error.kind() == ErrorKind::TimedOut => {
                 let what = "a write takes longer than five seconds";
-                Err(HttpRefusal::unavailable(what.to_owned()))
+                Err(HttpError::unavailable(what.to_owned()))
             }
-            Err(error) => Err(HttpRefusal::unavailable(error.to_string())),
+            Err(error) => Err(HttpError::unavailable(error.to_string())),
         }
     }
 
     /// Sends a command to the event loop without credentials, and waits for the reply with a
     /// timeout.
-    async fn probe(&self, word: &str) -> io::Result<Answer> {
-        let mut asker = Asker::new(self.state.introduce(self.address)?);
-        timeout(LIFE_MAX, asker.ask(&[word]))
+    async fn probe(&self, word: &str) -> io::Result<RespValue> {
+        let mut conn = AsyncRespClient::new(self.state.connect_to_loop(self.address)?);
+        timeout(PROBE_TIMEOUT, conn.call(&[word]))
             .await
             .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
     }
 
     /// Checks that the request's user may observe the store.
-    async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpRefusal> {
-        let mut introduced = self.introduce(request.headers(), None).await?;
-        let answer = introduced.asker.ask(&["EVENTS"]).await?;
-        self.keep(introduced).await;
-        accepted(answer).map(drop)
+    async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpError> {
+        let mut session = self.take_session(request.headers(), None).await?;
+        let answer = session.conn.call(&["EVENTS"]).await?;
+        self.keep_session(session).await;
+        check_reply(answer).map(drop)
     }
 
     /// `/metrics`. Uses a new connection, because the previous one may have been forwarded to the
     /// cluster's leader.
-    async fn metrics(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
-        let mut asker = self.log_in(request.headers().get(AUTHORIZATION)).await?;
-        match asker.ask(&["METRICS"]).await? {
-            Answer::Bytes(Some(figures)) => {
-                Ok(text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", figures))
+    async fn metrics(&self, request: &Request<Incoming>) -> Result<HttpResponse, HttpError> {
+        let mut conn = self.log_in(request.headers().get(AUTHORIZATION)).await?;
+        match conn.call(&["METRICS"]).await? {
+            RespValue::Bytes(Some(metrics)) => {
+                Ok(text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", metrics))
             }
             other => Err(other.into()),
         }
     }
 
     /// Opens a new connection to the event loop, authenticated by an `Authorization` header.
-    async fn log_in(&self, who: Option<&HeaderValue>) -> Result<Asker, HttpRefusal> {
-        let mut asker = Asker::new(self.state.introduce(self.address)?);
-        if let Some(who) = who {
-            accepted(asker.ask(&credentials(who)?).await?)?;
+    async fn log_in(
+        &self,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<AsyncRespClient, HttpError> {
+        let mut conn = AsyncRespClient::new(self.state.connect_to_loop(self.address)?);
+        if let Some(authorization) = authorization {
+            check_reply(conn.call(&credentials(authorization)?).await?)?;
         }
-        Ok(asker)
+        Ok(conn)
     }
 
     /// Returns a session with the event loop, with `keyspace` selected if it is given. Reuses the
     /// previous session if it has the same user.
-    async fn introduce(
+    async fn take_session(
         &self,
         headers: &HeaderMap,
         keyspace: Option<&[u8]>,
-    ) -> Result<Introduced, HttpRefusal> {
-        let who = headers.get(AUTHORIZATION);
+    ) -> Result<LoopSession, HttpError> {
+        let authorization = headers.get(AUTHORIZATION);
         // Read the counter first, so that the next request notices a later swap.
         let swaps = self.state.server.with(|server| server.swaps.load(Ordering::Acquire));
-        let last = self.introduced.lock().await.take();
-        let is_good = |it: &Introduced| {
-            it.who.as_ref() == who && it.swaps == swaps && it.asker.is_connected()
+        let last = self.session.lock().await.take();
+        let is_good = |it: &LoopSession| {
+            it.authorization.as_ref() == authorization
+                && it.swaps == swaps
+                && it.conn.is_connected()
         };
         let last = last.filter(is_good);
-        let mut introduced = match last {
+        let mut session = match last {
             Some(last) => last,
             None => {
-                let asker = self.log_in(who).await?;
-                Introduced { asker, who: who.cloned(), keyspace: None, swaps }
+                let conn = self.log_in(authorization).await?;
+                LoopSession { conn, authorization: authorization.cloned(), keyspace: None, swaps }
             }
         };
-        if let Some(keyspace) = keyspace.filter(|it| introduced.keyspace.as_deref() != Some(it)) {
+        if let Some(keyspace) = keyspace.filter(|it| session.keyspace.as_deref() != Some(it)) {
             // Select even the default keyspace: after `SWAPDB`, database 0 is a different one.
-            accepted(introduced.asker.ask(&[b"KEYSPACE", keyspace]).await?)?;
-            introduced.keyspace = Some(keyspace.to_vec());
+            check_reply(session.conn.call(&[b"KEYSPACE", keyspace]).await?)?;
+            session.keyspace = Some(keyspace.to_vec());
         }
-        Ok(introduced)
+        Ok(session)
     }
 
     /// Keeps a session for the next request.
-    async fn keep(&self, introduced: Introduced) {
-        *self.introduced.lock().await = Some(introduced);
+    async fn keep_session(&self, session: LoopSession) {
+        *self.session.lock().await = Some(session);
     }
 }
 
-fn accepted(answer: Answer) -> Result<Answer, HttpRefusal> {
+fn check_reply(answer: RespValue) -> Result<RespValue, HttpError> {
     match answer {
-        Answer::Refusal(why) => Err(HttpRefusal::Refused(why)),
+        RespValue::Refusal(why) => Err(HttpError::Command(why)),
         answer => Ok(answer),
     }
 }
 
 /// The authentication command for an `Authorization` header.
-fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpRefusal> {
-    let wrong = || HttpRefusal::wrong("Authorization is neither Basic nor Bearer".to_owned());
-    let (scheme, said) =
+fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpError> {
+    let wrong = || HttpError::bad_request("Authorization is neither Basic nor Bearer".to_owned());
+    let (scheme, token) =
         header.to_str().ok().and_then(|it| it.split_once(' ')).ok_or_else(wrong)?;
-    let said = if scheme.eq_ignore_ascii_case("basic") {
-        decode_base64(said.trim().as_bytes()).map_err(HttpRefusal::wrong)?
+    let token = if scheme.eq_ignore_ascii_case("basic") {
+        decode_base64(token.trim().as_bytes()).map_err(HttpError::bad_request)?
     } else if scheme.eq_ignore_ascii_case("bearer") {
-        said.trim().as_bytes().to_vec()
+        token.trim().as_bytes().to_vec()
     } else {
         return Err(wrong());
     };
     let mut words = vec![b"AUTH".to_vec()];
-    match said.iter().position(|byte| *byte == b':') {
-        Some(colon) => words.extend([said[..colon].to_vec(), said[colon + 1..].to_vec()]),
-        None => words.push(said),
+    match token.iter().position(|byte| *byte == b':') {
+        Some(colon) => words.extend([token[..colon].to_vec(), token[colon + 1..].to_vec()]),
+        None => words.push(token),
     }
     // Without a user name, `AUTH` logs in as the default user.
     words.retain(|word| !word.is_empty());
@@ -321,19 +328,19 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
     }
 }
 
-impl From<io::Error> for HttpRefusal {
-    fn from(error: io::Error) -> HttpRefusal {
-        HttpRefusal::unavailable(format!(
+impl From<io::Error> for HttpError {
+    fn from(error: io::Error) -> HttpError {
+        HttpError::unavailable(format!(
             "the server is stopping, or has given up waiting for this client: {error}"
         ))
     }
 }
 
-impl From<Answer> for HttpRefusal {
-    fn from(answer: Answer) -> HttpRefusal {
+impl From<RespValue> for HttpError {
+    fn from(answer: RespValue) -> HttpError {
         match answer {
-            Answer::Refusal(why) => HttpRefusal::Refused(why),
-            other => HttpRefusal::Wrong(StatusCode::INTERNAL_SERVER_ERROR, format!("{other:?}")),
+            RespValue::Refusal(why) => HttpError::Command(why),
+            other => HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, format!("{other:?}")),
         }
     }
 }

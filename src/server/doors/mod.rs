@@ -25,34 +25,34 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
-use super::helpers::{LoopNews, LoopNotifier};
-use super::reopening::StatePlace;
+use super::helpers::{LoopEvent, LoopNotifier};
+use super::reopening::StateSlot;
 use super::state::{count, sockets_max};
 use crate::runtime::sockets::keep_alive;
 use crate::{Error, Result};
 use http::HttpClient;
 pub(crate) use http::check_origin;
-pub(super) use tls::Keys;
+pub(super) use tls::TlsConfig;
 pub use tls::TlsFiles;
 
 /// A client that is silent for this long has to reconnect.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a TLS handshake may take.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long replies are still sent when the server stops.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// File descriptors budgeted per client: its socket and the socket pair to the event loop, and as
 /// many again for other uses.
-const SOCKETS: usize = 6;
+const FDS_PER_CLIENT: usize = 6;
 
 /// The delay before retrying `accept` when there are no free file descriptors.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// How long a new client waits for a free connection slot before it is rejected.
-const PLACE_MAX: Duration = Duration::from_secs(1);
+const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Size classes for values and bodies, as (maximum size, divisor of the memory limit). Each class
 /// has its own share of the memory, so that large values that wait for slow clients leave room for
@@ -60,8 +60,8 @@ const PLACE_MAX: Duration = Duration::from_secs(1);
 const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
 
 /// The maximum number of clients on the HTTP and TLS listeners.
-pub(super) fn places_max() -> u64 {
-    (sockets_max() / SOCKETS as u64).max(1)
+pub(super) fn connections_max() -> u64 {
+    (sockets_max() / FDS_PER_CLIENT as u64).max(1)
 }
 
 /// The memory for one size class of values and bodies. One permit is one KiB.
@@ -74,66 +74,66 @@ struct MemoryShare {
 
 /// The state shared by all connections of the HTTP and TLS listeners.
 #[derive(Debug)]
-pub(super) struct DoorState {
-    pub(super) server: StatePlace,
+pub(super) struct ListenerState {
+    pub(super) server: StateSlot,
     notifier: LoopNotifier,
-    keys: Option<Arc<Keys>>,
-    is_ending: watch::Sender<bool>,
+    keys: Option<Arc<TlsConfig>>,
+    is_stopping: watch::Sender<bool>,
     /// Limits the number of connections.
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     /// Limits how many clients wait for a connection slot. Further clients wait in the listen
     /// backlog, where they take no file descriptors.
-    lobby: Arc<Semaphore>,
+    slot_waiters: Arc<Semaphore>,
     memory: [MemoryShare; 3],
     /// Counts the long-polling clients: each holds a reference.
     waiting: Arc<()>,
 }
 
-impl DoorState {
+impl ListenerState {
     /// Waits for a permit to hold `size` bytes in memory. Returns `None` if slow clients keep the
     /// memory for a minute.
-    async fn hold(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+    async fn acquire_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
         let share = self.memory.iter().find(|share| size <= share.size_max)?;
         let size = u32::try_from(size / 1024).unwrap_or(u32::MAX).clamp(1, share.all);
-        timeout(SILENCE_MAX, Arc::clone(&share.permits).acquire_many_owned(size)).await.ok()?.ok()
+        timeout(IDLE_TIMEOUT, Arc::clone(&share.permits).acquire_many_owned(size)).await.ok()?.ok()
     }
 
     /// Opens a connection to the event loop on behalf of the client at `address`.
-    fn introduce(&self, address: SocketAddr) -> io::Result<UnixStream> {
+    fn connect_to_loop(&self, address: SocketAddr) -> io::Result<UnixStream> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         theirs.set_nonblocking(true)?;
         let theirs = mio::net::UnixStream::from_std(theirs);
-        self.notifier.tell(LoopNews::Guest(theirs, address.to_string()));
+        self.notifier.send(LoopEvent::Accepted(theirs, address.to_string()));
         UnixStream::from_std(ours)
     }
 }
 
 /// The running HTTP and TLS listeners.
 #[derive(Debug)]
-pub(super) struct Doors {
-    state: Arc<DoorState>,
+pub(super) struct Listeners {
+    state: Arc<ListenerState>,
     runtime: Runtime,
 }
 
 /// The protocol that a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DoorProtocol {
+pub(super) enum ListenerProtocol {
     Redis,
     Http,
 }
 
-impl Doors {
+impl Listeners {
     /// Serves these listeners, with TLS if `keys` is given.
     ///
     /// # Errors
     /// If the operating system denies a resource.
     pub(super) fn open(
-        server: StatePlace,
+        server: StateSlot,
         notifier: LoopNotifier,
-        keys: Option<Arc<Keys>>,
-        listeners: Vec<(std::net::TcpListener, DoorProtocol)>,
-    ) -> Result<Doors> {
+        keys: Option<Arc<TlsConfig>>,
+        listeners: Vec<(std::net::TcpListener, ListenerProtocol)>,
+    ) -> Result<Listeners> {
         let failed = |error| Error::io("open", "the server's doors", error);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
@@ -141,20 +141,20 @@ impl Doors {
             .enable_all()
             .build()
             .map_err(failed)?;
-        let (is_ending, _) = watch::channel(false);
+        let (is_stopping, _) = watch::channel(false);
         let memory_max = server.with(|server| server.memory_max).unwrap_or_default();
         let share = |(size_max, part): (usize, usize)| {
             let all = u32::try_from(memory_max / 1024 / part).unwrap_or(u32::MAX).clamp(1, 1 << 28);
             MemoryShare { size_max, permits: Arc::new(Semaphore::new(all as usize)), all }
         };
-        let places = usize::try_from(places_max()).unwrap_or(usize::MAX);
-        let state = DoorState {
+        let slots = usize::try_from(connections_max()).unwrap_or(usize::MAX);
+        let state = ListenerState {
             server,
             notifier,
             keys,
-            is_ending,
-            places: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
-            lobby: Arc::new(Semaphore::new((places / 2).clamp(1, 64))),
+            is_stopping,
+            slots: Arc::new(Semaphore::new(slots.min(Semaphore::MAX_PERMITS))),
+            slot_waiters: Arc::new(Semaphore::new((slots / 2).clamp(1, 64))),
             memory: SHARES.map(share),
             waiting: Arc::default(),
         };
@@ -165,28 +165,28 @@ impl Doors {
             let listener = TcpListener::from_std(listener).map_err(failed)?;
             runtime.spawn(accept(Arc::clone(&state), listener, protocol));
         }
-        Ok(Doors { state, runtime })
+        Ok(Listeners { state, runtime })
     }
 
     /// Accepts no more clients, and sends pending replies.
     pub(super) fn close(self) {
-        self.state.is_ending.send_replace(true);
+        self.state.is_stopping.send_replace(true);
         let state = self.state;
         self.runtime.block_on(async {
-            // Each connection has a receiver of `is_ending` for as long as it lives.
-            let _ = timeout(FAREWELL, state.is_ending.closed()).await;
+            // Each connection has a receiver of `is_stopping` for as long as it lives.
+            let _ = timeout(SHUTDOWN_GRACE, state.is_stopping.closed()).await;
         });
         // Remaining tasks are dropped, and with them their references to the store.
-        self.runtime.shutdown_timeout(FAREWELL);
+        self.runtime.shutdown_timeout(SHUTDOWN_GRACE);
     }
 }
 
-async fn accept(state: Arc<DoorState>, listener: TcpListener, protocol: DoorProtocol) {
-    let mut end = state.is_ending.subscribe();
+async fn accept(state: Arc<ListenerState>, listener: TcpListener, protocol: ListenerProtocol) {
+    let mut end = state.is_stopping.subscribe();
     loop {
         let (waits, accepted) = tokio::select! {
             accepted = async {
-                let waits = Arc::clone(&state.lobby).acquire_owned().await;
+                let waits = Arc::clone(&state.slot_waiters).acquire_owned().await;
                 (waits, listener.accept().await)
             } => accepted,
             _ = end.changed() => return,
@@ -201,83 +201,85 @@ async fn accept(state: Arc<DoorState>, listener: TcpListener, protocol: DoorProt
         keep_alive(&socket, idle.unwrap_or_default());
         let state = Arc::clone(&state);
         tokio::spawn(async move {
-            let place = Arc::clone(&state.places).acquire_owned();
-            let place = timeout(PLACE_MAX, place).await.ok();
-            let waits = Some(waits).filter(|_| place.is_none());
-            welcome(&state, socket, (address, protocol), place.is_some()).await;
-            drop((place, waits));
+            let slot = Arc::clone(&state.slots).acquire_owned();
+            let slot = timeout(SLOT_TIMEOUT, slot).await.ok();
+            let waits = Some(waits).filter(|_| slot.is_none());
+            handle_connection(&state, socket, (address, protocol), slot.is_some()).await;
+            drop((slot, waits));
         });
     }
 }
 
-async fn welcome(
-    state: &Arc<DoorState>,
+async fn handle_connection(
+    state: &Arc<ListenerState>,
     socket: TcpStream,
-    who: (SocketAddr, DoorProtocol),
-    has_place: bool,
+    peer: (SocketAddr, ListenerProtocol),
+    has_slot: bool,
 ) {
-    let _here = state.is_ending.subscribe();
+    let _here = state.is_stopping.subscribe();
     match &state.keys {
-        None => talk(state, socket, who, has_place).await,
+        None => serve(state, socket, peer, has_slot).await,
         Some(keys) => {
             // A client that does not speak TLS sees its connection close.
-            if let Ok(Ok(socket)) = timeout(HANDSHAKE_MAX, keys.acceptor().accept(socket)).await {
-                talk(state, socket, who, has_place).await;
+            if let Ok(Ok(socket)) = timeout(HANDSHAKE_TIMEOUT, keys.acceptor().accept(socket)).await
+            {
+                serve(state, socket, peer, has_slot).await;
             }
         }
     }
 }
 
 /// Replies that there are too many clients, and closes the connection.
-async fn turn_away(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: DoorProtocol) {
+async fn reject(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: ListenerProtocol) {
     let text = match protocol {
-        DoorProtocol::Redis => "-ERR max number of clients reached\r\n",
-        DoorProtocol::Http => {
+        ListenerProtocol::Redis => "-ERR max number of clients reached\r\n",
+        ListenerProtocol::Http => {
             "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n"
         }
     };
-    let told = async {
+    let sent = async {
         socket.write_all(text.as_bytes()).await?;
         socket.shutdown().await?;
         // Closing a socket with unread input would discard the reply.
         copy(&mut socket, &mut tokio::io::sink()).await
     };
-    let _ = timeout(FAREWELL, told).await;
+    let _ = timeout(SHUTDOWN_GRACE, sent).await;
 }
 
-async fn talk(
-    state: &Arc<DoorState>,
+async fn serve(
+    state: &Arc<ListenerState>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (address, protocol): (SocketAddr, DoorProtocol),
-    has_place: bool,
+    (address, protocol): (SocketAddr, ListenerProtocol),
+    has_slot: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
     // Unread replies take memory. A client that does not read them is also treated as idle.
     let idle_s = state.server.with(|server| server.parameters.timeout_s()).filter(|it| *it > 0);
-    socket
-        .set_write_timeout(Some(idle_s.map_or(SILENCE_MAX, Duration::from_secs).min(SILENCE_MAX)));
+    socket.set_write_timeout(Some(
+        idle_s.map_or(IDLE_TIMEOUT, Duration::from_secs).min(IDLE_TIMEOUT),
+    ));
     let socket = Box::pin(socket);
-    if !has_place {
-        state.server.with(|server| count(&server.figures.rejected, 1));
-        return turn_away(socket, protocol).await;
+    if !has_slot {
+        state.server.with(|server| count(&server.stats.rejected, 1));
+        return reject(socket, protocol).await;
     }
-    if protocol == DoorProtocol::Redis {
-        if let Ok(guest) = state.introduce(address) {
-            pass_on(socket, guest).await;
+    if protocol == ListenerProtocol::Redis {
+        if let Ok(upstream) = state.connect_to_loop(address) {
+            proxy(socket, upstream).await;
         }
         return;
     }
     let client = HttpClient::new(state, address);
-    let service = service_fn(|request| client.answer(request));
+    let service = service_fn(|request| client.handle(request));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(SILENCE_MAX)
+        .header_read_timeout(IDLE_TIMEOUT)
         .half_close(true)
         // Otherwise hyper copies a value before writing it, and its memory permit is released too early.
         .writev(true)
         .serve_connection(TokioIo::new(socket), service);
     let mut connection = std::pin::pin!(connection);
-    let mut end = state.is_ending.subscribe();
+    let mut end = state.is_stopping.subscribe();
     tokio::select! {
         // An error ends only its connection.
         _ = connection.as_mut() => return,
@@ -287,16 +289,16 @@ async fn talk(
 }
 
 /// Copies bytes both ways until the event loop closes its end.
-async fn pass_on(socket: impl AsyncRead + AsyncWrite, guest: UnixStream) {
+async fn proxy(socket: impl AsyncRead + AsyncWrite, upstream: UnixStream) {
     let (mut from_client, mut to_client) = tokio::io::split(socket);
-    let (mut from_loop, mut to_loop) = guest.into_split();
-    let asks = async {
+    let (mut from_loop, mut to_loop) = upstream.into_split();
+    let requests = async {
         // A client that has finished sending may still get replies.
         let _ = copy(&mut from_client, &mut to_loop).await;
         let _ = to_loop.shutdown().await;
         std::future::pending::<()>().await;
     };
-    let answers = async {
+    let replies = async {
         let copied = copy(&mut from_loop, &mut to_client).await;
         // A shutdown would hit the same timeout again if the client does not read.
         if !copied.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
@@ -304,7 +306,7 @@ async fn pass_on(socket: impl AsyncRead + AsyncWrite, guest: UnixStream) {
         }
     };
     tokio::select! {
-        () = asks => {}
-        () = answers => {}
+        () = requests => {}
+        () = replies => {}
     }
 }

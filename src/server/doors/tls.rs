@@ -24,7 +24,7 @@ pub struct TlsFiles {
 }
 
 /// The TLS configuration loaded from [`TlsFiles`].
-pub(in crate::server) struct Keys {
+pub(in crate::server) struct TlsConfig {
     files: TlsFiles,
     config: ArcSwap<ServerConfig>,
     /// The TLS configuration between the servers of a cluster, and the file with the certificates
@@ -32,26 +32,26 @@ pub(in crate::server) struct Keys {
     peers: Option<(PeerTls, PathBuf)>,
 }
 
-impl std::fmt::Debug for Keys {
+impl std::fmt::Debug for TlsConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.files.fmt(f)
     }
 }
 
-impl Keys {
+impl TlsConfig {
     /// Reads the files.
     ///
     /// # Errors
     /// If the files cannot be read or are malformed.
-    pub(in crate::server) fn read(files: TlsFiles) -> Result<Keys> {
-        let config = ArcSwap::new(configured(&files)?);
-        Ok(Keys { files, config, peers: None })
+    pub(in crate::server) fn read(files: TlsFiles) -> Result<TlsConfig> {
+        let config = ArcSwap::new(server_config(&files)?);
+        Ok(TlsConfig { files, config, peers: None })
     }
 
     /// Makes reloads also renew the TLS configuration between the cluster's servers.
     #[must_use]
-    pub(in crate::server) fn with_peers(self, peers: Option<(PeerTls, PathBuf)>) -> Keys {
-        Keys { peers, ..self }
+    pub(in crate::server) fn with_peers(self, peers: Option<(PeerTls, PathBuf)>) -> TlsConfig {
+        TlsConfig { peers, ..self }
     }
 
     /// Reloads the certificate and key for new connections.
@@ -59,7 +59,7 @@ impl Keys {
     /// # Errors
     /// As [`TlsConfig::read`]. The previous configuration then stays in use.
     pub(in crate::server) fn reload(&self) -> Result<()> {
-        let config = configured(&self.files)?;
+        let config = server_config(&self.files)?;
         if let Some((peers, trusted)) = &self.peers {
             peers.renew(self.files.for_peers(trusted)?);
         }
@@ -80,14 +80,14 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-fn configured(files: &TlsFiles) -> Result<Arc<ServerConfig>> {
+fn server_config(files: &TlsFiles) -> Result<Arc<ServerConfig>> {
     let (chain, key) = files.read()?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(files.do_not_work())?
+        .map_err(files.unusable())?
         .with_no_client_auth()
         .with_single_cert(chain, key)
-        .map_err(files.do_not_work())?;
+        .map_err(files.unusable())?;
     Ok(Arc::new(config))
 }
 
@@ -110,7 +110,7 @@ impl TlsFiles {
         Ok((certificates(&self.certificate)?, key))
     }
 
-    fn do_not_work<E: std::fmt::Display>(&self) -> impl Fn(E) -> Error {
+    fn unusable<E: std::fmt::Display>(&self) -> impl Fn(E) -> Error {
         let (certificate, key) = (self.certificate.display(), self.key.display());
         let files = format!("{certificate} and {key}");
         move |error| Error::InvalidArgument(format!("{files} cannot be used: {error}"))
@@ -124,23 +124,23 @@ impl TlsFiles {
     pub fn for_peers(&self, trusted: &Path) -> Result<PeerKeys> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(trusted)? {
-            roots.add(certificate).map_err(self.do_not_work())?;
+            roots.add(certificate).map_err(self.unusable())?;
         }
         let roots = Arc::new(roots);
         let known = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
         let (chain, key) = self.read()?;
         let server = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(self.do_not_work())?
-            .with_client_cert_verifier(known.build().map_err(self.do_not_work())?)
+            .map_err(self.unusable())?
+            .with_client_cert_verifier(known.build().map_err(self.unusable())?)
             .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(self.do_not_work())?;
+            .map_err(self.unusable())?;
         let client = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
-            .map_err(self.do_not_work())?
+            .map_err(self.unusable())?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)
-            .map_err(self.do_not_work())?;
+            .map_err(self.unusable())?;
         Ok(PeerKeys {
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),

@@ -17,27 +17,27 @@ use crate::cluster::{
 };
 
 /// The error for clients that have read from a former leader.
-const LEADS_NO_MORE: &str = "TRYAGAIN another server leads now";
+const LEADER_CHANGED: &str = "TRYAGAIN another server leads now";
 
 /// How long a commit waits for more clients, in microseconds.
 const GATHER_US: u64 = 200;
 
 /// Replaces with an error the unconfirmed replies that were produced in another term.
-fn take_back_stale(group: &mut CommitGroup, term: u64) {
+fn fail_stale_replies(group: &mut CommitGroup, term: u64) {
     for (_, client, _) in group.iter_mut().filter(|(_, client, _)| client.term != term) {
-        client.take_back(LEADS_NO_MORE);
+        client.fail_unconfirmed(LEADER_CHANGED);
         client.term = term;
     }
 }
 
 impl EventLoop {
     /// Detects a change of term and reloads the databases, which another leader may have changed.
-    pub(super) fn look_who_leads(&mut self) {
+    pub(super) fn refresh_term(&mut self) {
         let Some(term) = self.state.node.get().map(Replica::term) else { return };
         if self.state.term.swap(term, Ordering::AcqRel) == term {
             return;
         }
-        match Databases::of(&self.state.db) {
+        match Databases::load(&self.state.db) {
             Ok(found) => {
                 let mut databases = self.state.databases.write();
                 *databases = databases.replaced_by(&found);
@@ -47,19 +47,19 @@ impl EventLoop {
     }
 
     /// Refuses requests that have waited too long for a leader.
-    pub(super) fn relieve_leaderless(&mut self, now_ms: u64) {
-        let patience_ms = LEADERLESS_MAX.as_millis() as u64;
+    pub(super) fn time_out_leaderless(&mut self, now_ms: u64) {
+        let timeout_ms = LEADERLESS_MAX.as_millis() as u64;
         for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
-            let waits = connection.pause == Pause::Leader;
+            let waits = connection.block_reason == BlockReason::Leader;
             let Some(client) = connection.client.as_mut().filter(|_| waits) else {
                 connection.leaderless_ms = None;
                 continue;
             };
-            if *connection.leaderless_ms.get_or_insert(now_ms) + patience_ms < now_ms {
+            if *connection.leaderless_ms.get_or_insert(now_ms) + timeout_ms < now_ms {
                 connection.leaderless_ms = None;
-                refuse_next(client, &self.state, NO_LEADER_ERROR);
-                self.settle(index, Pause::Turn);
+                reject_next(client, &self.state, NO_LEADER_ERROR);
+                self.flush_and_reschedule(index, BlockReason::Yield);
             }
         }
     }
@@ -67,17 +67,20 @@ impl EventLoop {
     /// Lets clients that wait for a leader try again.
     pub(super) fn wake_leaderless(&mut self) {
         for index in 0..self.connections.len() {
-            if self.connections[index].as_ref().is_some_and(|it| it.pause == Pause::Leader) {
-                self.list(index);
+            if self.connections[index]
+                .as_ref()
+                .is_some_and(|it| it.block_reason == BlockReason::Leader)
+            {
+                self.schedule(index);
             }
         }
     }
 
     /// Holds a client back if it has reads that await confirmation. Returns whether it did.
-    pub(super) fn holds_back(&mut self, index: usize, pause: Pause) -> bool {
+    pub(super) fn defer_unconfirmed(&mut self, index: usize, reason: BlockReason) -> bool {
         let Some(connection) = &mut self.connections[index] else { return false };
-        let unsure = connection.client.take_if(|client| !client.unsure.is_empty());
-        unsure.map(|client| self.reading.push((index, client, pause))).is_some()
+        let unconfirmed = connection.client.take_if(|client| !client.unconfirmed.is_empty());
+        unconfirmed.map(|client| self.reading.push((index, client, reason))).is_some()
     }
 
     /// Starts to confirm the reads of all clients that were held back.
@@ -86,7 +89,7 @@ impl EventLoop {
             return;
         }
         let Some(node) = self.state.node.get() else { return };
-        if self.state.relied_ms.load(Ordering::Acquire) > self.state.db.now_ms() {
+        if self.state.expiry_seen_ms.load(Ordering::Acquire) > self.state.db.now_ms() {
             // A read saw a value as expired. Commit the current time, so that the value expires on
             // every server.
             self.waiting.append(&mut self.reading);
@@ -94,10 +97,10 @@ impl EventLoop {
         }
         let (term, mut group) = (self.state.term.load(Ordering::Acquire), Vec::new());
         group.append(&mut self.reading);
-        take_back_stale(&mut group, term);
+        fail_stale_replies(&mut group, term);
         self.is_confirming = true;
-        let done = self.helpers.notifier();
-        node.commit(term, None, move |end| done.tell(LoopNews::Confirmed(group, end)));
+        let done = self.workers.notifier();
+        node.commit(term, None, move |end| done.send(LoopEvent::Confirmed(group, end)));
     }
 
     /// Sends these clients their confirmed replies, or an error if the confirmation failed.
@@ -108,26 +111,26 @@ impl EventLoop {
     ) {
         self.is_confirming = false;
         self.confirm_reads();
-        let why = end.err().map(|why| self.not_committed(NotCommitted::Cluster(why)));
-        for (index, mut client, pause) in group {
+        let why = end.err().map(|why| self.handle_commit_error(CommitError::Cluster(why)));
+        for (index, mut client, reason) in group {
             match &why {
                 None => client.confirm(),
-                Some(why) => client.take_back(why),
+                Some(why) => client.fail_unconfirmed(why),
             }
-            self.give_back(index, client, pause);
+            self.return_client(index, client, reason);
         }
     }
 
     /// Waits briefly for the clients that were just answered to send their next writes. In a
     /// cluster, a commit takes as long for one client as for all of them.
-    pub(super) fn gather(&mut self, events: &mut Events) -> Result<()> {
+    pub(super) fn wait_for_writers(&mut self, events: &mut Events) -> Result<()> {
         if self.state.node.get().is_none() || self.is_committing || self.waiting.is_empty() {
             return Ok(());
         }
         let until_us = self.state.runtime.monotonic_us() + GATHER_US;
         while self.waiting.len() < self.writers && self.state.runtime.monotonic_us() < until_us {
             std::thread::yield_now();
-            if self.look(events, 0)? {
+            if self.poll_events(events, 0)? {
                 self.serve();
             }
         }
@@ -140,10 +143,10 @@ impl EventLoop {
         &mut self,
         group: SharedGroup,
         mut work: impl FnMut(&mut Transaction) -> Result<GroupRun> + Send + 'static,
-        is_hurried: bool,
+        is_inline: bool,
     ) {
         let term = self.state.term.load(Ordering::Acquire);
-        take_back_stale(&mut group.lock(), term);
+        fail_stale_replies(&mut group.lock(), term);
         let state = Arc::clone(&self.state);
         let evaluate = move |tx: &mut Transaction| {
             // The transaction must not yield and restart, because a request may be evaluated only
@@ -156,18 +159,18 @@ impl EventLoop {
             }
             let run = work(tx)?;
             let mut batch = tx.take_batch();
-            let has_relied = state.relied_ms.load(Ordering::Acquire) > state.db.now_ms();
-            if batch.is_empty() && !has_relied {
+            let must_commit_time = state.expiry_seen_ms.load(Ordering::Acquire) > state.db.now_ms();
+            if batch.is_empty() && !must_commit_time {
                 return Ok((run, None));
             }
             batch.set_time(state.now_ms());
             batch.check().map_err(Error::InvalidArgument)?;
             Ok((run, Some(Proposal { after: Some(after), batch: Arc::new(batch) })))
         };
-        let (state, done) = (Arc::clone(&self.state), self.helpers.notifier());
-        let told = Arc::clone(&group);
+        let (state, done) = (Arc::clone(&self.state), self.workers.notifier());
+        let shared_group = Arc::clone(&group);
         let propose = move |evaluated: Result<(GroupRun, Option<Proposal>)>| {
-            let tell = move |end| done.tell(LoopNews::Committed(told, end));
+            let report = move |end| done.send(LoopEvent::Committed(shared_group, end));
             match (evaluated, state.node.get()) {
                 (Ok((run, proposal)), Some(node)) => {
                     let last = Arc::clone(&state.proposal);
@@ -175,15 +178,15 @@ impl EventLoop {
                         if let Ok(Some(index)) = end {
                             last.store(index, Ordering::Release);
                         }
-                        tell(end.map(|_| run).map_err(NotCommitted::Cluster));
+                        report(end.map(|_| run).map_err(CommitError::Cluster));
                     });
                 }
-                (Ok((run, _)), None) => tell(Ok(run)),
-                (Err(error), _) => tell(Err(error.into())),
+                (Ok((run, _)), None) => report(Ok(run)),
+                (Err(error), _) => report(Err(error.into())),
             }
         };
         self.is_committing = true;
-        if is_hurried {
+        if is_inline {
             return propose(self.state.db.transact_with(Durability::Buffered, evaluate));
         }
         if let Err(error) = self.state.db.submit(Durability::Buffered, evaluate, propose) {
@@ -194,14 +197,14 @@ impl EventLoop {
 
     /// Forwards a client to the leader. If the client has local state that cannot move, or was
     /// itself forwarded by another server, its connection is closed instead.
-    pub(super) fn refer(&mut self, index: usize) {
+    pub(super) fn forward_to_leader(&mut self, index: usize) {
         let referred = self.connections[index].as_ref().and_then(|connection| {
             let client = connection.client.as_ref()?;
-            let introduction = Introduction::of(&client.session, &self.state)?;
+            let forwarded = ForwardedSession::capture(&client.session, &self.state)?;
             Some(ForwardedClient {
                 socket: connection.socket.as_fd().try_clone_to_owned().ok()?,
-                introduction: serde_json::to_string(&introduction).ok()?,
-                output: connection.unread().to_vec(),
+                introduction: serde_json::to_string(&forwarded).ok()?,
+                output: connection.unsent().to_vec(),
                 input: client.input.unread().to_vec(),
             })
         });

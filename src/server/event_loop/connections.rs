@@ -11,28 +11,29 @@ impl EventLoop {
             keep_alive(&socket, self.state.parameters.keep_alive());
             let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
             // A client that cannot be served sees its connection close.
-            let _ = self.welcome(Box::new(socket), (address.to_string(), local), false, None);
+            let _ =
+                self.add_connection(Box::new(socket), (address.to_string(), local), false, None);
         }
         while let Some(Ok((socket, _))) = self.local_listener.as_ref().map(UnixListener::accept) {
-            let place = (self.state.dir.display().to_string(), String::new());
-            let _ = self.welcome(Box::new(socket), place, true, None);
+            let addresses = (self.state.dir.display().to_string(), String::new());
+            let _ = self.add_connection(Box::new(socket), addresses, true, None);
         }
     }
 
     /// Sets up a connection. With `is_owner`, the client has the rights of the user who runs the
     /// server.
-    pub(super) fn welcome(
+    pub(super) fn add_connection(
         &mut self,
         mut socket: Box<dyn Socket>,
         (address, local_address): (String, String),
-        is_own: bool,
-        introduction: Option<Introduction>,
+        is_owner: bool,
+        forwarded: Option<ForwardedSession>,
     ) -> io::Result<()> {
         let state = &self.state;
-        count(&state.figures.connections, 1);
+        count(&state.stats.connections, 1);
         let clients = state.clients.lock().len() as u64;
-        if !is_own && clients >= state.parameters.clients_max().min(sockets_max()) {
-            count(&state.figures.rejected, 1);
+        if !is_owner && clients >= state.parameters.clients_max().min(sockets_max()) {
+            count(&state.stats.rejected, 1);
             return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
         }
         let index = self.free.pop().unwrap_or(self.connections.len());
@@ -40,27 +41,27 @@ impl EventLoop {
         self.poll.registry().register(&mut *socket, Token(index), both)?;
         self.last_id += 1;
         let now_ms = state.ticks_ms();
-        let facts = ClientFacts {
+        let info = ClientInfo {
             id: self.last_id,
             address,
             local_address,
-            is_own,
+            is_owner,
             since_ms: now_ms,
             active_ms: now_ms,
             protocol: 2,
-            ..ClientFacts::default()
+            ..ClientInfo::default()
         };
-        let mut client = Box::new(Client::new(facts));
-        client.session.user = (is_own || !state.asks_who()).then(|| Arc::clone(&OWNER));
-        if let Some(introduction) = introduction {
-            introduction.apply(&mut client.session, state);
+        let mut client = Box::new(Client::new(info));
+        client.session.user = (is_owner || !state.requires_auth()).then(|| Arc::clone(&OWNER));
+        if let Some(forwarded) = forwarded {
+            forwarded.apply(&mut client.session, state);
         }
-        state.clients.lock().insert(self.last_id, Arc::clone(&client.session.facts));
+        state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
         if index == self.connections.len() {
             self.connections.push(None);
         }
         self.connections[index] = Some(Connection::new(socket, client));
-        self.list(index);
+        self.schedule(index);
         Ok(())
     }
 

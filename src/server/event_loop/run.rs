@@ -6,17 +6,17 @@ use std::sync::atomic::Ordering;
 
 use mio::Events;
 
-use super::super::reopening::open_again;
+use super::super::reopening::reopen;
 use super::*;
 
 /// How long the server goes on sending replies when it stops.
-const FAREWELL_MS: u64 = 5000;
+const SHUTDOWN_GRACE_MS: u64 = 5000;
 
 /// The part of the shutdown grace period in which scripts may still run.
 const SCRIPTS_MS: u64 = 1000;
 
 /// The poll timeout while the store needs to be reopened.
-const IMPATIENT_MS: u64 = 50;
+const REOPEN_POLL_MS: u64 = 50;
 
 impl EventLoop {
     /// Serves until the server is stopped, then answers the requests already accepted. Returns the
@@ -28,23 +28,23 @@ impl EventLoop {
         let ended = loop {
             let options = match self.serve_clients(&mut events) {
                 Ok(Some(options)) => options,
-                Ok(None) => break self.take_leave(&mut events),
+                Ok(None) => break self.drain(&mut events),
                 Err(error) => break Err(error),
             };
-            let place = self.state_place.clone();
-            let Some(mut place) = place.close(self.reopening.patience_ms()) else {
+            let slot = self.state_slot.clone();
+            let Some(mut slot) = slot.lock_exclusive(self.reopening.lock_timeout_ms()) else {
                 self.reopening.postpone("a long command is running", &self.state);
                 continue;
             };
-            match open_again(self.state, &options) {
+            match reopen(self.state, &options) {
                 Ok(state) => self.state = state,
                 Err(error) => {
-                    drop(place);
-                    self.helpers.end();
+                    drop(slot);
+                    self.workers.shutdown();
                     return (None, Err(error));
                 }
             }
-            *place = Arc::downgrade(&self.state);
+            *slot = Arc::downgrade(&self.state);
             self.reopening.done();
         };
         if self.state.is_compacting.load(Ordering::Acquire) {
@@ -52,48 +52,51 @@ impl EventLoop {
             self.state.db.stop_compactions();
         }
         self.state.scripts.close();
-        self.helpers.end();
+        self.workers.shutdown();
         (Some(self.state), ended)
     }
 
     /// Serves clients. Returns the store's options when it is time to reopen the store, or `None`
     /// when the server stops.
     fn serve_clients(&mut self, events: &mut Events) -> Result<Option<Options>> {
-        while !self.state.is_ending.load(Ordering::Acquire) && self.failure.is_none() {
+        while !self.state.is_stopping.load(Ordering::Acquire) && self.failure.is_none() {
             if !self.is_committing
                 && let Some(options) = self.reopening.due(&self.state)
             {
                 return Ok(Some(options));
             }
-            self.pass(events, if self.reopening.is_needed() { IMPATIENT_MS } else { TICK_MS })?;
+            self.run_once(
+                events,
+                if self.reopening.is_needed() { REOPEN_POLL_MS } else { TICK_MS },
+            )?;
         }
         Ok(None)
     }
 
     /// Stops accepting connections, and sends the remaining replies.
-    fn take_leave(&mut self, events: &mut Events) -> Result<()> {
+    fn drain(&mut self, events: &mut Events) -> Result<()> {
         self.state.service_manager.stopping();
         self.state.node.get().into_iter().for_each(Replica::hand_over);
         (self.listener, self.local_listener) = (None, None);
         let began_ms = self.state.ticks_ms();
-        (0..self.connections.len()).for_each(|connection| self.list(connection));
+        (0..self.connections.len()).for_each(|connection| self.schedule(connection));
         let is_busy = |this: &EventLoop| {
             let has_output = this.connections.iter().flatten().any(Connection::has_output);
-            let is_told = this.is_committing || this.is_confirming;
+            let awaits_commit = this.is_committing || this.is_confirming;
             has_output
-                || this.away > 0
-                || is_told
-                || !this.next.is_empty()
-                || !this.crowded.is_empty()
+                || this.clients_on_workers > 0
+                || awaits_commit
+                || !this.scheduled.is_empty()
+                || !this.memory_waiters.is_empty()
         };
-        while is_busy(self) && self.state.ticks_ms() < began_ms + FAREWELL_MS {
-            self.pass(events, 50)?;
+        while is_busy(self) && self.state.ticks_ms() < began_ms + SHUTDOWN_GRACE_MS {
+            self.run_once(events, 50)?;
             self.is_closing = true;
             if self.state.ticks_ms() > began_ms + SCRIPTS_MS {
                 self.state.scripts.close();
             }
         }
-        self.state.gives_up.store(true, Ordering::Release);
+        self.state.is_drained.store(true, Ordering::Release);
         self.state.log.tick();
         self.failure.take().map_or(Ok(()), Err)
     }
@@ -104,7 +107,7 @@ impl EventLoop {
     }
 
     /// Schedules a reopen of the store, or stops the server if the store cannot be reopened.
-    pub(super) fn give_up_store(&mut self, why: Error) {
+    pub(super) fn reopen_or_stop(&mut self, why: Error) {
         match self.reopening.options {
             Some(_) => self.reopening.request(&why, &self.state),
             None => self.failure = Some(why),

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Errand, EventLoop, Pause, Replica, TICK_MS, count};
+use super::{BlockReason, BlockingTask, EventLoop, Replica, TICK_MS, count};
 
 /// The maximum unsent output of a `MONITOR` client.
 const MONITORED_SIZE_MAX: usize = 32 << 20;
@@ -17,63 +17,65 @@ const SILENCE_MS_MAX: u64 = 3000;
 impl EventLoop {
     /// Disconnects the largest clients while all clients together exceed the memory limit. A single
     /// client may use as much as its own limits allow.
-    pub(super) fn relieve_memory(&mut self) {
+    pub(super) fn evict_clients(&mut self) {
         let memory_max = self.state.memory_max;
         while self.clients_memory > memory_max {
             let sizes = self.connections.iter().enumerate().filter_map(|(index, connection)| {
                 let connection = connection.as_ref()?;
-                let may_go = !connection.client.as_ref()?.session.stays;
+                let may_go = !connection.client.as_ref()?.session.no_evict;
                 Some((connection.memory_size, index)).filter(|_| may_go)
             });
             let Some((size, index)) = sizes.max() else { break };
             if self.clients_memory - size < memory_max / 2 {
                 break;
             }
-            count(&self.state.figures.evicted, 1);
+            count(&self.state.stats.evicted, 1);
             self.close(index);
         }
     }
 
     /// Grants free memory to the waiting clients in order, and makes the store free as much as they
     /// claim.
-    pub(super) fn share_memory(&mut self) {
-        for index in std::mem::take(&mut self.crowded) {
-            let waits = self.connections[index].as_mut().filter(|it| it.pause == Pause::Crowded);
+    pub(super) fn grant_memory(&mut self) {
+        for index in std::mem::take(&mut self.memory_waiters) {
+            let waits = self.connections[index]
+                .as_mut()
+                .filter(|it| it.block_reason == BlockReason::Memory);
             let Some(client) = waits.and_then(|it| it.client.as_mut()) else { continue };
             match client.claim_memory(&self.state.large_values) {
-                true => self.list(index),
-                false => self.crowded.push(index),
+                true => self.schedule(index),
+                false => self.memory_waiters.push(index),
             }
         }
-        if self.state.large_values.taken() > self.left_memory {
-            self.leave_memory();
+        if self.state.large_values.taken() > self.reserved_memory {
+            self.reserve_memory();
         }
     }
 
-    fn leave_memory(&mut self) {
-        self.left_memory = self.clients_memory + self.state.large_values.taken();
-        self.state.db.leave_memory(self.left_memory as u64);
+    fn reserve_memory(&mut self) {
+        self.reserved_memory = self.clients_memory + self.state.large_values.taken();
+        self.state.db.leave_memory(self.reserved_memory as u64);
     }
 
     /// Does the work that commands have deferred because it is slow or affects other clients.
-    pub(super) fn look_after_others(&mut self) {
+    pub(super) fn run_deferred_work(&mut self) {
         if self.state.wants_save.swap(false, Ordering::AcqRel) {
-            self.helpers.send(Errand::Save);
+            self.workers.submit(BlockingTask::Save);
         }
-        if !self.is_committing && self.state.wants_space.swap(false, Ordering::AcqRel) {
-            self.helpers.send(Errand::Flush);
+        if !self.is_committing && self.state.wants_flush.swap(false, Ordering::AcqRel) {
+            self.workers.submit(BlockingTask::Flush);
         }
-        if self.state.has_killed.swap(false, Ordering::AcqRel) {
+        if self.state.has_killed_clients.swap(false, Ordering::AcqRel) {
             for index in 0..self.connections.len() {
                 let Some(connection) = &mut self.connections[index] else { continue };
                 let Some(client) = &mut connection.client else {
                     // The client is on another thread or in a commit group. Check again when it
                     // returns.
-                    self.state.has_killed.store(true, Ordering::Release);
+                    self.state.has_killed_clients.store(true, Ordering::Release);
                     continue;
                 };
-                if client.session.facts.lock().is_killed {
-                    client.session.is_leaving = true;
+                if client.session.info.lock().is_killed {
+                    client.session.close_after_reply = true;
                     connection.write();
                     self.close(index);
                 }
@@ -81,11 +83,11 @@ impl EventLoop {
         }
         if self.state.monitors.load(Ordering::Acquire) > 0 {
             let lines = std::mem::take(&mut *self.state.monitored.lock());
-            self.tell_monitors(&lines);
+            self.feed_monitors(&lines);
         }
     }
 
-    fn tell_monitors(&mut self, lines: &[u8]) {
+    fn feed_monitors(&mut self, lines: &[u8]) {
         for index in (0..self.connections.len()).filter(|_| !lines.is_empty()) {
             let Some(connection) = &mut self.connections[index] else { continue };
             let Some(client) = connection.client.as_mut().filter(|it| it.session.is_monitor) else {
@@ -95,7 +97,7 @@ impl EventLoop {
             connection.write();
             let reads_too_slowly =
                 connection.client.as_ref().is_some_and(|it| it.output.len() > MONITORED_SIZE_MAX);
-            if connection.is_gone || reads_too_slowly {
+            if connection.is_closed || reads_too_slowly {
                 self.close(index);
             }
         }
@@ -104,13 +106,13 @@ impl EventLoop {
     /// Runs once a second.
     pub(super) fn tick(&mut self, now_ms: u64) {
         self.state.service_manager.alive();
-        let commands = self.state.figures.commands.load(Ordering::Relaxed);
-        let before = std::mem::replace(&mut self.counted, commands);
-        self.state.pace.store(commands.saturating_sub(before), Ordering::Relaxed);
+        let commands = self.state.stats.commands.load(Ordering::Relaxed);
+        let before = std::mem::replace(&mut self.commands_at_tick, commands);
+        self.state.ops_per_sec.store(commands.saturating_sub(before), Ordering::Relaxed);
         self.state.log.tick();
         self.accept();
-        self.relieve_leaderless(now_ms);
-        self.state.look_at_disk();
+        self.time_out_leaderless(now_ms);
+        self.state.check_disk_space();
         let wrote_ms = self.state.wrote_ms.load(Ordering::Acquire);
         // Small writes may succeed while larger ones are refused.
         if self.refused_ms.take_if(|refused_ms| *refused_ms + TICK_MS < wrote_ms).is_some() {
@@ -127,33 +129,35 @@ impl EventLoop {
         }
         if self.is_dirty && is_full {
             // Deletes free disk space only after they are flushed to an SSTable.
-            self.state.wants_space.store(true, Ordering::Release);
+            self.state.wants_flush.store(true, Ordering::Release);
         }
-        self.leave_memory();
+        self.reserve_memory();
         let is_lazy = self.state.parameters.get("appendfsync") == "no";
         if self.is_dirty && !is_lazy {
             self.is_dirty = false;
-            self.helpers.send(Errand::Sync);
+            self.workers.submit(BlockingTask::Sync);
         }
         let timeout_ms = self.state.parameters.timeout_s() * 1000;
         for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
             let has_output = connection.has_output();
             let Some(client) = &mut connection.client else { continue };
-            client.is_active |= connection.pause == Pause::Crowded;
-            client.tell_facts(now_ms);
-            let active_ms = client.session.facts.lock().active_ms;
-            let is_quiet = client.session.is_monitor || client.session.is_watching;
+            client.is_active |= connection.block_reason == BlockReason::Memory;
+            client.update_info(now_ms);
+            let active_ms = client.session.info.lock().active_ms;
+            let is_quiet = client.session.is_monitor || client.session.is_observer;
             let is_idle = timeout_ms > 0 && active_ms + timeout_ms < now_ms && !is_quiet;
             let since_ms = has_output.then(|| connection.stalled_ms.unwrap_or(now_ms));
             connection.stalled_ms = since_ms;
-            let is_in_the_way =
-                client.input.claim.held() > 0 && !self.crowded.is_empty() && !client.session.stays;
-            let is_silent = connection.pause == Pause::Input && active_ms + SILENCE_MS_MAX < now_ms;
+            let blocks_others = client.input.claim.held() > 0
+                && !self.memory_waiters.is_empty()
+                && !client.session.no_evict;
+            let is_silent = connection.block_reason == BlockReason::Input
+                && active_ms + SILENCE_MS_MAX < now_ms;
             let is_stalled = since_ms.is_some_and(|since_ms| since_ms + STALL_MS_MAX < now_ms)
-                || is_in_the_way && is_silent;
+                || blocks_others && is_silent;
             if is_idle || is_stalled {
-                count(&self.state.figures.stalled, u64::from(is_stalled));
+                count(&self.state.stats.stalled, u64::from(is_stalled));
                 self.close(index);
             }
         }

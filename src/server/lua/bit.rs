@@ -1,6 +1,6 @@
 //! The `bit` library: bitwise operations on signed 32-bit integers.
 
-use super::{LuaLibrary, NativeCall, Raised};
+use super::{LuaLibrary, NativeCall, NativeError};
 
 type BitFunction = (&'static str, fn(i32, i32) -> i32);
 
@@ -36,6 +36,6 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
 
 /// Converts an argument to 32 bits, with rounding. The addition moves its integer part into the low
 /// bits of the mantissa.
-fn bits(call: &NativeCall<'_>, number: usize) -> Result<i32, Raised> {
+fn bits(call: &NativeCall<'_>, number: usize) -> Result<i32, NativeError> {
     Ok((call.number(number)? + (3u64 << 51) as f64).to_bits() as i32)
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::budget::{LuaBuffer, VALUE_STEPS};
 use super::native::{number_of, type_name};
-use super::{LuaLibrary, NativeCall, Raised};
+use super::{LuaLibrary, NativeCall, NativeError};
 
 /// The hard limit on nesting, whatever the settings. Each level holds two Lua values, and Rust code
 /// can hold only a few thousand at a time.
@@ -60,11 +60,11 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
     let shared = Arc::new(Mutex::new(SETTINGS.map(|(.., default)| default)));
     for (name, ..) in &SETTINGS[2..] {
         let shared = shared.clone();
-        library.add(name, move |call| choose(call, name, &mut shared.lock()))?;
+        library.add(name, move |call| configure(call, name, &mut shared.lock()))?;
     }
     let of_one = move |call: &NativeCall<'_>| match call.arguments.len() {
         1 => Ok(*shared.lock()),
-        _ => Err(Raised::Argument(1, "expected 1 argument".into())),
+        _ => Err(NativeError::Argument(1, "expected 1 argument".into())),
     };
     let (settings, own) = (of_one.clone(), originals.clone());
     library.add("encode", move |call| {
@@ -81,10 +81,14 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
     })
 }
 
-fn choose(call: &NativeCall<'_>, name: &str, all: &mut JsonSettings) -> Result<MultiValue, Raised> {
+fn configure(
+    call: &NativeCall<'_>,
+    name: &str,
+    all: &mut JsonSettings,
+) -> Result<MultiValue, NativeError> {
     let own: Vec<_> = SETTINGS.iter().zip(all).filter(|((it, ..), _)| *it == name).collect();
     if call.arguments.len() > own.len() {
-        return Err(Raised::Argument(own.len() + 1, "found too many arguments".into()));
+        return Err(NativeError::Argument(own.len() + 1, "found too many arguments".into()));
     }
     let mut results = MultiValue::new();
     for (number, ((_, choice, _), setting)) in (1..).zip(own) {
@@ -93,13 +97,15 @@ fn choose(call: &NativeCall<'_>, name: &str, all: &mut JsonSettings) -> Result<M
             (JsonChoice::Between(least, most), _) => {
                 let value = usize::try_from(call.number(number)? as i64).ok();
                 let expected = format!("expected integer between {least} and {most}");
-                value.filter(|it| least <= it && it <= most).ok_or(Raised::Argument(1, expected))?
+                value
+                    .filter(|it| least <= it && it <= most)
+                    .ok_or(NativeError::Argument(1, expected))?
             }
             (JsonChoice::Words(_), Value::Boolean(is_on)) => usize::from(*is_on),
             (JsonChoice::Words(count), _) => {
                 let word = call.string(number)?.to_string_lossy();
                 let index = ["off", "on", "null"][..*count].iter().position(|it| *it == word);
-                index.ok_or(Raised::Argument(number, format!("invalid option '{word}'")))?
+                index.ok_or(NativeError::Argument(number, format!("invalid option '{word}'")))?
             }
         };
         results.push_back(match (choice, *setting) {
@@ -127,7 +133,7 @@ struct JsonEncoder<'a> {
 }
 
 impl JsonEncoder<'_> {
-    fn run(mut self) -> Result<Value, Raised> {
+    fn run(mut self) -> Result<Value, NativeError> {
         let (mut open, mut next) = (Vec::new(), Some(self.call.get(1).clone()));
         loop {
             self.call.budget.spend(VALUE_STEPS)?;
@@ -145,7 +151,7 @@ impl JsonEncoder<'_> {
         }
     }
 
-    fn begin(&mut self, table: &Table, depth: usize) -> Result<JsonProgress, Raised> {
+    fn begin(&mut self, table: &Table, depth: usize) -> Result<JsonProgress, NativeError> {
         let [sparse_as_object, ratio, safe, depth_max, ..] = self.settings;
         if depth > depth_max.min(DEPTH_MAX) {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
@@ -163,7 +169,11 @@ impl JsonEncoder<'_> {
 
     /// Writes the separator and key before the table's next value, and returns that value. At the
     /// end of the table, writes the closing bracket instead.
-    fn advance(&mut self, table: &Table, at: &mut JsonProgress) -> Result<Option<Value>, Raised> {
+    fn advance(
+        &mut self,
+        table: &Table,
+        at: &mut JsonProgress,
+    ) -> Result<Option<Value>, NativeError> {
         match at {
             JsonProgress::Array(done, count) if done == count => self.json.push("]")?,
             JsonProgress::Array(done, _) => {
@@ -177,7 +187,9 @@ impl JsonEncoder<'_> {
                     Value::Nil => return Ok(self.json.push("}").map(|()| None)?),
                     Value::String(_) => "",
                     Value::Integer(_) | Value::Number(_) => "\"",
-                    _ => return Err(refused(&key, "table key must be a number or string")),
+                    _ => {
+                        return Err(cannot_serialise(&key, "table key must be a number or string"));
+                    }
                 };
                 self.json.push(if last.is_nil() { "" } else { "," })?;
                 self.json.push(quote)?;
@@ -191,13 +203,13 @@ impl JsonEncoder<'_> {
         Ok(None)
     }
 
-    fn scalar(&mut self, value: &Value) -> Result<(), Raised> {
+    fn scalar(&mut self, value: &Value) -> Result<(), NativeError> {
         let [.., precision, invalid, _, _] = self.settings;
         Ok(match (value, number_of(value)) {
             (Value::String(text), _) => return self.string(&text.as_bytes()),
             (Value::Boolean(truth), _) => self.json.push(truth.to_string()),
             (_, Some(number)) if !number.is_finite() && invalid == 0 => {
-                return Err(refused(value, "must not be NaN or Inf"));
+                return Err(cannot_serialise(value, "must not be NaN or Inf"));
             }
             (_, Some(number)) if !number.is_finite() && invalid == 2 => self.json.push("null"),
             (_, Some(number)) if number.is_nan() => self.json.push("nan"),
@@ -210,11 +222,11 @@ impl JsonEncoder<'_> {
                 self.json.push(text)
             }
             _ if value.is_nil() || value.is_null() => self.json.push("null"),
-            _ => return Err(refused(value, "type not supported")),
+            _ => return Err(cannot_serialise(value, "type not supported")),
         }?)
     }
 
-    fn string(&mut self, mut text: &[u8]) -> Result<(), Raised> {
+    fn string(&mut self, mut text: &[u8]) -> Result<(), NativeError> {
         self.json.push("\"")?;
         while let Some(at) =
             text.iter().position(|it| it.is_ascii_control() || b"\"\\/".contains(it))
@@ -243,6 +255,6 @@ const ESCAPES: [(u8, u8); 8] = [
     (b'r', 13),
 ];
 
-fn refused(value: &Value, why: &str) -> Raised {
+fn cannot_serialise(value: &Value, why: &str) -> NativeError {
     format!("Cannot serialise {}: {why}", type_name(value)).into()
 }

@@ -5,7 +5,7 @@ use rmp::{Marker, encode};
 
 use super::budget::{LuaBuffer, VALUE_STEPS};
 use super::native::number_of;
-use super::{LuaLibrary, NativeCall, RESULTS_MAX, Raised};
+use super::{LuaLibrary, NativeCall, NativeError, RESULTS_MAX};
 
 /// A table nested this deeply is packed as `nil`, because it may be cyclic.
 const PACKED_DEPTH_MAX: usize = 16;
@@ -21,7 +21,7 @@ pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
     library.table.set("_VERSION", "lua-cmsgpack 0.4.0")?;
     library.add("pack", |call| {
         if call.arguments.is_empty() {
-            return Err(Raised::Argument(0, "MessagePack pack needs input.".into()));
+            return Err(NativeError::Argument(0, "MessagePack pack needs input.".into()));
         }
         let mut packed = call.buffer();
         call.arguments.iter().try_for_each(|value| pack(call, value, 0, &mut packed))?;
@@ -37,7 +37,7 @@ fn pack(
     value: &Value,
     depth: usize,
     packed: &mut LuaBuffer<'_>,
-) -> Result<(), Raised> {
+) -> Result<(), NativeError> {
     call.budget.spend(VALUE_STEPS)?;
     // Writing to a `Vec` cannot fail.
     let mut head = Vec::new();
@@ -77,7 +77,7 @@ fn pack(
 
 /// Returns the offset of the next value (-1 at the end), followed by up to `limit` values from
 /// `offset`. If `limit` and `offset` are both 0, returns all values and no offset.
-fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, Raised> {
+fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, NativeError> {
     let (packed, mut values) = (call.string(1)?.as_bytes(), MultiValue::new());
     let (size, is_all) = (packed.len(), limit == 0 && offset == 0);
     if offset < 0 || limit < 0 {
@@ -98,7 +98,7 @@ fn unpack(call: &NativeCall<'_>, limit: i64, offset: i64) -> Result<MultiValue, 
     Ok(values)
 }
 
-fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<Value, Raised> {
+fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<Value, NativeError> {
     use Marker::*;
     call.budget.spend(VALUE_STEPS)?;
     let mut take = |size: u64| rest.split_off(..size as usize).ok_or("Missing bytes in input.");
@@ -127,7 +127,7 @@ fn unpack_one(call: &NativeCall<'_>, rest: &mut &[u8], depth: usize) -> Result<V
                 if key.is_nil() || key.as_number().is_some_and(f64::is_nan) {
                     let text =
                         format!("table index is {}", if key.is_nil() { "nil" } else { "NaN" });
-                    return Err(Raised::Value(call.text(text.as_bytes())?));
+                    return Err(NativeError::Value(call.text(text.as_bytes())?));
                 }
                 table.raw_set(key, value)?;
             }

@@ -9,7 +9,7 @@ use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Table, Value};
 
 use super::budget::VALUE_STEPS;
 use super::native::guard;
-use super::{NativeCall, RESULTS_MAX, Raised, ScriptBudget};
+use super::{NativeCall, NativeError, RESULTS_MAX, ScriptBudget};
 
 /// The maximum number of `nil` holes that one call may move. A table with few elements can have a
 /// length of a billion, and each `nil` moved can make Lua rehash it.
@@ -68,14 +68,14 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
 
 /// Checks a call of `table.insert` or `table.remove` that will shift the elements from `position`
 /// on. Returns the arguments to pass on.
-fn before_moving(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, Raised> {
+fn before_moving(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, NativeError> {
     let table = call.table(1)?;
     let (first, last, mut holes) = (i64::from(position), table.raw_len() as i64, 0);
     call.budget.spend((last - first).max(0) as usize * VALUE_STEPS)?;
     for index in (first..=last).take_while(|_| last - first > HOLES_MOVED_MAX) {
         holes += i64::from(table.raw_get::<Value>(index)?.is_nil());
         if holes > HOLES_MOVED_MAX {
-            return Err(Raised::Argument(1, "too many holes to move".into()));
+            return Err(NativeError::Argument(1, "too many holes to move".into()));
         }
     }
     let mut arguments = call.arguments.clone();

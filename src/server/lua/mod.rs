@@ -24,7 +24,7 @@ use std::sync::Arc;
 use mlua::{IntoLuaMulti, Lua, Table, Value};
 
 pub(crate) use budget::{Exhausted, ScriptBudget};
-pub(crate) use native::{NativeCall, Raised, native};
+pub(crate) use native::{NativeCall, NativeError, native};
 
 /// The maximum number of values that a function returns. Rust code can hold fewer than 8,000 Lua
 /// values at a time.
@@ -57,14 +57,14 @@ impl LuaLibrary<'_> {
     fn add<R: IntoLuaMulti>(
         &self,
         name: &str,
-        body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
+        body: impl Fn(&NativeCall<'_>) -> Result<R, NativeError> + Send + 'static,
     ) -> mlua::Result<()> {
         self.table.set(name, native(self.lua, self.budget, body)?)
     }
 }
 
 /// Returns the number of keys in a table, and the highest key if all keys are positive integers.
-fn shape_of(call: &NativeCall<'_>, table: &Table) -> Result<(u64, Option<u64>), Raised> {
+fn shape_of(call: &NativeCall<'_>, table: &Table) -> Result<(u64, Option<u64>), NativeError> {
     // Traversing an emptied table takes as long as traversing a full one, so check the clock.
     call.budget.check()?;
     let (mut count, mut last) = (0, Some(0));

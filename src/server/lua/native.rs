@@ -18,7 +18,7 @@ const GUARDED_SIZE_MAX: usize = 32 << 20;
 
 /// An error of a native function.
 #[derive(Debug)]
-pub(crate) enum Raised {
+pub(crate) enum NativeError {
     /// A message, which is raised with the caller's position in the script as a prefix.
     Text(String),
     /// A message about the argument with this number, counted from 1.
@@ -28,29 +28,29 @@ pub(crate) enum Raised {
     Exhausted(Exhausted),
 }
 
-impl From<Exhausted> for Raised {
-    fn from(why: Exhausted) -> Raised {
-        Raised::Exhausted(why)
+impl From<Exhausted> for NativeError {
+    fn from(why: Exhausted) -> NativeError {
+        NativeError::Exhausted(why)
     }
 }
 
-impl From<&str> for Raised {
-    fn from(text: &str) -> Raised {
-        Raised::Text(text.to_owned())
+impl From<&str> for NativeError {
+    fn from(text: &str) -> NativeError {
+        NativeError::Text(text.to_owned())
     }
 }
 
-impl From<String> for Raised {
-    fn from(text: String) -> Raised {
-        Raised::Text(text)
+impl From<String> for NativeError {
+    fn from(text: String) -> NativeError {
+        NativeError::Text(text)
     }
 }
 
-impl From<mlua::Error> for Raised {
-    fn from(error: mlua::Error) -> Raised {
+impl From<mlua::Error> for NativeError {
+    fn from(error: mlua::Error) -> NativeError {
         match error {
             mlua::Error::MemoryError(_) => Exhausted::Memory.into(),
-            other => Raised::Text(other.to_string()),
+            other => NativeError::Text(other.to_string()),
         }
     }
 }
@@ -69,13 +69,13 @@ impl NativeCall<'_> {
     }
 
     /// Returns a string argument. A number is converted to a string.
-    pub(crate) fn string(&self, number: usize) -> Result<LuaString, Raised> {
+    pub(crate) fn string(&self, number: usize) -> Result<LuaString, NativeError> {
         let string = self.lua.coerce_string(self.get(number).clone())?;
         string.ok_or_else(|| self.expected(number, "string"))
     }
 
     /// Returns a number argument. A numeric string is converted to a number.
-    pub(crate) fn number(&self, number: usize) -> Result<f64, Raised> {
+    pub(crate) fn number(&self, number: usize) -> Result<f64, NativeError> {
         if let Value::String(text) = self.get(number) {
             self.budget.spend(text.as_bytes().len())?;
         }
@@ -84,16 +84,16 @@ impl NativeCall<'_> {
     }
 
     /// Returns a number argument truncated to an integer, or `default` for `nil`.
-    pub(crate) fn integer_or(&self, number: usize, default: i64) -> Result<i64, Raised> {
+    pub(crate) fn integer_or(&self, number: usize, default: i64) -> Result<i64, NativeError> {
         if self.get(number).is_nil() { Ok(default) } else { Ok(self.number(number)? as i64) }
     }
 
-    pub(crate) fn table(&self, number: usize) -> Result<&Table, Raised> {
+    pub(crate) fn table(&self, number: usize) -> Result<&Table, NativeError> {
         self.get(number).as_table().ok_or_else(|| self.expected(number, "table"))
     }
 
     /// Creates a Lua string with these bytes.
-    pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, Raised> {
+    pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, NativeError> {
         self.budget.spend(VALUE_STEPS + bytes.len())?;
         Ok(Value::String(self.lua.create_string(bytes)?))
     }
@@ -102,9 +102,9 @@ impl NativeCall<'_> {
         self.budget.buffer(self.lua)
     }
 
-    pub(crate) fn expected(&self, number: usize, wanted: &str) -> Raised {
+    pub(crate) fn expected(&self, number: usize, wanted: &str) -> NativeError {
         let found = self.arguments.get(number - 1).map_or("no value", type_name);
-        Raised::Argument(number, format!("{wanted} expected, got {found}"))
+        NativeError::Argument(number, format!("{wanted} expected, got {found}"))
     }
 }
 
@@ -124,13 +124,13 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
 }
 
 /// The body of a native function.
-type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send>;
+type NativeBody = Box<dyn Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send>;
 
 /// Wraps a Rust closure as a function for scripts.
 pub(crate) fn native<R: IntoLuaMulti>(
     lua: &Lua,
     budget: &Arc<ScriptBudget>,
-    body: impl Fn(&NativeCall<'_>) -> Result<R, Raised> + Send + 'static,
+    body: impl Fn(&NativeCall<'_>) -> Result<R, NativeError> + Send + 'static,
 ) -> mlua::Result<Function> {
     let body = move |call: &NativeCall<'_>| Ok(body(call)?.into_lua_multi(call.lua)?);
     raising(lua, &reporting(lua, budget, Box::new(body))?, Value::Nil)
@@ -152,7 +152,7 @@ pub(super) fn guard(
     (lua, budget): (&Lua, &Arc<ScriptBudget>),
     (library, name): (&Table, &str),
     count: usize,
-    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, Raised> + Send + 'static,
+    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send + 'static,
 ) -> mlua::Result<()> {
     let original: Function = library.get(name)?;
     let info = original.info();
@@ -175,12 +175,12 @@ pub(super) fn reporting(
     lua.create_function(move |lua, arguments| {
         let (kind, error) = match body(&NativeCall { lua, budget: &budget, arguments }) {
             Ok(results) => return Ok((Value::Boolean(true), results)),
-            Err(Raised::Value(value)) => (Value::Boolean(false), value),
-            Err(Raised::Exhausted(why)) => {
+            Err(NativeError::Value(value)) => (Value::Boolean(false), value),
+            Err(NativeError::Exhausted(why)) => {
                 (Value::Boolean(false), lua.pack(budget.exhaust(why).to_string())?)
             }
-            Err(Raised::Text(text)) => (Value::Nil, lua.pack(text)?),
-            Err(Raised::Argument(number, text)) => (lua.pack(number)?, lua.pack(text)?),
+            Err(NativeError::Text(text)) => (Value::Nil, lua.pack(text)?),
+            Err(NativeError::Argument(number, text)) => (lua.pack(number)?, lua.pack(text)?),
         };
         Ok((kind, MultiValue::from_vec(vec![error])))
     })

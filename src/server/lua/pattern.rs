@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{Raised, ScriptBudget};
+use super::{NativeError, ScriptBudget};
 
 const CAPTURES_MAX: usize = 32;
 
@@ -58,22 +58,22 @@ impl<'a> PatternMatcher<'a> {
         pattern: &'a [u8],
         may_anchor: bool,
         budget: &'a ScriptBudget,
-    ) -> Result<PatternMatcher<'a>, Raised> {
+    ) -> Result<PatternMatcher<'a>, NativeError> {
         budget.spend(pattern.len())?;
         let is_anchored = may_anchor && pattern.starts_with(b"^");
-        let pattern = &before_zero(pattern)[usize::from(is_anchored)..];
+        let pattern = &before_nul(pattern)[usize::from(is_anchored)..];
         let (at, captures, choices) = Default::default();
         Ok(PatternMatcher { subject, pattern, budget, is_anchored, at, captures, choices })
     }
 
     /// The first match that begins at `from` or later.
-    pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>, Raised> {
+    pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>, NativeError> {
         let last = if self.is_anchored { from } else { usize::MAX };
         'starts: for start in from..=last.min(self.subject.len()) {
             self.at = MatchPoint { subject: start, ..MatchPoint::default() };
             self.choices.clear();
             while self.at.pattern < self.pattern.len() {
-                if !self.advance()? && !self.go_back()? {
+                if !self.advance()? && !self.backtrack()? {
                     continue 'starts;
                 }
             }
@@ -89,7 +89,11 @@ impl<'a> PatternMatcher<'a> {
 
     /// Returns a capture of the last match, whose range is `whole`. If the pattern has no captures,
     /// index 0 is the whole match.
-    pub(super) fn capture(&self, index: usize, whole: &Range<usize>) -> Result<Captured, Raised> {
+    pub(super) fn capture(
+        &self,
+        index: usize,
+        whole: &Range<usize>,
+    ) -> Result<Captured, NativeError> {
         match self.captures[..self.at.capture_count].get(index) {
             Some(_) if self.at.open >> index & 1 == 1 => Err("unfinished capture".into()),
             Some(captured) => Ok(captured.clone()),
@@ -99,7 +103,7 @@ impl<'a> PatternMatcher<'a> {
     }
 
     /// Matches the next item of the pattern, if it can.
-    fn advance(&mut self) -> Result<bool, Raised> {
+    fn advance(&mut self) -> Result<bool, NativeError> {
         self.budget.spend(4)?;
         let (here, rest) = (self.at.subject, &self.subject[self.at.subject..]);
         let (item_size, size) = match self.pattern[self.at.pattern..] {
@@ -143,7 +147,7 @@ impl<'a> PatternMatcher<'a> {
     }
 
     /// Matches a character class with its optional quantifier.
-    fn repeat(&mut self) -> Result<bool, Raised> {
+    fn repeat(&mut self) -> Result<bool, NativeError> {
         let (begin, start) = (self.at.pattern, self.at.subject);
         let class = self.class_at(begin)?;
         let sign = self.pattern.get(begin + class.len());
@@ -173,7 +177,7 @@ impl<'a> PatternMatcher<'a> {
 
     /// Backtracks to the latest repetition that can match differently. Returns `false` if there is
     /// none.
-    fn go_back(&mut self) -> Result<bool, Raised> {
+    fn backtrack(&mut self) -> Result<bool, NativeError> {
         while let Some((mut at, repetition)) = self.choices.pop() {
             match &repetition {
                 Repetition::Shorter(least) if at.subject > *least => at.subject -= 1,
@@ -192,7 +196,7 @@ impl<'a> PatternMatcher<'a> {
     }
 
     /// Begins a capture, which matches no bytes.
-    fn begin(&mut self, captured: Captured) -> Result<Option<usize>, Raised> {
+    fn begin(&mut self, captured: Captured) -> Result<Option<usize>, NativeError> {
         let index = self.at.capture_count;
         if index == CAPTURES_MAX {
             return Err("too many captures".into());
@@ -205,7 +209,7 @@ impl<'a> PatternMatcher<'a> {
     }
 
     /// `%b`: returns the length of the prefix of `text` from `open` to the matching `close`.
-    fn balanced(&self, text: &[u8], open: u8, close: u8) -> Result<Option<usize>, Raised> {
+    fn balanced(&self, text: &[u8], open: u8, close: u8) -> Result<Option<usize>, NativeError> {
         let Some(inner) = text.strip_prefix(&[open]) else { return Ok(None) };
         let mut depth = 1;
         let end = inner.iter().position(|byte| {
@@ -218,7 +222,7 @@ impl<'a> PatternMatcher<'a> {
 
     /// Returns the character class that starts at offset `begin` of the pattern: `x`, `%x` or
     /// `[…]`.
-    fn class_at(&self, begin: usize) -> Result<&'a [u8], Raised> {
+    fn class_at(&self, begin: usize) -> Result<&'a [u8], NativeError> {
         let rest = &self.pattern[begin..];
         let mut end = match rest {
             [b'%'] => return Err("malformed pattern (ends with '%')".into()),
@@ -239,14 +243,14 @@ impl<'a> PatternMatcher<'a> {
     }
 
     /// Whether the subject has a byte of this class at this offset.
-    fn has(&self, class: &[u8], offset: usize) -> Result<bool, Raised> {
+    fn has(&self, class: &[u8], offset: usize) -> Result<bool, NativeError> {
         self.budget.spend(class.len())?;
         Ok(self.subject.get(offset).is_some_and(|byte| is_in(class, *byte)))
     }
 }
 
 /// Returns the bytes before the first NUL, as in a C string.
-pub(super) fn before_zero(bytes: &[u8]) -> &[u8] {
+pub(super) fn before_nul(bytes: &[u8]) -> &[u8] {
     &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())]
 }
 

@@ -3,8 +3,8 @@
 
 use mlua::{MultiValue, Value};
 
-use super::pattern::before_zero;
-use super::{LuaLibrary, NativeCall, RESULTS_MAX, Raised};
+use super::pattern::before_nul;
+use super::{LuaLibrary, NativeCall, NativeError, RESULTS_MAX};
 
 const INTEGER_SIZE_MAX: usize = 32;
 
@@ -17,7 +17,7 @@ pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
         while let Some((letter, size, padding)) = format.next(call, total)? {
             if let (b's', _) | (b'c', 0) = (letter, size) {
                 let name = if letter == b's' { "s" } else { "c0" };
-                return Err(Raised::Argument(1, format!("option '{name}' has no fixed size")));
+                return Err(NativeError::Argument(1, format!("option '{name}' has no fixed size")));
             }
             total += padding + size;
         }
@@ -34,7 +34,7 @@ struct RecordFormat<'a> {
 
 impl RecordFormat<'_> {
     fn new(format: &[u8]) -> RecordFormat<'_> {
-        RecordFormat { rest: before_zero(format), is_big_endian: false, alignment: 1 }
+        RecordFormat { rest: before_nul(format), is_big_endian: false, alignment: 1 }
     }
 
     /// Parses the next option. Returns its letter, its size, and the padding that it needs at
@@ -43,7 +43,7 @@ impl RecordFormat<'_> {
         &mut self,
         call: &NativeCall<'_>,
         offset: usize,
-    ) -> Result<Option<(u8, usize, usize)>, Raised> {
+    ) -> Result<Option<(u8, usize, usize)>, NativeError> {
         call.budget.spend(4)?;
         let Some(&letter) = self.rest.split_off_first() else { return Ok(None) };
         let size = match letter {
@@ -68,13 +68,16 @@ impl RecordFormat<'_> {
                 }
                 0
             }
-            _ => Err(Raised::Argument(1, format!("invalid format option '{}'", letter as char)))?,
+            _ => Err(NativeError::Argument(
+                1,
+                format!("invalid format option '{}'", letter as char),
+            ))?,
         };
         let unit = if letter == b'c' { 1 } else { size.clamp(1, self.alignment) };
         Ok(Some((letter, size, (unit - (offset & (unit - 1))) & (unit - 1))))
     }
 
-    fn number_or(&mut self, default: usize) -> Result<usize, Raised> {
+    fn number_or(&mut self, default: usize) -> Result<usize, NativeError> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let digits = String::from_utf8_lossy(self.rest.split_off(..count).unwrap_or_default());
         let number = if count == 0 { Ok(default as i32) } else { digits.parse() };
@@ -89,7 +92,7 @@ impl RecordFormat<'_> {
     }
 }
 
-fn pack(call: &NativeCall<'_>) -> Result<Value, Raised> {
+fn pack(call: &NativeCall<'_>) -> Result<Value, NativeError> {
     let (format, mut record, mut argument) = (call.string(1)?.as_bytes(), call.buffer(), 2);
     let mut format = RecordFormat::new(&format);
     while let Some((letter, size, padding)) = format.next(call, record.len())? {
@@ -100,12 +103,14 @@ fn pack(call: &NativeCall<'_>) -> Result<Value, Raised> {
         }
         if argument > call.arguments.len() {
             let wanted = if b"cs".contains(&letter) { "string" } else { "number" };
-            return Err(Raised::Argument(argument, format!("{wanted} expected, got nil")));
+            return Err(NativeError::Argument(argument, format!("{wanted} expected, got nil")));
         }
         if let b'c' | b's' = letter {
             let text = call.string(argument)?.as_bytes();
             let part = if size == 0 { Some(&text[..]) } else { text.get(..size) };
-            record.push(part.ok_or(Raised::Argument(argument + 1, "string too short".into()))?)?;
+            record.push(
+                part.ok_or(NativeError::Argument(argument + 1, "string too short".into()))?,
+            )?;
             record.push(&bytes[..usize::from(letter == b's')])?;
         } else {
             let bits = match (letter, call.number(argument)?) {
@@ -123,12 +128,13 @@ fn pack(call: &NativeCall<'_>) -> Result<Value, Raised> {
     call.text(&record)
 }
 
-fn unpack(call: &NativeCall<'_>) -> Result<MultiValue, Raised> {
+fn unpack(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
     let (format, record) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
     let (mut format, mut results) = (RecordFormat::new(&format), MultiValue::new());
     let offset = (call.integer_or(3, 1)? as usize).checked_sub(1);
-    let mut offset = offset.ok_or(Raised::Argument(3, "offset must be 1 or greater".into()))?;
-    let too_short = || Raised::Argument(2, "data string too short".into());
+    let mut offset =
+        offset.ok_or(NativeError::Argument(3, "offset must be 1 or greater".into()))?;
+    let too_short = || NativeError::Argument(2, "data string too short".into());
     while let Some((letter, mut size, padding)) = format.next(call, offset)? {
         offset = offset.saturating_add(padding);
         let rest = record.get(offset..).filter(|rest| rest.len() >= size).ok_or_else(too_short)?;

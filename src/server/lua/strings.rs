@@ -6,8 +6,8 @@ use mlua::{Function, LuaString, MultiValue, Value};
 
 use super::budget::LuaBuffer;
 use super::native::{raising, reporting, type_name};
-use super::pattern::{Captured, PatternMatcher, before_zero};
-use super::{LuaLibrary, NativeCall, Raised};
+use super::pattern::{Captured, PatternMatcher, before_nul};
+use super::{LuaLibrary, NativeCall, NativeError};
 
 pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
     string.add("find", |call| find(call, true))?;
@@ -27,14 +27,14 @@ pub(super) fn install(string: &LuaLibrary<'_>) -> mlua::Result<()> {
 }
 
 /// Implements `find` if `returns_position` is set, and `match` otherwise.
-fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
+fn find(call: &NativeCall<'_>, returns_position: bool) -> Result<MultiValue, NativeError> {
     let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
     let (from, size) = (call.integer_or(3, 1)?, subject.len() as i64);
     let from = if from < 0 { from + size } else { from - 1 }.clamp(0, size) as usize;
     let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
     let is_plain = !matches!(call.get(4), Value::Nil | Value::Boolean(false))
-        || !before_zero(&pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte));
-    let found = if says_where && is_plain {
+        || !before_nul(&pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte));
+    let found = if returns_position && is_plain {
         let offset = memchr::memmem::find(&subject[from..], &pattern);
         call.budget.spend(offset.unwrap_or(subject.len() - from))?;
         offset.map(|offset| from + offset..from + offset + pattern.len())
@@ -42,8 +42,8 @@ fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
         matcher.find(from)?
     };
     let Some(found) = found else { return Ok(vec![Value::Nil].into()) };
-    let mut results = captures(call, &subject, &matcher, &found, usize::from(!says_where))?;
-    if says_where {
+    let mut results = captures(call, &subject, &matcher, &found, usize::from(!returns_position))?;
+    if returns_position {
         results.push_front(Value::Integer(found.end as i64));
         results.push_front(Value::Integer(found.start as i64 + 1));
     }
@@ -52,7 +52,7 @@ fn find(call: &NativeCall<'_>, says_where: bool) -> Result<MultiValue, Raised> {
 
 /// The iterator that `gmatch` returns. Its state is a list of the subject, the pattern and the next
 /// offset.
-fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, Raised> {
+fn next_match(call: &NativeCall<'_>) -> Result<MultiValue, NativeError> {
     let state = call.table(1)?;
     let part = |index| state.raw_get::<LuaString>(index).map(|part| part.as_bytes());
     let (subject, pattern) = (part(1)?, part(2)?);
@@ -68,12 +68,12 @@ fn substitute(
     call: &NativeCall<'_>,
     pcall: &Function,
     index: &Function,
-) -> Result<(Value, i64), Raised> {
+) -> Result<(Value, i64), NativeError> {
     let (subject, pattern) = (call.string(1)?.as_bytes(), call.string(2)?.as_bytes());
     let count_max = call.integer_or(4, i64::MAX)?;
     let (template, replacement) = (call.string(3).ok(), call.get(3));
     if template.is_none() && !replacement.is_function() && !replacement.is_table() {
-        return Err(Raised::Argument(3, "string/function/table expected".into()));
+        return Err(NativeError::Argument(3, "string/function/table expected".into()));
     }
     let mut matcher = PatternMatcher::new(&subject, &pattern, true, call.budget)?;
     let (mut result, mut count, mut copied, mut from) = (call.buffer(), 0, 0, 0);
@@ -94,7 +94,7 @@ fn substitute(
             pcall.call((replacement, captures(call, &subject, &matcher, &found, 1)?))
         }?;
         match value {
-            error if !is_done => return Err(Raised::Value(error)),
+            error if !is_done => return Err(NativeError::Value(error)),
             Value::Nil | Value::Boolean(false) => result.push(&subject[found])?,
             value => {
                 let name = type_name(&value);
@@ -115,7 +115,7 @@ fn expand(
     matcher: &PatternMatcher<'_>,
     found: &Range<usize>,
     result: &mut LuaBuffer<'_>,
-) -> Result<(), Raised> {
+) -> Result<(), NativeError> {
     while let Some(sign) = memchr::memchr(b'%', template) {
         result.push(&template[..sign])?;
         match template.get(sign + 1).copied().unwrap_or(0) {
@@ -138,12 +138,16 @@ fn captures(
     matcher: &PatternMatcher<'_>,
     found: &Range<usize>,
     least: usize,
-) -> Result<MultiValue, Raised> {
+) -> Result<MultiValue, NativeError> {
     let indexes = 0..matcher.capture_count().max(least);
     indexes.map(|index| value_of(call, subject, matcher.capture(index, found)?)).collect()
 }
 
-fn value_of(call: &NativeCall<'_>, subject: &[u8], captured: Captured) -> Result<Value, Raised> {
+fn value_of(
+    call: &NativeCall<'_>,
+    subject: &[u8],
+    captured: Captured,
+) -> Result<Value, NativeError> {
     match captured {
         Captured::Text(range) => call.text(&subject[range]),
         Captured::Position(offset) => Ok(Value::Integer(offset as i64 + 1)),

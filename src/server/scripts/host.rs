@@ -15,11 +15,11 @@ use super::interpreter::{Interpreter, MEMORY_MAX};
 use super::replies::{ReplyWriter, read_reply};
 use super::{LuaScript, name_of};
 use crate::server::commands::{
-    self, ADMIN, Call, Command, HERE, NO_SCRIPT, READ, REDIS_VERSION, SLOW, WRITE,
+    self, ADMIN, Command, CommandContext, LOCAL, NO_SCRIPT, READ, REDIS_VERSION, SLOW, WRITE,
 };
-use crate::server::dataset::{Refusal, TOO_MUCH};
+use crate::server::dataset::{RequestError, TRANSACTION_TOO_LARGE};
 use crate::server::dispatch::{DISK_FULL, check_allowed};
-use crate::server::lua::{Exhausted, NativeCall, Raised, ScriptBudget, native};
+use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
 use crate::server::protocol::Arguments;
 use crate::server::reply::Reply;
 
@@ -29,7 +29,7 @@ const LINE_SIZE_MAX: usize = 1000;
 
 /// The request context of a running script.
 struct ScriptHost<'h, 'a, 'd> {
-    call: &'h mut Call<'a, 'd>,
+    call: &'h mut CommandContext<'a, 'd>,
     interpreter: &'h Interpreter,
     may_write: bool,
     /// Whether the script gets its replies in RESP3.
@@ -40,7 +40,7 @@ struct ScriptHost<'h, 'a, 'd> {
     /// The reply to the script's last command.
     output: Vec<u8>,
     /// The error that makes the script roll back.
-    refusal: Option<Refusal>,
+    error: Option<RequestError>,
 }
 
 thread_local! {
@@ -63,7 +63,7 @@ fn lend<T>(host: &mut ScriptHost<'_, '_, '_>, work: impl FnOnce() -> T) -> T {
 }
 
 /// Runs a function of the library with the host.
-fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, Raised> {
+fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, NativeError> {
     let host = HOST.take().ok_or("no script is running")?;
     // SAFETY: the pointer is set only while `lend` holds the host's borrow, and no other code can
     // get it while it is taken. `work` must accept any lifetimes, so it can neither keep a
@@ -73,23 +73,23 @@ fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, Raised>
     done
 }
 
-type HostFunction = fn(&mut ScriptHost<'_, '_, '_>, &NativeCall<'_>) -> Result<Value, Raised>;
+type HostFunction = fn(&mut ScriptHost<'_, '_, '_>, &NativeCall<'_>) -> Result<Value, NativeError>;
 
 /// Runs a compiled script and writes its reply. A script error becomes an error reply, and the
 /// script's earlier writes are kept.
 pub(super) fn run(
-    call: &mut Call<'_, '_>,
+    call: &mut CommandContext<'_, '_>,
     interpreter: &Interpreter,
     script: &LuaScript,
     key_count: usize,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let (lua, args) = (&interpreter.lua, call.args);
     let size = args.from(3).map(|argument| argument.len() + 1).sum();
     let strings = |from, count| {
         lua.create_sequence_from(args.from(from).take(count).map(mlua::LuaString::wrap))
     };
     let both = || mlua::Result::Ok((strings(3, key_count)?, strings(3 + key_count, usize::MAX)?));
-    let (keys, others) = interpreter.checked(interpreter.making(size, both))?;
+    let (keys, others) = interpreter.checked(interpreter.with_relaxed_limit(size, both))?;
     let database = call.session.database;
     call.data.frozen_ms = Some(call.data.now_ms());
     let mut host = ScriptHost {
@@ -100,12 +100,12 @@ pub(super) fn run(
         is_resp3: false,
         logged: 0,
         output: Vec::with_capacity(256),
-        refusal: None,
+        error: None,
     };
     let result = lend(&mut host, || interpreter.run(script, keys, others));
-    let ScriptHost { refusal, is_resp3: has_booleans, .. } = host;
+    let ScriptHost { error, is_resp3: has_booleans, .. } = host;
     (call.session.database, call.data.frozen_ms) = (database, None);
-    let result = refusal.map_or_else(|| interpreter.checked(result), Err)?;
+    let result = error.map_or_else(|| interpreter.checked(result), Err)?;
     let begin = call.reply.size();
     let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
     interpreter.checked(writer.write(&result, 0))?;
@@ -113,7 +113,7 @@ pub(super) fn run(
         // Errors are counted by their first word. A script can choose that word freely, so only
         // known codes are kept.
         let code = ["NOPERM", "WRONGTYPE"].into_iter().find(|it| why.starts_with(it.as_bytes()));
-        call.data.count_refusal(code.unwrap_or("ERR").into());
+        call.data.count_error(code.unwrap_or("ERR").into());
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Tab
     let functions: [(&str, HostFunction); _] = [
         ("call", |host, call| host.command(call)),
         ("pcall", |host, call| match host.command(call) {
-            Err(Raised::Value(error)) => Ok(error),
+            Err(NativeError::Value(error)) => Ok(error),
             other => other,
         }),
         ("acl_check_cmd", |host, call| host.is_allowed(call)),
@@ -151,8 +151,8 @@ pub(super) fn library(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Tab
 }
 
 /// Raises an error as Redis does: a table with the message in `err`.
-fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, Raised> {
-    Err(Raised::Value(Value::Table(call.lua.create_table_from([("err", text)])?)))
+fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, NativeError> {
+    Err(NativeError::Value(Value::Table(call.lua.create_table_from([("err", text)])?)))
 }
 
 impl ScriptHost<'_, '_, '_> {
@@ -160,15 +160,15 @@ impl ScriptHost<'_, '_, '_> {
     fn request(
         &mut self,
         call: &NativeCall<'_>,
-        work: impl FnOnce(&mut Self, Arguments<'_>) -> Result<Value, Raised>,
-    ) -> Result<Value, Raised> {
+        work: impl FnOnce(&mut Self, Arguments<'_>) -> Result<Value, NativeError>,
+    ) -> Result<Value, NativeError> {
         if call.arguments.is_empty() {
             return failure(
                 call,
                 "ERR Please specify at least one argument for this redis lib call",
             );
         }
-        let (mut bytes, mut places) = (call.buffer(), Vec::with_capacity(call.arguments.len()));
+        let (mut bytes, mut spans) = (call.buffer(), Vec::with_capacity(call.arguments.len()));
         for argument in &call.arguments {
             let begin = bytes.len();
             match argument {
@@ -181,12 +181,12 @@ impl ScriptHost<'_, '_, '_> {
                     return failure(call, why);
                 }
             }
-            places.push((begin, bytes.len()));
+            spans.push((begin, bytes.len()));
         }
-        work(self, Arguments::new(&bytes, &places))
+        work(self, Arguments::new(&bytes, &spans))
     }
 
-    fn command(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+    fn command(&mut self, call: &NativeCall<'_>) -> Result<Value, NativeError> {
         call.budget.check()?;
         self.request(call, |this, args| {
             let command = match commands::find(args, &mut None) {
@@ -204,54 +204,62 @@ impl ScriptHost<'_, '_, '_> {
             };
             match this.attempt(command, args) {
                 Ok(()) if this.call.data.written_size > this.written_max => {
-                    this.end(call, Refusal::Error(TOO_MUCH.into()))
+                    this.abort(call, RequestError::Error(TRANSACTION_TOO_LARGE.into()))
                 }
                 Ok(()) => {
                     let read = || read_reply(call.lua, &mut &this.output[..]);
-                    Ok(this.interpreter.making(this.output.len(), read)?)
+                    Ok(this.interpreter.with_relaxed_limit(this.output.len(), read)?)
                 }
                 // Scripts do not expect a full disk or a store failure half-way, so those errors
                 // abort the script instead.
-                Err(Refusal::Error(why)) if why != TOO_MUCH && why != DISK_FULL => {
+                Err(RequestError::Error(why))
+                    if why != TRANSACTION_TOO_LARGE && why != DISK_FULL =>
+                {
                     failure(call, &why)
                 }
-                Err(refusal) => this.end(call, refusal),
+                Err(error) => this.abort(call, error),
             }
         })
     }
 
-    fn attempt(&mut self, command: &'static Command, args: Arguments<'_>) -> Result<(), Refusal> {
-        let Call { data, session, .. } = self.call;
-        if command.is(NO_SCRIPT | HERE) {
-            return Err(Refusal::plain("This Redis command is not allowed from script".to_owned()));
+    fn attempt(
+        &mut self,
+        command: &'static Command,
+        args: Arguments<'_>,
+    ) -> Result<(), RequestError> {
+        let CommandContext { data, session, .. } = self.call;
+        if command.is(NO_SCRIPT | LOCAL) {
+            return Err(RequestError::plain(
+                "This Redis command is not allowed from script".to_owned(),
+            ));
         }
         if command.is(WRITE) && !self.may_write {
             let why = "Write commands are not allowed from read-only scripts.";
-            return Err(Refusal::plain(why.to_owned()));
+            return Err(RequestError::plain(why.to_owned()));
         }
         check_allowed(command, args, session, data.server)
-            .map_err(|why| Refusal::Error(why.into()))?;
-        if command.is(SLOW) && data.holds_others_up() {
-            return Err(Refusal::Large);
+            .map_err(|why| RequestError::Error(why.into()))?;
+        if command.is(SLOW) && data.blocks_other_clients() {
+            return Err(RequestError::TooExpensive);
         }
         if !command.is(ADMIN) && data.server.monitors.load(Ordering::Acquire) > 0 {
             data.monitor(args, session.database, "lua");
         }
         self.output.clear();
         let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
-        let done = Call { args, data, session, reply, command }.attempt_among_others();
+        let done = CommandContext { args, data, session, reply, command }.attempt_nested();
         // From here on, the values that the command read are charged to the interpreter's memory.
         data.large_size = large_size;
         done
     }
 
     /// Aborts the script, even if it catches the error.
-    fn end(&mut self, call: &NativeCall<'_>, refusal: Refusal) -> Result<Value, Raised> {
-        self.refusal = Some(refusal);
+    fn abort(&mut self, call: &NativeCall<'_>, error: RequestError) -> Result<Value, NativeError> {
+        self.error = Some(error);
         Err(call.budget.exhaust(Exhausted::Refused).into())
     }
 
-    fn is_allowed(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+    fn is_allowed(&mut self, call: &NativeCall<'_>) -> Result<Value, NativeError> {
         self.request(call, |this, args| {
             let Ok(command) = commands::look_up(&args[0], args) else {
                 return failure(call, "ERR Invalid command passed to redis.acl_check_cmd()");
@@ -261,7 +269,7 @@ impl ScriptHost<'_, '_, '_> {
         })
     }
 
-    fn choose_protocol(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+    fn choose_protocol(&mut self, call: &NativeCall<'_>) -> Result<Value, NativeError> {
         self.is_resp3 = match (call.arguments.len(), call.integer_or(1, 0)) {
             (1, Ok(version @ 2..=3)) => version == 3,
             (1, _) => return failure(call, "ERR RESP version must be 2 or 3."),
@@ -270,7 +278,7 @@ impl ScriptHost<'_, '_, '_> {
         Ok(Value::Nil)
     }
 
-    fn log(&mut self, call: &NativeCall<'_>) -> Result<Value, Raised> {
+    fn log(&mut self, call: &NativeCall<'_>) -> Result<Value, NativeError> {
         let level = match (call.arguments.len(), call.number(1).map(|level| level as i64)) {
             (..2, _) => return failure(call, "ERR redis.log() requires two arguments or more."),
             (_, Err(_)) => {
@@ -293,7 +301,7 @@ impl ScriptHost<'_, '_, '_> {
 }
 
 /// Builds the table that represents an error reply or a status reply.
-fn special_reply(call: &NativeCall<'_>, field: &str) -> Result<Value, Raised> {
+fn special_reply(call: &NativeCall<'_>, field: &str) -> Result<Value, NativeError> {
     let (field, text) = match (call.arguments.len(), call.get(1)) {
         (1, Value::String(text)) if field == "ok" => (field, text.as_bytes().to_vec()),
         (1, Value::String(text)) => {
@@ -307,7 +315,7 @@ fn special_reply(call: &NativeCall<'_>, field: &str) -> Result<Value, Raised> {
     Ok(Value::Table(call.lua.create_table_from([(field, mlua::BString::from(text))])?))
 }
 
-fn sha1(call: &NativeCall<'_>) -> Result<Value, Raised> {
+fn sha1(call: &NativeCall<'_>) -> Result<Value, NativeError> {
     if call.arguments.len() != 1 {
         return failure(call, "ERR wrong number of arguments");
     }
@@ -318,7 +326,7 @@ fn sha1(call: &NativeCall<'_>) -> Result<Value, Raised> {
 
 /// `redis.set_repl`, which has no effect: every write is durable and replicated to all servers of a
 /// cluster.
-fn choose_replication(call: &NativeCall<'_>) -> Result<Value, Raised> {
+fn choose_replication(call: &NativeCall<'_>) -> Result<Value, NativeError> {
     match (call.arguments.len(), call.integer_or(1, 0).unwrap_or(0)) {
         (1, 0..=3) => Ok(Value::Nil),
         (1, _) => failure(

@@ -9,8 +9,8 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
-use crate::server::dataset::{Refusal, refuse};
-use crate::server::lua::{self, Exhausted, NativeCall, Raised, ScriptBudget, native};
+use crate::server::dataset::{RequestError, refuse};
+use crate::server::lua::{self, Exhausted, NativeCall, NativeError, ScriptBudget, native};
 
 /// The memory limit of an interpreter, in bytes. It also limits how much a script may write or
 /// return.
@@ -46,9 +46,9 @@ impl Interpreter {
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
         let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
         lua::install(&lua, &budget)?;
-        install_chance(&lua, &budget, seed)?;
+        install_random(&lua, &budget, seed)?;
         lua.globals().raw_set("redis", host::library(&lua, &budget)?)?;
-        let helpers = (native(&lua, &budget, is_over)?, native(&lua, &budget, place)?);
+        let helpers = (native(&lua, &budget, must_stop)?, native(&lua, &budget, script_position)?);
         let sandbox = lua.load(include_str!("sandbox.lua")).set_name(SANDBOX);
         let (compile, run, digits) = sandbox.call(helpers)?;
         let checked = Arc::clone(&budget);
@@ -71,7 +71,7 @@ impl Interpreter {
     /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the
     /// limit, the limit is lifted meanwhile. With a limit, `mlua` makes a protected call for each
     /// value, which costs a sixth of a short script's time.
-    pub(super) fn making<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
+    pub(super) fn with_relaxed_limit<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
         let is_far = size <= 4096 && self.lua.used_memory() < IDLE_MEMORY_MAX;
         let limit = is_far.then(|| self.lua.set_memory_limit(0).ok()).flatten();
         let made = make();
@@ -87,7 +87,7 @@ impl Interpreter {
     }
 
     /// Compiles a script, unless that was done before.
-    pub(super) fn compile(&mut self, script: &LuaScript) -> Result<(), Refusal> {
+    pub(super) fn compile(&mut self, script: &LuaScript) -> Result<(), RequestError> {
         if self.compiled.contains_key(&script.name) {
             return Ok(());
         }
@@ -118,17 +118,22 @@ impl Interpreter {
 
     /// Converts an interpreter failure to a request error. If the budget ran out, its first
     /// recorded reason is reported.
-    pub(super) fn checked<T>(&self, done: Result<T, impl Into<Raised>>) -> Result<T, Refusal> {
+    pub(super) fn checked<T>(
+        &self,
+        done: Result<T, impl Into<NativeError>>,
+    ) -> Result<T, RequestError> {
         done.map_err(|error| match error.into() {
-            Raised::Exhausted(why) => Refusal::plain(self.budget.exhaust(why).to_string()),
-            Raised::Text(why) | Raised::Argument(_, why) => Refusal::plain(why),
-            Raised::Value(_) => Refusal::plain("the script has failed".to_owned()),
+            NativeError::Exhausted(why) => {
+                RequestError::plain(self.budget.exhaust(why).to_string())
+            }
+            NativeError::Text(why) | NativeError::Argument(_, why) => RequestError::plain(why),
+            NativeError::Value(_) => RequestError::plain("the script has failed".to_owned()),
         })
     }
 }
 
 /// Whether the script must stop. The argument is an error that the script has caught.
-fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
+fn must_stop(call: &NativeCall<'_>) -> Result<bool, NativeError> {
     let lacks_memory = match call.get(1) {
         Value::String(text) => text == NO_MEMORY,
         Value::Error(error) => error.to_string().contains(NO_MEMORY),
@@ -141,7 +146,7 @@ fn is_over(call: &NativeCall<'_>) -> Result<bool, Raised> {
 }
 
 /// Returns the script's current position, as in `@user_script:7`.
-fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
+fn script_position(call: &NativeCall<'_>) -> Result<Option<String>, NativeError> {
     let of = |frame: &mlua::debug::Debug<'_>| {
         let source = frame.source().source.filter(|source| !source.starts_with('='))?;
         Some(format!("{source:.1000}:{}", frame.current_line()?))
@@ -151,7 +156,7 @@ fn place(call: &NativeCall<'_>) -> Result<Option<String>, Raised> {
 
 /// Replaces the C library's random number generator, which all users would share, with Redis's
 /// `rand48`.
-fn install_chance(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Result<()> {
+fn install_random(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Result<()> {
     let state = Arc::new(AtomicU64::new(seed));
     let seeded = Arc::clone(&state);
     let seed = move |call: &NativeCall<'_>| {
@@ -171,7 +176,9 @@ fn install_chance(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Res
         };
         match low <= high {
             true => Ok((fraction * (high - low + 1.0)).floor() + low),
-            false => Err(Raised::Argument(call.arguments.len(), "interval is empty".to_owned())),
+            false => {
+                Err(NativeError::Argument(call.arguments.len(), "interval is empty".to_owned()))
+            }
         }
     };
     let math: Table = lua.globals().raw_get("math")?;

@@ -17,8 +17,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::client::ClientSession;
-use super::commands::Call;
-use super::dataset::{Refusal, refuse};
+use super::commands::CommandContext;
+use super::dataset::{RequestError, refuse};
 use super::lua::{Exhausted, ScriptBudget};
 use super::users::{DEFAULT_USER, Role};
 use crate::runtime::Runtime;
@@ -29,15 +29,15 @@ const TEXT_SIZE_MAX: usize = 4 << 20;
 
 /// The size limit of one user's script cache, and the overhead charged per script in addition to
 /// its text.
-const KEPT_SIZE_MAX: usize = 16 << 20;
-const KEPT_SIZE: usize = 256;
+const CACHE_SIZE_MAX: usize = 16 << 20;
+const CACHE_ENTRY_OVERHEAD: usize = 256;
 
 /// The maximum number of idle interpreters kept per user.
 const IDLE_MAX: usize = 2;
 
 /// How long a request's scripts may block the event loop, and how long a disk-read thread, in
 /// microseconds.
-const HURRIED_US: u64 = 2000;
+const INLINE_US: u64 = 2000;
 const READING_US: u64 = 100_000;
 
 /// The name of a script: the SHA-1 of its text, in lower-case hexadecimal.
@@ -63,7 +63,7 @@ pub(crate) struct LuaScript {
 impl LuaScript {
     /// # Errors
     /// If the script is too long, or its shebang is invalid.
-    pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, Refusal> {
+    pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, RequestError> {
         if text.len() > TEXT_SIZE_MAX {
             return refuse("ERR a script has at most 4 MiB; pass data as arguments");
         }
@@ -78,7 +78,7 @@ impl LuaScript {
 
 /// Parses a script's shebang, and returns whether the script may write. The other flags concern
 /// features that this server lacks.
-fn may_write(line: &str) -> Result<bool, Refusal> {
+fn may_write(line: &str) -> Result<bool, RequestError> {
     const KNOWN: &[&str] =
         &["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
     let mut words = line.split_ascii_whitespace();
@@ -112,7 +112,7 @@ pub(crate) struct Scripts {
 struct UserScripts {
     /// The cached scripts, each with its eviction priority: whether it came from `SCRIPT LOAD`, and
     /// the sequence number of its last use.
-    kept: HashMap<ScriptName, (Arc<LuaScript>, (bool, u64))>,
+    cached: HashMap<ScriptName, (Arc<LuaScript>, (bool, u64))>,
     size: usize,
     uses: u64,
     idle: Vec<Interpreter>,
@@ -125,7 +125,7 @@ fn user_of(session: &ClientSession) -> &str {
 }
 
 impl Scripts {
-    fn of<T>(&self, session: &ClientSession, work: impl FnOnce(&mut UserScripts) -> T) -> T {
+    fn with_user<T>(&self, session: &ClientSession, work: impl FnOnce(&mut UserScripts) -> T) -> T {
         let mut users = self.users.lock();
         match users.get_mut(user_of(session)) {
             Some(own) => work(own),
@@ -134,7 +134,7 @@ impl Scripts {
     }
 
     /// Applies `work` to the session user's scripts, or to all users' scripts for an admin.
-    fn each_of(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
+    fn for_each_permitted(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
         let is_admin = session.user.as_ref().is_none_or(|user| user.role == Role::Admin);
         let mut users = self.users.lock();
         let own = users.iter_mut().filter(|(name, _)| is_admin || *name == user_of(session));
@@ -144,8 +144,8 @@ impl Scripts {
     /// Finds the user's script with this SHA-1, ignoring case.
     pub(crate) fn find(&self, session: &ClientSession, name: &[u8]) -> Option<Arc<LuaScript>> {
         let name = ScriptName::try_from(name).ok()?.map(|digit| digit.to_ascii_lowercase());
-        self.of(session, |own| {
-            let (script, (_, used)) = own.kept.get_mut(&name)?;
+        self.with_user(session, |own| {
+            let (script, (_, used)) = own.cached.get_mut(&name)?;
             own.uses += 1;
             *used = own.uses;
             Some(Arc::clone(script))
@@ -154,37 +154,39 @@ impl Scripts {
 
     /// Caches a script. If the cache is full, first evicts the lowest-priority scripts until half
     /// of it is free.
-    fn keep(&self, session: &ClientSession, script: &Arc<LuaScript>, is_loaded: bool) {
-        self.of(session, |own| {
-            if own.size > KEPT_SIZE_MAX {
-                let mut all: Vec<_> = own.kept.drain().collect();
-                all.sort_unstable_by_key(|(_, (_, wanted))| std::cmp::Reverse(*wanted));
+    fn cache(&self, session: &ClientSession, script: &Arc<LuaScript>, is_loaded: bool) {
+        self.with_user(session, |own| {
+            if own.size > CACHE_SIZE_MAX {
+                let mut all: Vec<_> = own.cached.drain().collect();
+                all.sort_unstable_by_key(|(_, (_, priority))| std::cmp::Reverse(*priority));
                 own.size = 0;
                 for (name, kept) in all {
-                    if own.size < KEPT_SIZE_MAX / 2 {
-                        own.size += kept.0.body.len() + KEPT_SIZE;
-                        own.kept.insert(name, kept);
+                    if own.size < CACHE_SIZE_MAX / 2 {
+                        own.size += kept.0.body.len() + CACHE_ENTRY_OVERHEAD;
+                        own.cached.insert(name, kept);
                     }
                 }
             }
-            let (_, wanted) = own.kept.entry(script.name).or_insert_with(|| {
-                own.size += script.body.len() + KEPT_SIZE;
+            let (_, priority) = own.cached.entry(script.name).or_insert_with(|| {
+                own.size += script.body.len() + CACHE_ENTRY_OVERHEAD;
                 (Arc::clone(script), (false, 0))
             });
             own.uses += 1;
-            *wanted = (wanted.0 || is_loaded, own.uses);
+            *priority = (priority.0 || is_loaded, own.uses);
         });
     }
 
     /// Clears the user's script cache, or all caches for an admin.
     pub(crate) fn flush(&self, session: &ClientSession) {
-        self.each_of(session, |own| (own.kept, own.size, own.idle) = Default::default());
+        self.for_each_permitted(session, |own| {
+            (own.cached, own.size, own.idle) = Default::default()
+        });
     }
 
     /// Ends the scripts that are running, and returns whether there were any.
     pub(crate) fn kill(&self, session: &ClientSession) -> bool {
         let mut has_killed = false;
-        self.each_of(session, |own| has_killed |= own.stop());
+        self.for_each_permitted(session, |own| has_killed |= own.stop());
         has_killed
     }
 
@@ -200,9 +202,9 @@ impl Scripts {
     }
 
     /// The number of cached scripts, and their size in bytes.
-    pub(crate) fn kept(&self) -> (usize, usize) {
+    pub(crate) fn cache_stats(&self) -> (usize, usize) {
         let users = self.users.lock();
-        users.values().fold((0, 0), |sum, own| (sum.0 + own.kept.len(), sum.1 + own.size))
+        users.values().fold((0, 0), |sum, own| (sum.0 + own.cached.len(), sum.1 + own.size))
     }
 }
 
@@ -214,24 +216,27 @@ impl UserScripts {
 }
 
 /// Compiles a script and caches it.
-pub(crate) fn load(call: &mut Call<'_, '_>, script: &Arc<LuaScript>) -> Result<(), Refusal> {
+pub(crate) fn load(
+    call: &mut CommandContext<'_, '_>,
+    script: &Arc<LuaScript>,
+) -> Result<(), RequestError> {
     within_limits(call, |_, interpreter| interpreter.compile(script))?;
-    call.data.server.scripts.keep(call.session, script, true);
+    call.data.server.scripts.cache(call.session, script, true);
     Ok(())
 }
 
 /// Runs a script and writes its reply. The script's keys and arguments follow the first three words
 /// of the request.
 pub(crate) fn run(
-    call: &mut Call<'_, '_>,
+    call: &mut CommandContext<'_, '_>,
     script: &Arc<LuaScript>,
     key_count: usize,
     is_new: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     within_limits(call, |call, interpreter| {
         interpreter.compile(script)?;
         if is_new {
-            call.data.server.scripts.keep(call.session, script, false);
+            call.data.server.scripts.cache(call.session, script, false);
         }
         host::run(call, interpreter, script, key_count)
     })
@@ -241,27 +246,27 @@ const KILLED: &str = "ERR Script killed by user with SCRIPT KILL; what it wrote 
 
 /// Lends an interpreter of the client's user to `work`, with as much time and memory as this thread can spare.
 fn within_limits(
-    call: &mut Call<'_, '_>,
-    work: impl FnOnce(&mut Call<'_, '_>, &mut Interpreter) -> Result<(), Refusal>,
-) -> Result<(), Refusal> {
+    call: &mut CommandContext<'_, '_>,
+    work: impl FnOnce(&mut CommandContext<'_, '_>, &mut Interpreter) -> Result<(), RequestError>,
+) -> Result<(), RequestError> {
     if call.session.is_script_killed {
         return refuse(KILLED);
     }
-    let (server, is_short) = (call.data.server, call.data.holds_others_up());
-    let idle = server.scripts.of(call.session, |own| own.idle.pop());
+    let (server, is_short) = (call.data.server, call.data.blocks_other_clients());
+    let idle = server.scripts.with_user(call.session, |own| own.idle.pop());
     let made = idle.map_or_else(|| Interpreter::new(server.runtime.random_u64()), Ok);
-    let mut interpreter = made.map_err(|error| Refusal::plain(error.to_string()))?;
+    let mut interpreter = made.map_err(|error| RequestError::plain(error.to_string()))?;
     let now_us = server.runtime.monotonic_us();
     let spent_us = now_us - *call.data.scripts_began_us.get_or_insert(now_us);
-    let time_us = match (is_short, call.data.is_patient) {
-        (true, false) => HURRIED_US.saturating_sub(spent_us),
+    let time_us = match (is_short, call.data.may_block) {
+        (true, false) => INLINE_US.saturating_sub(spent_us),
         (true, true) => READING_US.saturating_sub(spent_us),
         (false, _) => server.parameters.script_ms() * 1000,
     };
     interpreter.start(Duration::from_micros(time_us), is_short);
     let budget = Arc::clone(&interpreter.budget);
     if !is_short {
-        server.scripts.of(call.session, |own| own.running.push(Arc::clone(&budget)));
+        server.scripts.with_user(call.session, |own| own.running.push(Arc::clone(&budget)));
         if server.scripts.is_closed.load(Ordering::Acquire) {
             budget.exhaust(Exhausted::Stopped);
         }
@@ -270,14 +275,14 @@ fn within_limits(
     // Force a clock read after this command, so that the client's turn ends in time.
     call.data.handled_size = usize::MAX / 2;
     let mut reusable = interpreter.if_small();
-    let exhausted = server.scripts.of(call.session, |own| {
+    let exhausted = server.scripts.with_user(call.session, |own| {
         own.running.retain(|other| !Arc::ptr_eq(other, &budget));
         own.idle.extend(reusable.take_if(|_| own.idle.len() < IDLE_MAX));
         budget.exhausted()
     });
     let why = match exhausted {
         None | Some(Exhausted::Refused) => return done,
-        Some(_) if is_short => return Err(Refusal::Large),
+        Some(_) if is_short => return Err(RequestError::TooExpensive),
         Some(Exhausted::Time) => {
             format!("ran for more than {} ms (lua-time-limit)", time_us / 1000)
         }

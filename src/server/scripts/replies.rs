@@ -3,7 +3,7 @@
 use mlua::{Function, IntoLua, Lua, LuaString, Table, Value};
 
 use super::interpreter::{Interpreter, MEMORY_MAX};
-use crate::server::lua::{Exhausted, Raised};
+use crate::server::lua::{Exhausted, NativeError};
 use crate::server::number::parse_integer;
 use crate::server::reply::Reply;
 
@@ -91,7 +91,7 @@ pub(super) struct ReplyWriter<'w, 'a> {
 }
 
 impl ReplyWriter<'_, '_> {
-    pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<(), Raised> {
+    pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<(), NativeError> {
         // A small table may contain another many times, or itself.
         self.interpreter.budget.spend(64)?;
         match value {
@@ -113,7 +113,7 @@ impl ReplyWriter<'_, '_> {
         self.check_size()
     }
 
-    fn check_size(&self) -> Result<(), Raised> {
+    fn check_size(&self) -> Result<(), NativeError> {
         if self.reply.size() - self.begin > MEMORY_MAX {
             Err(Exhausted::Memory.into())
         } else {
@@ -121,7 +121,7 @@ impl ReplyWriter<'_, '_> {
         }
     }
 
-    fn table(&mut self, table: &Table, depth: usize) -> Result<(), Raised> {
+    fn table(&mut self, table: &Table, depth: usize) -> Result<(), NativeError> {
         let fields = &self.interpreter.fields;
         for (field, name) in FIELDS.into_iter().zip(&fields.names) {
             match (field, table.raw_get(name)?) {
@@ -151,7 +151,7 @@ impl ReplyWriter<'_, '_> {
         self.check_size()
     }
 
-    fn pairs(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<(), Raised> {
+    fn pairs(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<(), NativeError> {
         let count = table.pairs::<Value, Value>().count();
         self.interpreter.budget.spend(count)?;
         let _ = if is_map { self.reply.map(count) } else { self.reply.set(count) };

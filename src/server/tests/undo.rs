@@ -5,65 +5,68 @@ use std::sync::atomic::Ordering;
 use super::*;
 use crate::runtime::inline::SplitMix64;
 use crate::server::dataset::Dataset;
-use crate::server::dispatch::{COLD_TRIES_MAX, answer};
+use crate::server::dispatch::{COLD_TRIES_MAX, process_requests};
 use crate::support::by_tier;
 use crate::{Durability, WriteBatch};
 
 const KEYS: u64 = 600;
 
 /// A server that has just started, and its only client.
-struct Alone {
+struct TestServer {
     state: Arc<ServerState>,
     client: Option<Box<Client>>,
     /// The server blocks on the disk inside its transactions, so it never rolls back on a cache
     /// miss.
-    is_patient: bool,
+    may_block: bool,
 }
 
-impl Alone {
-    fn start(vfs: &SimVfs, is_patient: bool) -> Alone {
+impl TestServer {
+    fn start(vfs: &SimVfs, may_block: bool) -> TestServer {
         let options = Options::new().vfs(Arc::new(vfs.clone()));
         let db = options.runtime(Arc::new(InlineRuntime::new(1))).open(DIR).unwrap();
         let address = ([127, 0, 0, 1], 0).into();
         let state = ServerState::new(Arc::new(db), Default::default(), address, PathBuf::from(DIR));
-        let client = Some(Box::new(Client::new(ClientFacts::default())));
-        Alone { state: Arc::new(state.unwrap()), client, is_patient }
+        let client = Some(Box::new(Client::new(ClientInfo::default())));
+        TestServer { state: Arc::new(state.unwrap()), client, may_block }
     }
 
     /// Runs one request as the event loop and its worker threads would.
-    fn ask(&mut self, words: &[&str]) -> String {
+    fn call(&mut self, words: &[&str]) -> String {
         let (state, mut client, bytes) = (&self.state, self.client.take().unwrap(), request(words));
         client.input.space()[..bytes.len()].copy_from_slice(&bytes);
         client.input.filled(bytes.len());
-        let mut pause = Pause::Turn;
+        let mut reason = BlockReason::Yield;
         while client.input.size() > 0 {
-            pause = match pause {
-                Pause::Disk | Pause::Slow => answer_from_disk(&mut client, state, pause),
-                Pause::Transaction => {
-                    if self.is_patient {
-                        (client.cold_tries, client.writes_much) = (COLD_TRIES_MAX, true);
+            reason = match reason {
+                BlockReason::Disk | BlockReason::Slow => {
+                    process_blocking(&mut client, state, reason)
+                }
+                BlockReason::Transaction => {
+                    if self.may_block {
+                        (client.cold_tries, client.needs_background_commit) =
+                            (COLD_TRIES_MAX, true);
                     }
-                    let (is_hurried, read) =
-                        (!client.writes_much, state.db.stats().reads.blocks_read);
-                    let group = Arc::new(Mutex::new(vec![(0, client, pause)]));
-                    let run = state.db.transact(run_group(state, &group, is_hurried)).unwrap();
+                    let (is_inline, read) =
+                        (!client.needs_background_commit, state.db.stats().reads.blocks_read);
+                    let group = Arc::new(Mutex::new(vec![(0, client, reason)]));
+                    let run = state.db.transact(run_group(state, &group, is_inline)).unwrap();
                     *state.databases.write() = run.databases;
                     let waited = state.db.stats().reads.blocks_read > read;
-                    assert!(self.is_patient || !waited, "others have waited for the disk");
-                    (_, client, pause) = group.lock().pop().unwrap();
+                    assert!(self.may_block || !waited, "others have waited for the disk");
+                    (_, client, reason) = group.lock().pop().unwrap();
                     client.confirm();
-                    pause
+                    reason
                 }
-                _ => answer(&mut client, &mut Dataset::outside(state, false)),
+                _ => process_requests(&mut client, &mut Dataset::read_only(state, false)),
             };
         }
         String::from_utf8(std::mem::take(&mut self.client.insert(client).output)).unwrap()
     }
 
-    fn figures(&self) -> [u64; 4] {
-        let figures = &self.state.figures;
-        let all = [&figures.hits, &figures.misses, &figures.errors, &self.state.swaps];
-        all.map(|figure| figure.load(Ordering::Relaxed))
+    fn counters(&self) -> [u64; 4] {
+        let stats = &self.state.stats;
+        let all = [&stats.hits, &stats.misses, &stats.errors, &self.state.swaps];
+        all.map(|counter| counter.load(Ordering::Relaxed))
     }
 }
 
@@ -73,7 +76,7 @@ fn filled() -> SimVfs {
     for number in 0..KEYS {
         batch.put(format!("k{number}"), format!("k{:<400}", (number * 7 + 1) % KEYS));
     }
-    let db = Arc::clone(&Alone::start(&vfs, true).state.db);
+    let db = Arc::clone(&TestServer::start(&vfs, true).state.db);
     db.write(batch, Durability::Sync).and_then(|_| db.flush()).unwrap();
     vfs
 }
@@ -116,7 +119,7 @@ fn random_command(random: &mut SplitMix64) -> Vec<String> {
 fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
     let (disks, mut random, mut rehearsals) = ([filled(), filled()], SplitMix64::new(40), 0);
     for round in 0..by_tier(10, 60) {
-        let mut servers = [Alone::start(&disks[0], true), Alone::start(&disks[1], false)];
+        let mut servers = [TestServer::start(&disks[0], true), TestServer::start(&disks[1], false)];
         let mut commands: Vec<_> = (0..6).map(|_| random_command(&mut random)).collect();
         if round % 3 > 0 {
             commands =
@@ -124,16 +127,16 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
         }
         for command in &commands {
             let words: Vec<_> = command.iter().map(String::as_str).collect();
-            assert_eq!(servers[0].ask(&words), servers[1].ask(&words), "{commands:?}");
+            assert_eq!(servers[0].call(&words), servers[1].call(&words), "{commands:?}");
         }
-        assert_eq!(servers[0].figures(), servers[1].figures(), "{commands:?}");
-        rehearsals += servers[1].state.figures.cold.load(Ordering::Relaxed);
+        assert_eq!(servers[0].counters(), servers[1].counters(), "{commands:?}");
+        rehearsals += servers[1].state.stats.cold.load(Ordering::Relaxed);
         let [waiting, undoing] = servers.map(|mut server| {
             server.state.db.flush().unwrap();
             let all = (0..16).filter(|_| round % 10 == 9).map(|database| {
-                server.ask(&["SELECT", &database.to_string()]) + &server.ask(&["RANGE", "", ""])
+                server.call(&["SELECT", &database.to_string()]) + &server.call(&["RANGE", "", ""])
             });
-            all.collect::<String>() + &server.ask(&["KEYSPACES"])
+            all.collect::<String>() + &server.call(&["KEYSPACES"])
         });
         assert!(waiting == undoing, "round {round}");
     }
@@ -144,19 +147,19 @@ fn a_request_that_meets_cold_data_is_undone_and_rehearsed() {
 /// rolled back, even though the script catches the error.
 #[test]
 fn a_script_that_meets_a_full_disk_is_undone() {
-    let mut server = Alone::start(&filled(), false);
+    let mut server = TestServer::start(&filled(), false);
     server.state.is_disk_full.store(true, Ordering::Release);
     let script = "redis.call('del', 'k1') pcall(redis.pcall, 'set', 'k2', 'v') return 1";
-    assert!(server.ask(&["EVAL", script, "0"]).starts_with("-MISCONF the disk is nearly full"));
-    assert_eq!(server.ask(&["EVAL", "return redis.call('del', 'k1')", "0"]), ":1\r\n");
+    assert!(server.call(&["EVAL", script, "0"]).starts_with("-MISCONF the disk is nearly full"));
+    assert_eq!(server.call(&["EVAL", "return redis.call('del', 'k1')", "0"]), ":1\r\n");
 }
 
 /// An irrevocable command runs exactly once, although the transaction has cache misses before and
 /// after it.
 #[test]
 fn a_transaction_with_lasting_commands_runs_once() {
-    let mut server = Alone::start(&filled(), false);
-    server.ask(&["SCRIPT", "LOAD", "return 1"]);
+    let mut server = TestServer::start(&filled(), false);
+    server.call(&["SCRIPT", "LOAD", "return 1"]);
     let name = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
     let commands: [&[&str]; _] = [
         &["MULTI"],
@@ -165,6 +168,6 @@ fn a_transaction_with_lasting_commands_runs_once() {
         &["SCRIPT", "FLUSH"],
         &["DEL", "k500"],
     ];
-    commands.into_iter().for_each(|words| _ = server.ask(words));
-    assert_eq!(server.ask(&["EXEC"]), "*4\r\n:1\r\n:1\r\n+OK\r\n:1\r\n");
+    commands.into_iter().for_each(|words| _ = server.call(words));
+    assert_eq!(server.call(&["EXEC"]), "*4\r\n:1\r\n:1\r\n+OK\r\n:1\r\n");
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use beachdb::server::{Answer, Caller};
+use beachdb::server::{RespClient, RespValue};
 
 use super::service::beach;
 use super::{NOBODY, give_away, served};
@@ -96,9 +96,9 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
         PathBuf::from(answer.split("\r\n").nth(1).unwrap_or_else(|| panic!("{answer}")))
     };
     let by_socket = || {
-        let mut owner = Caller::beside(&dir).expect("the socket");
-        match owner.ask(&["BACKUP", text(backups)]).expect("an answer") {
-            Answer::Bytes(Some(path)) => PathBuf::from(String::from_utf8(path).expect("text")),
+        let mut owner = RespClient::connect_local(&dir).expect("the socket");
+        match owner.call(&["BACKUP", text(backups)]).expect("an answer") {
+            RespValue::Bytes(Some(path)) => PathBuf::from(String::from_utf8(path).expect("text")),
             other => panic!("{other:?}"),
         }
     };
@@ -308,12 +308,15 @@ fn a_client_does_not_choose_the_directory() {
     assert!(client.ask(&["BACKUP"]).contains("--backup-dir DIR"));
     assert!(client.ask(&["CONFIG", "SET", "backup-dir", text(&aim)]).starts_with("-ERR "));
     assert!(!aim.exists());
-    let mut owner = Caller::beside(&home.path().join("sand")).expect("the socket");
-    let refused = owner.ask(&["BACKUP", "aim"]).expect("an answer");
-    assert_eq!(refused, Answer::Refusal("ERR the directory must be an absolute path".to_owned()));
+    let mut owner = RespClient::connect_local(&home.path().join("sand")).expect("the socket");
+    let refused = owner.call(&["BACKUP", "aim"]).expect("an answer");
+    assert_eq!(
+        refused,
+        RespValue::Refusal("ERR the directory must be an absolute path".to_owned())
+    );
     // The Unix socket client keeps its permissions after `RESET`.
-    owner.ask(&["RESET"]).expect("an answer");
-    assert!(matches!(owner.ask(&["BACKUP", text(&aim)]), Ok(Answer::Bytes(Some(_)))));
+    owner.call(&["RESET"]).expect("an answer");
+    assert!(matches!(owner.call(&["BACKUP", text(&aim)]), Ok(RespValue::Bytes(Some(_)))));
 }
 
 /// Each attempt reports an error and changes nothing.

@@ -150,11 +150,11 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
 /// time.
 #[cfg(feature = "server")]
 fn sample_server(dir: &Path) -> Option<StoreSample> {
-    use crate::server::{Answer, Caller};
+    use crate::server::{RespClient, RespValue};
 
-    let mut server = Caller::beside_with_patience(dir, Duration::from_secs(2))?;
-    let mut text = |words: &[&str]| match server.ask(words) {
-        Ok(Answer::Bytes(Some(text))) => String::from_utf8(text).ok(),
+    let mut server = RespClient::connect_local_with_timeout(dir, Duration::from_secs(2))?;
+    let mut text = |words: &[&str]| match server.call(words) {
+        Ok(RespValue::Bytes(Some(text))) => String::from_utf8(text).ok(),
         _ => None,
     };
     let (info, metrics) = (text(&["INFO", "stats"])?, text(&["METRICS"])?);

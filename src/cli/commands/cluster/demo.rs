@@ -26,7 +26,7 @@ use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
 use crate::page::PageMode;
 use crate::runtime::processes::ProcessSignal;
-use crate::server::{Answer, Caller};
+use crate::server::{RespClient, RespValue};
 use load::Load;
 use sight::ServerMonitor;
 
@@ -132,11 +132,12 @@ impl ClusterDemo {
     }
 
     /// Connects to a server, if it is up.
-    fn connect(&self, number: u64) -> Option<Caller> {
+    fn connect(&self, number: u64) -> Option<RespClient> {
         if self.cluster.condition(number) != ServerCondition::Up {
             return None;
         }
-        Caller::connect_with_patience(self.cluster.addresses()[number as usize], REPLY_TIMEOUT).ok()
+        RespClient::connect_with_timeout(self.cluster.addresses()[number as usize], REPLY_TIMEOUT)
+            .ok()
     }
 
     /// Handles requests from the web UI: `/v1/events`, and actions such as `/servers/2/kill`.
@@ -183,8 +184,8 @@ impl ClusterDemo {
                 let is_isolated = action == "pull";
                 let mut server = self.connect(number).ok_or(io::ErrorKind::NotConnected)?;
                 let answer =
-                    server.ask(&["RAFT", "ISOLATE", if is_isolated { "ON" } else { "OFF" }])?;
-                if answer != Answer::Word("OK".to_owned()) {
+                    server.call(&["RAFT", "ISOLATE", if is_isolated { "ON" } else { "OFF" }])?;
+                if answer != RespValue::Word("OK".to_owned()) {
                     return Err(io::Error::other(format!("unexpected reply: {answer:?}")));
                 }
                 self.monitors[number as usize].set_isolated(is_isolated);

@@ -12,7 +12,7 @@ use crate::cli::crew::RequestOutcome::{self, Refused, Replied, Unknown};
 use crate::cli::waiting;
 use crate::lab::SeededRng;
 use crate::lab::linear::{ClientAction, KeyAction};
-use crate::server::{Answer, Caller};
+use crate::server::{RespClient, RespValue};
 
 /// The number of concurrent clients.
 pub(super) const CLIENTS: u64 = 8;
@@ -54,10 +54,10 @@ pub(super) struct ClientWorkload {
     violation: Mutex<Option<String>>,
 }
 
-fn number(reply: &Answer) -> Option<i64> {
+fn number(reply: &RespValue) -> Option<i64> {
     match reply {
-        Answer::Bytes(Some(bytes)) => str::from_utf8(bytes).ok()?.parse().ok(),
-        Answer::Number(number) => Some(*number),
+        RespValue::Bytes(Some(bytes)) => str::from_utf8(bytes).ok()?.parse().ok(),
+        RespValue::Number(number) => Some(*number),
         _ => None,
     }
 }
@@ -103,9 +103,9 @@ impl ClientWorkload {
         std::mem::replace(&mut histories, later)
     }
 
-    fn connect(&self, rng: &mut SeededRng) -> Option<Caller> {
+    fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
         let address = self.addresses[rng.below(self.addresses.len() as u64) as usize];
-        let connection = Caller::connect_with_patience(address, REPLY_TIMEOUT);
+        let connection = RespClient::connect_with_timeout(address, REPLY_TIMEOUT);
         // If this server is down, another may be up.
         connection.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
     }
@@ -130,7 +130,7 @@ impl ClientWorkload {
 
     /// Sends a request for a random key, and records it. Returns whether the connection is still
     /// usable.
-    fn request_key(&self, client: u64, connection: &mut Caller, rng: &mut SeededRng) -> bool {
+    fn request_key(&self, client: u64, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
         let count = self.actions.fetch_add(1, Ordering::AcqRel);
         let key = RoundKey { round: count / (KEYS * ACTIONS), key: rng.below(KEYS) };
         let (name, value) = (key.to_string(), count as i64);
@@ -143,7 +143,7 @@ impl ClientWorkload {
             _ => (vec!["INCR", &name], KeyAction::Increment(None)),
         };
         let began = self.now();
-        let outcome = RequestOutcome::of(connection.ask(&words));
+        let outcome = RequestOutcome::of(connection.call(&words));
         let ended = self.now();
         let action = match (&outcome, action) {
             (Refused, _) => return true,
@@ -152,11 +152,11 @@ impl ClientWorkload {
             (Replied(reply), KeyAction::Read(_)) => KeyAction::Read(number(reply)),
             (Replied(reply), KeyAction::Increment(_)) => KeyAction::Increment(number(reply)),
             (Replied(reply), KeyAction::WriteNew(value, _)) => {
-                KeyAction::WriteNew(value, Some(*reply == Answer::Word("OK".to_owned())))
+                KeyAction::WriteNew(value, Some(*reply == RespValue::Word("OK".to_owned())))
             }
             (_, action) => action,
         };
-        if let Replied(Answer::Refusal(why)) = &outcome {
+        if let Replied(RespValue::Refusal(why)) = &outcome {
             *self.violation.lock() = Some(format!("{words:?} was refused: {why}"));
         }
         let ended = matches!(outcome, Replied(_)).then_some(ended);
@@ -167,14 +167,14 @@ impl ClientWorkload {
     }
 
     /// Transfers money between two accounts, unless another client changes one of them meanwhile.
-    fn transfer(&self, connection: &mut Caller, rng: &mut SeededRng) -> bool {
+    fn transfer(&self, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
         let from = rng.below(ACCOUNTS);
         let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
         let [from, to] = [from, to].map(|account| format!("account{account}"));
-        if !matches!(connection.ask(&["WATCH", &from, &to]), Ok(Answer::Word(_))) {
+        if !matches!(connection.call(&["WATCH", &from, &to]), Ok(RespValue::Word(_))) {
             return false;
         }
-        let Ok(Answer::List(Some(held))) = connection.ask(&["MGET", &from, &to]) else {
+        let Ok(RespValue::List(Some(held))) = connection.call(&["MGET", &from, &to]) else {
             return false;
         };
         let [Some(left), Some(right)] = [number(&held[0]), number(&held[1])] else { return false };
@@ -186,10 +186,10 @@ impl ClientWorkload {
         connection.send().is_ok() && (0..4).all(|_| connection.answer().is_ok())
     }
 
-    fn check_total(&self, connection: &mut Caller) -> bool {
+    fn check_total(&self, connection: &mut RespClient) -> bool {
         let accounts = (0..ACCOUNTS).map(|account| format!("account{account}"));
         let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(accounts).collect();
-        let Ok(Answer::List(Some(held))) = connection.ask(&words) else { return false };
+        let Ok(RespValue::List(Some(held))) = connection.call(&words) else { return false };
         let sum: i64 = held.iter().filter_map(number).sum();
         if sum != MONEY {
             *self.violation.lock() =
@@ -199,12 +199,15 @@ impl ClientWorkload {
     }
 
     /// Sends a request to random servers, until one of them answers it.
-    fn retry_until_reply<W: AsRef<[u8]>>(&self, words: &[W]) -> Result<Answer, ClusterTestError> {
+    fn retry_until_reply<W: AsRef<[u8]>>(
+        &self,
+        words: &[W],
+    ) -> Result<RespValue, ClusterTestError> {
         let (mut rng, began) = (SeededRng::new(0, 0), waiting::now());
         loop {
             let outcome = self
                 .connect(&mut rng)
-                .map(|mut connection| RequestOutcome::of(connection.ask(words)));
+                .map(|mut connection| RequestOutcome::of(connection.call(words)));
             match outcome {
                 Some(Replied(reply)) => return Ok(reply),
                 _ if began.elapsed() > RECOVERY_TIMEOUT => {
@@ -222,7 +225,7 @@ impl ClientWorkload {
         let began = waiting::now();
         loop {
             match self.retry_until_reply(words)? {
-                Answer::Word(_) => return Ok(()),
+                RespValue::Word(_) => return Ok(()),
                 other if began.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("{words:?} was answered {other:?}").into());
                 }
@@ -234,7 +237,8 @@ impl ClientWorkload {
     /// Sends a command to one server, if it is up.
     pub(super) fn send_to(&self, number: u64, words: &[&str]) {
         let address = self.addresses[number as usize];
-        let _ = Caller::connect_with_patience(address, REPLY_TIMEOUT).map(|mut it| it.ask(words));
+        let _ =
+            RespClient::connect_with_timeout(address, REPLY_TIMEOUT).map(|mut it| it.call(words));
     }
 
     pub(super) fn wait_for_leader(&self) -> Result<(), ClusterTestError> {
@@ -259,7 +263,7 @@ impl ClientWorkload {
             let names = keys.iter().map(RoundKey::to_string);
             let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
             let began = self.now();
-            let Answer::List(Some(held)) = self.retry_until_reply(&words)? else {
+            let RespValue::List(Some(held)) = self.retry_until_reply(&words)? else {
                 return Err("MGET got an unexpected answer".into());
             };
             let ended = Some(self.now());

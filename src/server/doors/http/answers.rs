@@ -12,61 +12,61 @@ use serde::Serialize;
 use crate::text::{fields, json};
 
 /// A response whose body is complete, or streamed.
-pub(super) type HttpPage = Response<Either<Full<Bytes>, Channel<Bytes, io::Error>>>;
+pub(super) type HttpResponse = Response<Either<Full<Bytes>, Channel<Bytes, io::Error>>>;
 
 /// Why a request failed.
 #[derive(Debug)]
-pub(super) enum HttpRefusal {
+pub(super) enum HttpError {
     /// The event loop's error, which begins with its code.
-    Refused(String),
-    Wrong(StatusCode, String),
+    Command(String),
+    Status(StatusCode, String),
     /// The method is not allowed for this path. Holds the allowed methods.
-    Method(&'static str),
+    MethodNotAllowed(&'static str),
 }
 
-impl HttpRefusal {
-    pub(super) fn wrong(what: String) -> HttpRefusal {
-        HttpRefusal::Wrong(StatusCode::BAD_REQUEST, what)
+impl HttpError {
+    pub(super) fn bad_request(what: String) -> HttpError {
+        HttpError::Status(StatusCode::BAD_REQUEST, what)
     }
 
-    pub(super) fn unavailable(what: String) -> HttpRefusal {
-        HttpRefusal::Wrong(StatusCode::SERVICE_UNAVAILABLE, what)
+    pub(super) fn unavailable(what: String) -> HttpError {
+        HttpError::Status(StatusCode::SERVICE_UNAVAILABLE, what)
     }
 
-    pub(super) fn forbidden(what: String) -> HttpRefusal {
-        HttpRefusal::Wrong(StatusCode::FORBIDDEN, what)
+    pub(super) fn forbidden(what: String) -> HttpError {
+        HttpError::Status(StatusCode::FORBIDDEN, what)
     }
 
     /// The reply to a write was lost, so its outcome is unknown.
-    pub(super) fn unknown(error: io::Error) -> HttpRefusal {
+    pub(super) fn outcome_unknown(error: io::Error) -> HttpError {
         let what = format!("the outcome is unknown: {error}");
-        HttpRefusal::Wrong(StatusCode::INTERNAL_SERVER_ERROR, what)
+        HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, what)
     }
 
     /// Slow clients hold all the memory for requests of this size.
-    pub(super) fn crowded() -> HttpRefusal {
+    pub(super) fn memory_exhausted() -> HttpError {
         let what = "too many large values are on their way to slow clients; try again";
-        HttpRefusal::unavailable(what.to_owned())
+        HttpError::unavailable(what.to_owned())
     }
 
-    pub(super) fn page(self) -> HttpPage {
+    pub(super) fn into_response(self) -> HttpResponse {
         let mut allowed = None;
         let (status, what) = match self {
-            HttpRefusal::Wrong(status, what) => (status, what),
-            HttpRefusal::Refused(why) => (status_of(&why), why),
-            HttpRefusal::Method(methods) => {
+            HttpError::Status(status, what) => (status, what),
+            HttpError::Command(why) => (status_of(&why), why),
+            HttpError::MethodNotAllowed(methods) => {
                 allowed = Some(HeaderValue::from_static(methods));
                 let what = format!("this method is not supported here; there are {methods}");
                 (StatusCode::METHOD_NOT_ALLOWED, what)
             }
         };
-        let mut page = object(status, &fields!("error", error: &what));
-        page.headers_mut().extend(allowed.map(|methods| (ALLOW, methods)));
+        let mut response = object(status, &fields!("error", error: &what));
+        response.headers_mut().extend(allowed.map(|methods| (ALLOW, methods)));
         if status == StatusCode::UNAUTHORIZED {
             let how = HeaderValue::from_static("Basic realm=\"BeachDB\"");
-            page.headers_mut().insert(WWW_AUTHENTICATE, how);
+            response.headers_mut().insert(WWW_AUTHENTICATE, how);
         }
-        page
+        response
     }
 }
 
@@ -84,27 +84,27 @@ fn status_of(why: &str) -> StatusCode {
 }
 
 /// A response with a body.
-pub(super) fn text(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpPage {
-    let mut page = Response::new(Either::Left(Full::new(body.into())));
-    *page.status_mut() = status;
-    page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    page
+pub(super) fn text(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpResponse {
+    let mut response = Response::new(Either::Left(Full::new(body.into())));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
 }
 
 /// Returns a streaming response, and the sender for its body.
-pub(super) fn streamed(kind: &'static str) -> (Sender<Bytes, io::Error>, HttpPage) {
+pub(super) fn streamed(kind: &'static str) -> (Sender<Bytes, io::Error>, HttpResponse) {
     let (out, body) = Channel::new(4);
     (out, text(StatusCode::OK, kind, "").map(|_| Either::Right(body)))
 }
 
 /// A response without a body.
-pub(super) fn empty(status: StatusCode) -> HttpPage {
-    let mut page = Response::new(Either::Left(Full::default()));
-    *page.status_mut() = status;
-    page
+pub(super) fn empty(status: StatusCode) -> HttpResponse {
+    let mut response = Response::new(Either::Left(Full::default()));
+    *response.status_mut() = status;
+    response
 }
 
 /// A response with one JSON object.
-pub(super) fn object(status: StatusCode, fields: &impl Serialize) -> HttpPage {
+pub(super) fn object(status: StatusCode, fields: &impl Serialize) -> HttpResponse {
     text(status, "application/json", json::line(fields))
 }

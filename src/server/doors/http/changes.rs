@@ -12,10 +12,10 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
-use super::super::{DoorState, SILENCE_MAX};
-use super::answers::{HttpPage, HttpRefusal, streamed};
+use super::super::{IDLE_TIMEOUT, ListenerState};
+use super::answers::{HttpError, HttpResponse, streamed};
 use super::keys::HeldValue;
-use super::{Asker, HttpClient, accepted, find, query_of};
+use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
@@ -24,11 +24,11 @@ use crate::text::{fields, json};
 const LINES_SIZE: usize = 64 << 10;
 
 /// The minimum interval between two syncs requested by one consumer.
-const SYNC_PAUSE: Duration = Duration::from_millis(50);
+const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 
 /// After this long without a change, the position is sent again as a heartbeat, so that both ends
 /// detect a dead peer.
-const QUIET_MAX: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Lines, and the permit to hold them in memory.
 type HeldLines = (Vec<u8>, Option<OwnedSemaphorePermit>);
@@ -38,23 +38,23 @@ impl HttpClient<'_> {
     pub(super) async fn changes(
         &self,
         request: &Request<Incoming>,
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["since", "follow"])?;
         let since = find(&query, "since").map(String::from_utf8_lossy);
         let follows = find(&query, "follow").is_some_and(|it| !matches!(it, b"0" | b"false"));
         // Use a new connection: the previous one may have been forwarded to the cluster's leader.
-        let mut asker = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
-        accepted(asker.ask(&["CHANGES"]).await?)?;
+        let mut conn = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
+        check_reply(conn.call(&["CHANGES"]).await?)?;
         let feed = block_in_place(|| {
             self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
         });
         let feed = feed.unwrap_or(Err(Error::Closed))?;
-        let mut follower = HttpFollower { state: Arc::clone(self.state), asker, feed, follows };
+        let mut consumer = ChangeConsumer { state: Arc::clone(self.state), conn, feed, follows };
         // Read before sending the status, because the position may no longer be available.
-        let first = follower.read().await?;
-        let (mut out, page) = streamed("application/x-ndjson");
+        let first = consumer.read().await?;
+        let (mut out, response) = streamed("application/x-ndjson");
         tokio::spawn(async move {
-            match follower.run(first, &mut out).await {
+            match consumer.run(first, &mut out).await {
                 Some(Ok(())) => finish(Vec::new(), out).await,
                 Some(Err(error)) => {
                     let (status, error) = (status_of(&error).as_u16(), error.to_string());
@@ -63,18 +63,18 @@ impl HttpClient<'_> {
                 None => out.abort(io::ErrorKind::ConnectionAborted.into()),
             }
         });
-        Ok(page)
+        Ok(response)
     }
 }
 
-struct HttpFollower {
-    state: Arc<DoorState>,
-    asker: Asker,
+struct ChangeConsumer {
+    state: Arc<ListenerState>,
+    conn: AsyncRespClient,
     feed: ChangeLines,
     follows: bool,
 }
 
-impl HttpFollower {
+impl ChangeConsumer {
     /// Streams changes. Returns `None` if the client disconnects or loses its permissions, or if
     /// the store is closed.
     async fn run(
@@ -84,28 +84,28 @@ impl HttpFollower {
     ) -> Option<Result<(), Error>> {
         let mut lines = first;
         loop {
-            let piece = Bytes::from_owner(HeldValue { value: lines.0, _held: lines.1 });
+            let chunk = Bytes::from_owner(HeldValue { value: lines.0, _held: lines.1 });
             // A slow client must not hold on to a store that the server needs to reopen.
-            let mut sent = std::pin::pin!(out.send_data(piece));
-            while timeout(SYNC_PAUSE, &mut sent).await.ok().transpose().ok()?.is_none() {
+            let mut sent = std::pin::pin!(out.send_data(chunk));
+            while timeout(SYNC_INTERVAL, &mut sent).await.ok().transpose().ok()?.is_none() {
                 (!self.feed.changes.is_closed()).then_some(())?;
             }
             lines = loop {
                 // The event loop closes the connection of a user that is no longer allowed.
                 let next = self.feed.changes.next_write()?;
-                (self.asker.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
+                (self.conn.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
                 match self.read().await {
                     Err(error) => return Some(Err(error)),
                     Ok(lines) if !lines.0.is_empty() => break lines,
                     Ok(_) if !self.follows => return Some(Ok(())),
                     Ok(_) if self.feed.changes.awaits_sync => {
-                        sleep(SYNC_PAUSE).await;
-                        accepted(self.asker.ask(&["CHANGES"]).await.ok()?).ok()?;
+                        sleep(SYNC_INTERVAL).await;
+                        check_reply(self.conn.call(&["CHANGES"]).await.ok()?).ok()?;
                     }
                     Ok(_) => tokio::select! {
                         () = next => {}
-                        () = sleep(QUIET_MAX) => self.feed.told = None,
-                        _ = self.asker.head() => return None,
+                        () = sleep(HEARTBEAT_INTERVAL) => self.feed.told = None,
+                        _ = self.conn.read_header() => return None,
                     },
                 }
             };
@@ -127,19 +127,21 @@ impl HttpFollower {
                 }
                 Ok::<(), Error>(())
             })?;
-            let wanted = feed.changes.oversized_batch_size;
-            if wanted == 0 || !lines.is_empty() {
+            let needed = feed.changes.oversized_batch_size;
+            if needed == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
                     // A chunk read from SSTables, whose size was not known in advance.
-                    held = Some(self.state.hold(lines.len()).await.ok_or(Error::NotInMemory)?);
+                    held = Some(
+                        self.state.acquire_memory(lines.len()).await.ok_or(Error::NotInMemory)?,
+                    );
                 }
                 return Ok((lines, held));
             }
             // Reserve memory for three copies: the WAL record, the decoded batch and its lines.
             drop(held.take());
-            held = Some(self.state.hold(3 * wanted).await.ok_or(Error::NotInMemory)?);
-            feed.changes.batch_size_max = wanted;
+            held = Some(self.state.acquire_memory(3 * needed).await.ok_or(Error::NotInMemory)?);
+            feed.changes.batch_size_max = needed;
         }
     }
 }
@@ -149,7 +151,7 @@ impl HttpFollower {
 async fn finish(last: Vec<u8>, mut out: Sender<Bytes, io::Error>) {
     let (held, taken) = oneshot::channel::<()>();
     if out.send_data(Bytes::from_owner(HeldValue { value: last, _held: held })).await.is_ok() {
-        let _ = timeout(SILENCE_MAX, taken).await;
+        let _ = timeout(IDLE_TIMEOUT, taken).await;
     }
 }
 
@@ -161,11 +163,11 @@ fn status_of(error: &Error) -> StatusCode {
     }
 }
 
-impl From<Error> for HttpRefusal {
-    fn from(error: Error) -> HttpRefusal {
+impl From<Error> for HttpError {
+    fn from(error: Error) -> HttpError {
         match error {
-            Error::NotInMemory => HttpRefusal::crowded(),
-            error => HttpRefusal::Wrong(status_of(&error), error.to_string()),
+            Error::NotInMemory => HttpError::memory_exhausted(),
+            error => HttpError::Status(status_of(&error), error.to_string()),
         }
     }
 }

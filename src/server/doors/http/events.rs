@@ -13,12 +13,12 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::answers::{HttpPage, HttpRefusal, streamed};
-use super::{HttpClient, Introduced, accepted, query_of};
+use super::answers::{HttpError, HttpResponse, streamed};
+use super::{HttpClient, LoopSession, check_reply, query_of};
 use crate::Result;
 use crate::live::{FeedItem, ObserverState, ShownFiles};
 use crate::runtime::Runtime;
-use crate::server::reopening::StatePlace;
+use crate::server::reopening::StateSlot;
 use crate::server::state::ServerState;
 
 /// How often gauges are sent.
@@ -33,30 +33,31 @@ impl HttpClient<'_> {
     pub(super) async fn events(
         &self,
         request: &Request<Incoming>,
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         query_of(request, &[])?;
-        let mut at = self.introduce(request.headers(), None).await?;
-        accepted(at.asker.ask(&["EVENTS"]).await?)?;
-        let (out, mut page) = streamed("text/event-stream");
+        let mut session = self.take_session(request.headers(), None).await?;
+        check_reply(session.conn.call(&["EVENTS"]).await?)?;
+        let (out, mut response) = streamed("text/event-stream");
         let server = self.state.server.clone();
         tokio::spawn(async move {
             // If the client is gone, the reason does not matter.
-            let _ = watch(&server, at, out).await;
+            let _ = watch(&server, session, out).await;
         });
-        page.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        Ok(page)
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        Ok(response)
     }
 }
 
 /// Sends events until the client disconnects or loses its permissions, or the server stops.
 async fn watch(
-    server: &StatePlace,
-    mut at: Introduced,
+    server: &StateSlot,
+    mut session: LoopSession,
     mut out: Sender<Bytes, io::Error>,
 ) -> io::Result<()> {
-    let mut watcher: Receiver<Arc<FeedItem>> = with(server, |server| Ok(server.feed.watch()))?;
-    let dir = with(server, |server| Ok(server.dir.clone()))?;
-    let mut picture = ObserverState::new(ShownFiles::in_dir(dir));
+    let mut watcher: Receiver<Arc<FeedItem>> =
+        with_state(server, |server| Ok(server.feed.watch()))?;
+    let dir = with_state(server, |server| Ok(server.dir.clone()))?;
+    let mut observer = ObserverState::new(ShownFiles::in_dir(dir));
     // The store's reopen count when its full state was last sent.
     let mut reopened = None;
     let mut ticks = interval(TICK);
@@ -68,26 +69,26 @@ async fn watch(
             biased;
             // The event loop sends nothing unrequested, so this fires only when it closes the
             // connection of a user who has lost access.
-            _ = at.asker.head() => return Ok(()),
-            _ = ticks.tick() => with(server, |server| {
-                let times = server.tallies.lock().reopened;
+            _ = session.conn.read_header() => return Ok(()),
+            _ = ticks.tick() => with_state(server, |server| {
+                let times = server.metrics.lock().reopened;
                 let mut lines = match reopened.replace(times) == Some(times) {
                     true => Vec::new(),
-                    false => vec![picture.hello(&server.db, &server.feed)?, ObserverState::opened(&server.db)],
+                    false => vec![observer.hello(&server.db, &server.feed)?, ObserverState::opened(&server.db)],
                 };
                 let now_us = server.runtime.monotonic_us();
-                lines.extend(picture.tick(&server.db, &server.feed, now_us)?);
+                lines.extend(observer.tick(&server.db, &server.feed, now_us)?);
                 Ok(lines)
             })?,
             item = watcher.recv() => match item {
-                Ok(item) => with(server, |server| {
-                    Ok(picture.change(&item, &server.db, server.runtime.monotonic_us()))
+                Ok(item) => with_state(server, |server| {
+                    Ok(observer.change(&item, &server.db, server.runtime.monotonic_us()))
                 })?,
                 Err(RecvError::Lagged(missed)) => {
-                    picture.missed = missed;
-                    with(server, |server| {
+                    observer.missed = missed;
+                    with_state(server, |server| {
                         watcher = server.feed.watch();
-                        Ok(vec![picture.hello(&server.db, &server.feed)?])
+                        Ok(vec![observer.hello(&server.db, &server.feed)?])
                     })?
                 }
                 Err(RecvError::Closed) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -107,7 +108,10 @@ async fn watch(
 
 /// Runs a function with the server's state. May block, for example while the store is being
 /// reopened.
-fn with<T>(server: &StatePlace, look: impl FnOnce(&ServerState) -> Result<T>) -> io::Result<T> {
-    let found = block_in_place(|| server.with(look)).ok_or(io::ErrorKind::UnexpectedEof)?;
+fn with_state<T>(
+    server: &StateSlot,
+    work: impl FnOnce(&ServerState) -> Result<T>,
+) -> io::Result<T> {
+    let found = block_in_place(|| server.with(work)).ok_or(io::ErrorKind::UnexpectedEof)?;
     found.map_err(io::Error::other)
 }

@@ -11,12 +11,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::answers::{HttpPage, HttpRefusal, empty, object, text};
-use super::{Answer, Asker, HttpClient, Query, accepted, duration_in, find, keyspace_in, query_of};
+use super::answers::{HttpError, HttpResponse, empty, object, text};
+use super::{
+    AsyncRespClient, HttpClient, Query, RespValue, check_reply, duration_in, find, keyspace_in,
+    query_of,
+};
 use crate::server::batch::QueuedBatch;
-use crate::server::caller::{AnswerHead, write_request, write_word};
+use crate::server::caller::{RespHeader, write_bulk, write_request};
 use crate::server::dataset::STRING_SIZE_MAX;
-use crate::server::doors::{SHARES, SILENCE_MAX};
+use crate::server::doors::{IDLE_TIMEOUT, SHARES};
 use crate::text::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
 };
@@ -28,13 +31,13 @@ const BODY_SIZE_MAX: usize = 32 << 20;
 /// The header with a value's expiry time, in milliseconds since 1970.
 const EXPIRES_MS: HeaderName = HeaderName::from_static("beach-expires-ms");
 
-fn tag_of(hash: u128) -> String {
+fn etag_of(hash: u128) -> String {
     format!("\"{hash:032x}\"")
 }
 
 /// Returns whether `If-Match` and `If-None-Match` hold for the current value's entity tag.
 /// `If-None-Match` uses weak comparison.
-fn holds(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
+fn check_preconditions(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
     let is_in = |list: &HeaderValue, weak_counts: bool| {
         let list = list.to_str().unwrap_or_default();
         let is_same =
@@ -50,44 +53,44 @@ fn is_conditional(headers: &HeaderMap) -> bool {
     headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
 }
 
-fn check_unconditional(headers: &HeaderMap) -> Result<(), HttpRefusal> {
+fn check_unconditional(headers: &HeaderMap) -> Result<(), HttpError> {
     let what = "If-Match and If-None-Match are for single keys; a batch has {\"op\":\"expect\"}";
-    if is_conditional(headers) { Err(HttpRefusal::wrong(what.to_owned())) } else { Ok(()) }
+    if is_conditional(headers) { Err(HttpError::bad_request(what.to_owned())) } else { Ok(()) }
 }
 
-fn unmet() -> HttpRefusal {
+fn precondition_failed() -> HttpError {
     let what = "the value does not meet the request's If-Match or If-None-Match";
-    HttpRefusal::Wrong(StatusCode::PRECONDITION_FAILED, what.to_owned())
+    HttpError::Status(StatusCode::PRECONDITION_FAILED, what.to_owned())
 }
 
-fn tagged(mut page: HttpPage, tag: &str) -> HttpPage {
+fn with_etag(mut response: HttpResponse, tag: &str) -> HttpResponse {
     if let Ok(tag) = HeaderValue::from_str(tag) {
-        page.headers_mut().insert(ETAG, tag);
+        response.headers_mut().insert(ETAG, tag);
     }
-    page
+    response
 }
 
 /// Runs the queued transaction.
-async fn execute(asker: &mut Asker) -> Result<(), HttpRefusal> {
-    match accepted(asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)? {
+async fn execute(conn: &mut AsyncRespClient) -> Result<(), HttpError> {
+    match check_reply(conn.call(&["EXEC"]).await.map_err(HttpError::outcome_unknown)?)? {
         // Another client has just changed a key that the conditions depend on.
-        Answer::List(None) => Err(unmet()),
-        Answer::List(Some(answers)) => {
-            answers.into_iter().try_for_each(|it| accepted(it).map(drop))
+        RespValue::List(None) => Err(precondition_failed()),
+        RespValue::List(Some(answers)) => {
+            answers.into_iter().try_for_each(|it| check_reply(it).map(drop))
         }
         other => Err(other.into()),
     }
 }
 
 /// Parses the body of a batch. Only its last operation may be a `commit`, as in one batch of the change feed.
-fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions), HttpRefusal> {
+fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions), HttpError> {
     let (mut batch, mut conditions) = (PendingBatch::new(keyspace), Conditions::default());
     let mut is_committed = false;
     for (number, text) in (1..).zip(body.split(|byte| *byte == b'\n')) {
         if text.trim_ascii().is_empty() {
             continue;
         }
-        let wrong = |why| HttpRefusal::wrong(format!("line {number}: {why}"));
+        let wrong = |why| HttpError::bad_request(format!("line {number}: {why}"));
         if is_committed {
             return Err(wrong("a request is one batch, so nothing may follow a commit".to_owned()));
         }
@@ -100,19 +103,19 @@ fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions)
 }
 
 /// Runs a batch as one transaction.
-async fn commit(asker: &mut Asker, batch: &PendingBatch) -> Result<BatchEnd, HttpRefusal> {
+async fn commit(conn: &mut AsyncRespClient, batch: &PendingBatch) -> Result<BatchEnd, HttpError> {
     let mut queued = match QueuedBatch::new(batch) {
         Ok(queued) => queued,
         Err(refused) => return Ok(refused),
     };
-    for piece in queued.pieces(batch) {
-        asker.send(&piece.requests).await?;
+    for chunk in queued.chunks(batch) {
+        conn.send(&chunk.requests).await?;
         // After an error the connection is dropped, which discards the queued commands.
-        for _ in 0..piece.count {
-            accepted(asker.answer().await?)?;
+        for _ in 0..chunk.count {
+            check_reply(conn.read_reply().await?)?;
         }
     }
-    Ok(queued.end(asker.ask(&["EXEC"]).await.map_err(HttpRefusal::unknown)?)?)
+    Ok(queued.end(conn.call(&["EXEC"]).await.map_err(HttpError::outcome_unknown)?)?)
 }
 
 impl HttpClient<'_> {
@@ -121,36 +124,38 @@ impl HttpClient<'_> {
         &self,
         request: &mut Request<Incoming>,
         key: &[u8],
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let query = match *request.method() {
             Method::PUT | Method::POST => query_of(request, &["in", "ttl"])?,
             Method::GET | Method::HEAD | Method::DELETE => query_of(request, &["in"])?,
-            _ => return Err(HttpRefusal::Method("GET, HEAD, PUT, DELETE, POST")),
+            _ => return Err(HttpError::MethodNotAllowed("GET, HEAD, PUT, DELETE, POST")),
         };
-        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
-        let page = match *request.method() {
-            Method::GET | Method::HEAD => self.get(&mut at.asker, request.headers(), key).await?,
-            Method::POST => self.append(&mut at.asker, request, (key, &query)).await?,
-            _ => self.write(&mut at.asker, request, (key, &query)).await?,
+        let mut session = self.take_session(request.headers(), Some(keyspace_in(&query))).await?;
+        let response = match *request.method() {
+            Method::GET | Method::HEAD => {
+                self.get(&mut session.conn, request.headers(), key).await?
+            }
+            Method::POST => self.append(&mut session.conn, request, (key, &query)).await?,
+            _ => self.write(&mut session.conn, request, (key, &query)).await?,
         };
-        self.keep(at).await;
-        Ok(page)
+        self.keep_session(session).await;
+        Ok(response)
     }
 
     /// `POST /v1/batch`: applies operations atomically.
     pub(super) async fn batch(
         &self,
         request: &mut Request<Incoming>,
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["in"])?;
         check_unconditional(request.headers())?;
         let keyspace = keyspace_in(&query);
-        let mut at = self.introduce(request.headers(), Some(keyspace)).await?;
-        let (body, _held) = self.collected(request).await?;
+        let mut session = self.take_session(request.headers(), Some(keyspace)).await?;
+        let (body, _held) = self.collect_body(request).await?;
         let (batch, conditions) = parse_batch(&body, &String::from_utf8_lossy(keyspace))?;
         drop(body);
-        let (count, end) = (batch.count(), commit(&mut at.asker, &batch).await?);
-        self.keep(at).await;
+        let (count, end) = (batch.count(), commit(&mut session.conn, &batch).await?);
+        self.keep_session(session).await;
         match end {
             BatchEnd::Written(results) => {
                 let results: Vec<_> = results.iter().map(OperationResult::fields).collect();
@@ -164,74 +169,80 @@ impl HttpClient<'_> {
                 let end = fields!("error", error, line, key: ByteString(conditions.key(line)));
                 Ok(object(StatusCode::PRECONDITION_FAILED, &end))
             }
-            BatchEnd::Refused(line, why) => Err(HttpRefusal::wrong(format!("line {line}: {why}"))),
+            BatchEnd::Refused(line, why) => {
+                Err(HttpError::bad_request(format!("line {line}: {why}")))
+            }
         }
     }
 
     /// `POST`: stores the body under the next key of an append log.
     async fn append(
         &self,
-        asker: &mut Asker,
+        conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
         (prefix, query): (&[u8], &Query),
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         check_unconditional(request.headers())?;
-        let (answer, tag) = self.put(asker, request, (prefix, query), false, false).await?;
-        let Answer::Bytes(Some(key)) = answer else { return Err(answer.into()) };
-        let mut page = object(StatusCode::CREATED, &fields!("result", key: ByteString(&key)));
+        let (answer, tag) = self.put(conn, request, (prefix, query), false, false).await?;
+        let RespValue::Bytes(Some(key)) = answer else { return Err(answer.into()) };
+        let mut response = object(StatusCode::CREATED, &fields!("result", key: ByteString(&key)));
         let encoded = |bytes| percent_encode(bytes, NON_ALPHANUMERIC);
         let keyspace = find(query, "in").map(|name| format!("?in={}", encoded(name)));
         let place = format!("/v1/keys/{}{}", encoded(&key), keyspace.unwrap_or_default());
-        page.headers_mut().extend(HeaderValue::from_str(&place).map(|place| (LOCATION, place)));
-        Ok(tagged(page, &tag))
+        response.headers_mut().extend(HeaderValue::from_str(&place).map(|place| (LOCATION, place)));
+        Ok(with_etag(response, &tag))
     }
 
     async fn get(
         &self,
-        asker: &mut Asker,
+        conn: &mut AsyncRespClient,
         headers: &HeaderMap,
         key: &[u8],
-    ) -> Result<HttpPage, HttpRefusal> {
-        let mut asked = Vec::new();
-        write_request(&mut asked, &[b"GET", key]);
-        write_request(&mut asked, &[b"PEXPIRETIME", key]);
-        asker.send(&asked).await?;
-        let value = match asker.head().await? {
-            AnswerHead::Bytes(size) => {
-                let held = self.state.hold(size).await.ok_or_else(HttpRefusal::crowded)?;
-                Some(HeldValue { value: asker.bytes(size).await?, _held: held })
+    ) -> Result<HttpResponse, HttpError> {
+        let mut requests = Vec::new();
+        write_request(&mut requests, &[b"GET", key]);
+        write_request(&mut requests, &[b"PEXPIRETIME", key]);
+        conn.send(&requests).await?;
+        let value = match conn.read_header().await? {
+            RespHeader::Bytes(size) => {
+                let held = self
+                    .state
+                    .acquire_memory(size)
+                    .await
+                    .ok_or_else(HttpError::memory_exhausted)?;
+                Some(HeldValue { value: conn.read_bulk(size).await?, _held: held })
             }
-            AnswerHead::Whole(answer) => accepted(answer).map(|_| None)?,
-            AnswerHead::List(_) => return Err(Answer::List(None).into()),
+            RespHeader::Whole(answer) => check_reply(answer).map(|_| None)?,
+            RespHeader::List(_) => return Err(RespValue::List(None).into()),
         };
-        let expires = asker.answer().await?;
+        let expires = conn.read_reply().await?;
         let Some(value) = value else {
             let what = "there is no such key".to_owned();
-            return Err(HttpRefusal::Wrong(StatusCode::NOT_FOUND, what));
+            return Err(HttpError::Status(StatusCode::NOT_FOUND, what));
         };
-        let tag = tag_of(xxh3_128(&value.value));
-        let mut page = match holds(headers, Some(&tag)) {
-            (false, _) => return Err(unmet()),
+        let tag = etag_of(xxh3_128(&value.value));
+        let mut response = match check_preconditions(headers, Some(&tag)) {
+            (false, _) => return Err(precondition_failed()),
             (true, false) => empty(StatusCode::NOT_MODIFIED),
             _ => text(StatusCode::OK, "application/octet-stream", Bytes::from_owner(value)),
         };
-        if let Answer::Number(expires_ms @ 0..) = expires {
-            page.headers_mut().insert(EXPIRES_MS, expires_ms.into());
+        if let RespValue::Number(expires_ms @ 0..) = expires {
+            response.headers_mut().insert(EXPIRES_MS, expires_ms.into());
         }
-        Ok(tagged(page, &tag))
+        Ok(with_etag(response, &tag))
     }
 
     /// `PUT` or `DELETE`, if its conditions hold.
     async fn write(
         &self,
-        asker: &mut Asker,
+        conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
         (key, query): (&[u8], &Query),
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
             let what = "a value is replaced as a whole, not from Content-Range on";
-            return Err(HttpRefusal::wrong(what.to_owned()));
+            return Err(HttpError::bad_request(what.to_owned()));
         }
         let mut is_new = false;
         // For `If-Match: *`, the command itself checks atomically that the key exists.
@@ -239,36 +250,37 @@ impl HttpClient<'_> {
             headers.get_all(IF_MATCH).iter().eq(["*"]) && !headers.contains_key(IF_NONE_MATCH);
         let has_conditions = is_conditional(headers) && !must_exist;
         if has_conditions {
-            accepted(asker.ask(&[b"WATCH", key]).await?)?;
-            let value = accepted(asker.ask(&[b"GET", key]).await?)?;
+            check_reply(conn.call(&[b"WATCH", key]).await?)?;
+            let value = check_reply(conn.call(&[b"GET", key]).await?)?;
             let tag = match &value {
-                Answer::Bytes(Some(value)) => Some(tag_of(xxh3_128(value))),
+                RespValue::Bytes(Some(value)) => Some(etag_of(xxh3_128(value))),
                 _ => None,
             };
             is_new = tag.is_none();
-            if holds(headers, tag.as_deref()) != (true, true) {
-                accepted(asker.ask(&["UNWATCH"]).await?)?;
-                return Err(unmet());
+            if check_preconditions(headers, tag.as_deref()) != (true, true) {
+                check_reply(conn.call(&["UNWATCH"]).await?)?;
+                return Err(precondition_failed());
             }
-            accepted(asker.ask(&["MULTI"]).await?)?;
+            check_reply(conn.call(&["MULTI"]).await?)?;
         }
         let tag = if request.method() == Method::PUT {
-            Some(self.put(asker, request, (key, query), has_conditions, must_exist).await?.1)
+            Some(self.put(conn, request, (key, query), has_conditions, must_exist).await?.1)
         } else {
-            let deleted = accepted(asker.ask(&[b"DEL", key]).await.map_err(HttpRefusal::unknown)?)?;
-            if must_exist && deleted == Answer::Number(0) {
-                return Err(unmet());
+            let deleted =
+                check_reply(conn.call(&[b"DEL", key]).await.map_err(HttpError::outcome_unknown)?)?;
+            if must_exist && deleted == RespValue::Number(0) {
+                return Err(precondition_failed());
             }
             None
         };
         if has_conditions {
-            execute(asker).await?;
+            execute(conn).await?;
         }
         let is_new = is_new && tag.is_some();
-        let page = empty(if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT });
+        let response = empty(if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT });
         Ok(match tag {
-            Some(tag) => tagged(page, &tag),
-            None => page,
+            Some(tag) => with_etag(response, &tag),
+            None => response,
         })
     }
 
@@ -276,23 +288,23 @@ impl HttpClient<'_> {
     /// body's entity tag. With `is_queued`, the command is only queued for a later `EXEC`.
     async fn put(
         &self,
-        asker: &mut Asker,
+        conn: &mut AsyncRespClient,
         request: &mut Request<Incoming>,
         (key, query): (&[u8], &Query),
         is_queued: bool,
         must_exist: bool,
-    ) -> Result<(Answer, String), HttpRefusal> {
+    ) -> Result<(RespValue, String), HttpError> {
         let ttl = duration_in(query, "ttl")?;
         if ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
-            return Err(HttpRefusal::wrong("ttl: a value cannot expire at once".to_owned()));
+            return Err(HttpError::bad_request("ttl: a value cannot expire at once".to_owned()));
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
         let command = if request.method() == Method::POST { "LOGADD" } else { "SET" };
         let begin = |size: u64| {
             let words = 3 + 2 * usize::from(ms.is_some()) + usize::from(must_exist);
             let mut begin = format!("*{words}\r\n").into_bytes();
-            write_word(&mut begin, command.as_bytes());
-            write_word(&mut begin, key);
+            write_bulk(&mut begin, command.as_bytes());
+            write_bulk(&mut begin, key);
             begin.extend_from_slice(format!("${size}\r\n").as_bytes());
             begin
         };
@@ -300,48 +312,48 @@ impl HttpClient<'_> {
         match request.body().size_hint().exact() {
             Some(size) if size > STRING_SIZE_MAX as u64 => return Err(too_large(STRING_SIZE_MAX)),
             Some(size) => {
-                asker.send(&begin(size)).await?;
-                while let Some(data) = next_piece(request.body_mut()).await? {
+                conn.send(&begin(size)).await?;
+                while let Some(data) = next_chunk(request.body_mut()).await? {
                     hash.update(&data);
-                    asker.send(&data).await?;
+                    conn.send(&data).await?;
                 }
             }
             None => {
-                let (body, _held) = self.collected(request).await?;
+                let (body, _held) = self.collect_body(request).await?;
                 hash.update(&body);
-                asker.send(&begin(body.len() as u64)).await?;
-                asker.send(&body).await?;
+                conn.send(&begin(body.len() as u64)).await?;
+                conn.send(&body).await?;
             }
         }
         let mut end = b"\r\n".to_vec();
         if let Some(ms) = ms {
-            write_word(&mut end, b"PX");
-            write_word(&mut end, ms.as_bytes());
+            write_bulk(&mut end, b"PX");
+            write_bulk(&mut end, ms.as_bytes());
         }
         if must_exist {
-            write_word(&mut end, b"XX");
+            write_bulk(&mut end, b"XX");
         }
-        asker.send(&end).await?;
-        let lost = if is_queued { HttpRefusal::from } else { HttpRefusal::unknown };
-        match accepted(asker.answer().await.map_err(lost)?)? {
-            Answer::Bytes(None) => Err(unmet()),
-            answer => Ok((answer, tag_of(hash.digest128()))),
+        conn.send(&end).await?;
+        let lost = if is_queued { HttpError::from } else { HttpError::outcome_unknown };
+        match check_reply(conn.read_reply().await.map_err(lost)?)? {
+            RespValue::Bytes(None) => Err(precondition_failed()),
+            answer => Ok((answer, etag_of(hash.digest128()))),
         }
     }
 
     /// Reads a whole body, and returns it with the permit to hold it in memory. A size that is
     /// merely announced reserves little memory.
-    async fn collected(
+    async fn collect_body(
         &self,
         request: &mut Request<Incoming>,
-    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), HttpRefusal> {
+    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), HttpError> {
         if request.body().size_hint().lower() > BODY_SIZE_MAX as u64 {
             return Err(too_large(BODY_SIZE_MAX));
         }
         let announced = request.body().size_hint().exact().map(|size| size as usize);
         let (mut all, mut held, mut room) = (Vec::new(), None, 0);
-        while let Some(piece) = next_piece(request.body_mut()).await? {
-            all.extend_from_slice(&piece);
+        while let Some(chunk) = next_chunk(request.body_mut()).await? {
+            all.extend_from_slice(&chunk);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));
             }
@@ -355,16 +367,21 @@ impl HttpClient<'_> {
                     None if all.len() <= medium => medium,
                     None => BODY_SIZE_MAX,
                 };
-                held = Some(self.state.hold(room).await.ok_or_else(HttpRefusal::crowded)?);
+                held = Some(
+                    self.state
+                        .acquire_memory(room)
+                        .await
+                        .ok_or_else(HttpError::memory_exhausted)?,
+                );
             }
         }
         Ok((all, held))
     }
 }
 
-fn too_large(size_max: usize) -> HttpRefusal {
+fn too_large(size_max: usize) -> HttpError {
     let what = format!("a body has at most {size_max} bytes here");
-    HttpRefusal::Wrong(StatusCode::PAYLOAD_TOO_LARGE, what)
+    HttpError::Status(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
 /// A value being sent to a possibly slow client, with a guard that is dropped once the value has
@@ -381,9 +398,9 @@ impl<T> AsRef<[u8]> for HeldValue<T> {
 }
 
 /// Returns the next chunk of a body, or `None` at its end.
-async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, HttpRefusal> {
-    let frame = timeout(SILENCE_MAX, body.frame()).await;
-    let frame = frame.map_err(|_| HttpRefusal::wrong("the body did not arrive".to_owned()))?;
-    let frame = frame.transpose().map_err(|error| HttpRefusal::wrong(error.to_string()))?;
+async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, HttpError> {
+    let frame = timeout(IDLE_TIMEOUT, body.frame()).await;
+    let frame = frame.map_err(|_| HttpError::bad_request("the body did not arrive".to_owned()))?;
+    let frame = frame.transpose().map_err(|error| HttpError::bad_request(error.to_string()))?;
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }

@@ -6,8 +6,8 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue}
 use hyper::{Request, StatusCode};
 use tokio::task::block_in_place;
 
-use super::answers::{HttpPage, HttpRefusal, text};
-use super::{Answer, HttpClient, find, keyspace_in, query_of};
+use super::answers::{HttpError, HttpResponse, text};
+use super::{HttpClient, RespValue, find, keyspace_in, query_of};
 use crate::Error;
 use crate::live::ShownFiles;
 use crate::page::{self, PageMode};
@@ -30,7 +30,10 @@ const FRONT: &str = "BeachDB
 
 impl HttpClient<'_> {
     /// `/`: the web UI for browsers, and a short text for other clients.
-    pub(super) async fn front(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
+    pub(super) async fn index(
+        &self,
+        request: &Request<Incoming>,
+    ) -> Result<HttpResponse, HttpError> {
         let accepts = request.headers().get(ACCEPT).and_then(|it| it.to_str().ok());
         if !accepts.is_some_and(|it| it.contains("text/html")) {
             return Ok(text(StatusCode::OK, "text/plain; charset=utf-8", FRONT));
@@ -51,13 +54,13 @@ impl HttpClient<'_> {
         &self,
         request: &Request<Incoming>,
         key: &[u8],
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["in"])?;
-        let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
-        let answer = at.asker.ask(&[b"EXPLAIN", key]).await?;
-        self.keep(at).await;
+        let mut session = self.take_session(request.headers(), Some(keyspace_in(&query))).await?;
+        let answer = session.conn.call(&[b"EXPLAIN", key]).await?;
+        self.keep_session(session).await;
         match answer {
-            Answer::Bytes(Some(steps)) => Ok(text(StatusCode::OK, "application/json", steps)),
+            RespValue::Bytes(Some(steps)) => Ok(text(StatusCode::OK, "application/json", steps)),
             other => Err(other.into()),
         }
     }
@@ -67,23 +70,23 @@ impl HttpClient<'_> {
         &self,
         request: &Request<Incoming>,
         name: &str,
-    ) -> Result<HttpPage, HttpRefusal> {
+    ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["part", "at"])?;
         self.may_watch(request).await?;
-        let said = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
+        let param = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
-        match block_in_place(|| ShownFiles::in_dir(dir).explain(name, said("part"), said("at"))) {
+        match block_in_place(|| ShownFiles::in_dir(dir).explain(name, param("part"), param("at"))) {
             Ok(lines) => Ok(text(StatusCode::OK, "application/x-ndjson", lines)),
-            Err(Error::InvalidArgument(what)) => Err(HttpRefusal::wrong(what)),
+            Err(Error::InvalidArgument(what)) => Err(HttpError::bad_request(what)),
             Err(error) => {
-                Err(HttpRefusal::Wrong(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+                Err(HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
             }
         }
     }
 }
 
 /// Returns a static file of the web UI.
-pub(super) fn asset(name: &str) -> Option<HttpPage> {
+pub(super) fn asset(name: &str) -> Option<HttpResponse> {
     let (kind, content) = page::file(name)?;
     let mut page = text(StatusCode::OK, kind, content);
     page.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));

@@ -13,15 +13,16 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::answers::{HttpPage, HttpRefusal, object, streamed};
+use super::answers::{HttpError, HttpResponse, object, streamed};
 use super::keys::HeldValue;
 use super::{
-    Answer, Asker, HttpClient, Introduced, Query, duration_in, find, keyspace_in, query_of,
+    AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, keyspace_in,
+    query_of,
 };
 use crate::format::ranges;
-use crate::server::caller::{AnswerHead, write_request};
+use crate::server::caller::{RespHeader, write_request};
 use crate::server::dataset::PAIR_SIZE;
-use crate::server::doors::{DoorState, SILENCE_MAX};
+use crate::server::doors::{IDLE_TIMEOUT, ListenerState};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};
 use crate::{Db, Error};
@@ -35,15 +36,18 @@ const LINES_SIZE: usize = 64 << 10;
 
 /// The number of long-polling clients per millisecond that may check for their keys, however many
 /// writes wake them.
-const LOOKS_PER_MS: usize = 32;
+const CHECKS_PER_MS: usize = 32;
 
 /// The delay before retrying when this server has a key in the range, but the cluster's leader does
 /// not have it yet or any more.
-const LAG: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl HttpClient<'_> {
     /// `GET /v1/keys`: a page of pairs, and where the next one begins.
-    pub(super) async fn range(&self, request: &Request<Incoming>) -> Result<HttpPage, HttpRefusal> {
+    pub(super) async fn range(
+        &self,
+        request: &Request<Incoming>,
+    ) -> Result<HttpResponse, HttpError> {
         let known = [
             "from",
             "after",
@@ -70,49 +74,56 @@ impl HttpClient<'_> {
         words.extend(is_reversed.then_some(&b"REV"[..]));
         words.extend((!has_values).then_some(&b"KEYSONLY"[..]));
         words.extend(is_set("count").then_some(&b"COUNT"[..]));
-        let mut asked = Vec::new();
-        write_request(&mut asked, &words);
+        let mut command = Vec::new();
+        write_request(&mut command, &words);
         // Limit the wait, because a disconnected client is not detected during it.
-        let until = duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(SILENCE_MAX));
-        let mut has_looked = false;
-        let (at, count) = loop {
+        let until =
+            duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(IDLE_TIMEOUT));
+        let mut has_retried = false;
+        let (session, count) = loop {
             // Check the session on every attempt: the user may have lost access, or the leader may
             // have changed.
-            let mut at = self.introduce(request.headers(), Some(keyspace_in(&query))).await?;
-            at.asker.send(&asked).await?;
-            let (count, is_count) = match at.asker.head().await? {
-                AnswerHead::List(count) => (count, false),
-                AnswerHead::Whole(Answer::Number(count)) => (count as usize, true),
-                AnswerHead::Whole(answer) => return Err(answer.into()),
-                AnswerHead::Bytes(_) => return Err(HttpRefusal::from(Answer::List(None))),
+            let mut session =
+                self.take_session(request.headers(), Some(keyspace_in(&query))).await?;
+            session.conn.send(&command).await?;
+            let (count, is_count) = match session.conn.read_header().await? {
+                RespHeader::List(count) => (count, false),
+                RespHeader::Whole(RespValue::Number(count)) => (count as usize, true),
+                RespHeader::Whole(answer) => return Err(answer.into()),
+                RespHeader::Bytes(_) => return Err(HttpError::from(RespValue::List(None))),
             };
             if let Some(until) = until.filter(|_| count == 0 && limit != Some(b"0"))
-                && self.gets_key(keyspace_in(&query), (from, &to), until).await
+                && self.wait_for_key(keyspace_in(&query), (from, &to), until).await
             {
-                if std::mem::replace(&mut has_looked, true) {
-                    sleep(LAG).await;
+                if std::mem::replace(&mut has_retried, true) {
+                    sleep(RETRY_DELAY).await;
                 }
-                self.keep(at).await;
+                self.keep_session(session).await;
             } else if is_count {
-                self.keep(at).await;
+                self.keep_session(session).await;
                 let end = fields!("summary", records: count, complete: true);
                 return Ok(object(StatusCode::OK, &end));
             } else {
-                break (at, count);
+                break (session, count);
             }
         };
         let pairs = if has_values { count / 2 } else { count };
         let limit = limit.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0);
-        let (out, page) = streamed("application/x-ndjson");
+        let (out, response) = streamed("application/x-ndjson");
         let state = Arc::clone(self.state);
         let lines = RangeLines { state, pairs, has_values, is_reversed, limit, query };
-        tokio::spawn(lines.write(at, out));
-        Ok(page)
+        tokio::spawn(lines.write(session, out));
+        Ok(response)
     }
 
     /// Waits until this server's store has a key in the range, or until the check fails. Returns
     /// `false` on timeout or shutdown. The event loop is not involved.
-    async fn gets_key(&self, keyspace: &[u8], (from, to): (&[u8], &[u8]), until: Instant) -> bool {
+    async fn wait_for_key(
+        &self,
+        keyspace: &[u8],
+        (from, to): (&[u8], &[u8]),
+        until: Instant,
+    ) -> bool {
         let first = |db: &Db| {
             let keyspace = db.snapshot().keyspace(&String::from_utf8_lossy(keyspace))?;
             let end = Bound::Excluded(keyspace.key(to));
@@ -124,17 +135,17 @@ impl HttpClient<'_> {
             found => matches!(found, Ok(None)),
         };
         let (waiting, mut end) =
-            (Arc::clone(&self.state.waiting), self.state.is_ending.subscribe());
+            (Arc::clone(&self.state.waiting), self.state.is_stopping.subscribe());
         while Instant::now() < until {
             // Subscribe before checking, so that no write is missed in between.
-            let looked = self.state.server.with(|it| (it.db.next_write(), has_none(&it.db)));
-            let Some((Ok(next), true)) = looked else { return true };
+            let checked = self.state.server.with(|it| (it.db.next_write(), has_none(&it.db)));
+            let Some((Ok(next), true)) = checked else { return true };
             tokio::select! {
                 () = next => {}
                 () = sleep_until(until) => break,
                 _ = end.wait_for(|is_ending| *is_ending) => break,
             }
-            if let pause_ms @ 1.. = Arc::strong_count(&waiting) / LOOKS_PER_MS {
+            if let pause_ms @ 1.. = Arc::strong_count(&waiting) / CHECKS_PER_MS {
                 sleep(Duration::from_millis(pause_ms as u64)).await;
             }
         }
@@ -144,7 +155,7 @@ impl HttpClient<'_> {
 
 /// A page of a range that is being streamed.
 struct RangeLines {
-    state: Arc<DoorState>,
+    state: Arc<ListenerState>,
     pairs: usize,
     has_values: bool,
     is_reversed: bool,
@@ -154,29 +165,34 @@ struct RangeLines {
 }
 
 impl RangeLines {
-    async fn write(self, mut at: Introduced, mut out: Sender<Bytes, io::Error>) {
-        if let Err(error) = self.write_lines(&mut at.asker, &mut out).await {
+    async fn write(self, mut session: LoopSession, mut out: Sender<Bytes, io::Error>) {
+        if let Err(error) = self.write_lines(&mut session.conn, &mut out).await {
             out.abort(error);
         }
     }
 
     async fn write_lines(
         self,
-        asker: &mut Asker,
+        conn: &mut AsyncRespClient,
         out: &mut Sender<Bytes, io::Error>,
     ) -> io::Result<()> {
         let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
         let (mut last, mut size, mut lines) = (Vec::new(), 0, Vec::new());
         for _ in 0..self.pairs {
-            let key_size = next_size(asker).await?;
-            last = asker.bytes(key_size).await?;
+            let key_size = next_size(conn).await?;
+            last = conn.read_bulk(key_size).await?;
             let (mut value, mut held) = (None, None);
             if self.has_values {
-                let value_size = next_size(asker).await?;
+                let value_size = next_size(conn).await?;
                 if value_size > LINES_SIZE {
-                    held = Some(self.state.hold(value_size).await.ok_or(io::ErrorKind::TimedOut)?);
+                    held = Some(
+                        self.state
+                            .acquire_memory(value_size)
+                            .await
+                            .ok_or(io::ErrorKind::TimedOut)?,
+                    );
                 }
-                value = Some(asker.bytes(value_size).await?);
+                value = Some(conn.read_bulk(value_size).await?);
             }
             size += last.len() + value.as_ref().map_or(0, Vec::len) + PAIR_SIZE;
             lines.extend(line(
@@ -184,26 +200,26 @@ impl RangeLines {
             ));
             drop(value);
             if lines.len() > LINES_SIZE {
-                let piece = HeldValue { value: std::mem::take(&mut lines), _held: held };
-                out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
+                let chunk = HeldValue { value: std::mem::take(&mut lines), _held: held };
+                out.send_data(Bytes::from_owner(chunk)).await.map_err(gone)?;
             }
         }
         let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
         let follows = find(&self.query, "wait").is_some();
-        let next = (has_more || follows).then(|| self.next_address(last));
+        let next = (has_more || follows).then(|| self.next_url(last));
         let end = fields!("summary", records: self.pairs, next: next, complete: true);
         lines.extend(line(&end));
         // The channel can lose its last chunk if the sender is dropped before the chunk is
         // consumed.
         let (held, taken) = oneshot::channel::<()>();
-        let piece = HeldValue { value: lines, _held: held };
-        out.send_data(Bytes::from_owner(piece)).await.map_err(gone)?;
-        let _ = timeout(SILENCE_MAX, taken).await;
+        let chunk = HeldValue { value: lines, _held: held };
+        out.send_data(Bytes::from_owner(chunk)).await.map_err(gone)?;
+        let _ = timeout(IDLE_TIMEOUT, taken).await;
         Ok(())
     }
 
     /// Returns the URL of the next page, which continues after the key `last`.
-    fn next_address(&self, last: Vec<u8>) -> String {
+    fn next_url(&self, last: Vec<u8>) -> String {
         let moved = (self.pairs > 0).then_some(if self.is_reversed { "to" } else { "after" });
         let kept = self.query.iter().map(|(name, value)| (&**name, &value[..]));
         let kept = kept.filter(|(name, _)| Some(*name) != moved);
@@ -215,9 +231,9 @@ impl RangeLines {
 }
 
 /// Reads the size of the next bulk string.
-async fn next_size(asker: &mut Asker) -> io::Result<usize> {
-    match asker.head().await? {
-        AnswerHead::Bytes(size) => Ok(size),
+async fn next_size(conn: &mut AsyncRespClient) -> io::Result<usize> {
+    match conn.read_header().await? {
+        RespHeader::Bytes(size) => Ok(size),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }

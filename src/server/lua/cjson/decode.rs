@@ -4,12 +4,12 @@
 use mlua::{Table, Value};
 
 use super::{ESCAPES, VALUE_STEPS};
-use crate::server::lua::pattern::before_zero;
-use crate::server::lua::{NativeCall, Raised};
+use crate::server::lua::pattern::before_nul;
+use crate::server::lua::{NativeCall, NativeError};
 
 enum JsonToken {
     /// One of `{}[],:`, or 0 at the end.
-    Sign(u8),
+    Punct(u8),
     Scalar(Value),
     Invalid(&'static str),
 }
@@ -28,17 +28,16 @@ pub(super) fn decode(
     call: &NativeCall<'_>,
     depth_max: usize,
     is_lax: bool,
-) -> Result<Value, Raised> {
+) -> Result<Value, NativeError> {
     let json = call.string(1)?.as_bytes();
     if let [0, _, ..] | [_, 0, ..] = json[..] {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
-    JsonDecoder { call, json: before_zero(&json), is_lax, offset: 0, token_offset: 0 }
-        .run(depth_max)
+    JsonDecoder { call, json: before_nul(&json), is_lax, offset: 0, token_offset: 0 }.run(depth_max)
 }
 
 impl JsonDecoder<'_> {
-    fn run(&mut self, depth_max: usize) -> Result<Value, Raised> {
+    fn run(&mut self, depth_max: usize) -> Result<Value, NativeError> {
         // The open tables, each with the key of its next value. In an array, the key is a number.
         let mut open: Vec<(Table, Value)> = Vec::new();
         let mut token = self.token()?;
@@ -49,13 +48,13 @@ impl JsonDecoder<'_> {
                     other => return Err(self.unexpected(&other, "object key string")),
                 }
                 match self.token()? {
-                    JsonToken::Sign(b':') => token = self.token()?,
+                    JsonToken::Punct(b':') => token = self.token()?,
                     other => return Err(self.unexpected(&other, "colon")),
                 }
             }
             let mut value = match token {
                 JsonToken::Scalar(value) => value,
-                JsonToken::Sign(sign @ (b'[' | b'{')) => {
+                JsonToken::Punct(sign @ (b'[' | b'{')) => {
                     if open.len() >= depth_max {
                         let (depth, at) = (open.len() + 1, self.offset);
                         Err(format!(
@@ -66,7 +65,7 @@ impl JsonDecoder<'_> {
                     token = self.token()?;
                     if !matches!(
                         (sign, &token),
-                        (b'[', JsonToken::Sign(b']')) | (b'{', JsonToken::Sign(b'}'))
+                        (b'[', JsonToken::Punct(b']')) | (b'{', JsonToken::Punct(b'}'))
                     ) {
                         open.push((
                             table,
@@ -81,18 +80,18 @@ impl JsonDecoder<'_> {
             token = loop {
                 let (after, innermost) = (self.token()?, open.pop());
                 let Some((table, key)) = innermost else {
-                    let JsonToken::Sign(0) = after else {
+                    let JsonToken::Punct(0) = after else {
                         Err(self.unexpected(&after, "the end"))?
                     };
                     return Ok(value);
                 };
                 table.raw_set(&key, value)?;
                 match (&after, key.as_integer()) {
-                    (JsonToken::Sign(b','), index) => {
+                    (JsonToken::Punct(b','), index) => {
                         open.push((table, index.map_or(Value::Nil, |it| Value::Integer(it + 1))));
                         break self.token()?;
                     }
-                    (JsonToken::Sign(b']'), Some(_)) | (JsonToken::Sign(b'}'), None) => {
+                    (JsonToken::Punct(b']'), Some(_)) | (JsonToken::Punct(b'}'), None) => {
                         value = Value::Table(table);
                     }
                     (_, Some(_)) => return Err(self.unexpected(&after, "comma or array end")),
@@ -102,15 +101,15 @@ impl JsonDecoder<'_> {
         }
     }
 
-    fn token(&mut self) -> Result<JsonToken, Raised> {
+    fn token(&mut self) -> Result<JsonToken, NativeError> {
         let blanks =
             self.json[self.offset..].iter().take_while(|it| b" \t\n\r".contains(it)).count();
         self.call.budget.spend(VALUE_STEPS + blanks)?;
         self.offset += blanks;
         self.token_offset = self.offset;
         let (size, token) = match self.json[self.offset..] {
-            [] => (0, JsonToken::Sign(0)),
-            [sign @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), ..] => (1, JsonToken::Sign(sign)),
+            [] => (0, JsonToken::Punct(0)),
+            [sign @ (b'{' | b'}' | b'[' | b']' | b',' | b':'), ..] => (1, JsonToken::Punct(sign)),
             [b't', b'r', b'u', b'e', ..] => (4, JsonToken::Scalar(Value::Boolean(true))),
             [b'f', b'a', b'l', b's', b'e', ..] => (5, JsonToken::Scalar(Value::Boolean(false))),
             [b'n', b'u', b'l', b'l', ..] => (4, JsonToken::Scalar(Value::NULL)),
@@ -121,7 +120,7 @@ impl JsonDecoder<'_> {
         Ok(token)
     }
 
-    fn string(&mut self) -> Result<JsonToken, Raised> {
+    fn string(&mut self) -> Result<JsonToken, NativeError> {
         let mut text = self.call.buffer();
         self.offset += 1;
         let why = loop {
@@ -160,7 +159,7 @@ impl JsonDecoder<'_> {
     }
 
     /// Parses the longest number at the current offset, as C's `strtod` does.
-    fn number(&mut self) -> Result<JsonToken, Raised> {
+    fn number(&mut self) -> Result<JsonToken, NativeError> {
         let rest = &self.json[self.offset..];
         let unsigned = rest.strip_prefix(b"-").unwrap_or(rest);
         let begins =
@@ -189,15 +188,15 @@ impl JsonDecoder<'_> {
         Ok(JsonToken::Invalid("invalid number"))
     }
 
-    fn unexpected(&self, token: &JsonToken, expected: &str) -> Raised {
+    fn unexpected(&self, token: &JsonToken, expected: &str) -> NativeError {
         let found = match token {
-            JsonToken::Sign(b'{') => "T_OBJ_BEGIN",
-            JsonToken::Sign(b'}') => "T_OBJ_END",
-            JsonToken::Sign(b'[') => "T_ARR_BEGIN",
-            JsonToken::Sign(b']') => "T_ARR_END",
-            JsonToken::Sign(b',') => "T_COMMA",
-            JsonToken::Sign(b':') => "T_COLON",
-            JsonToken::Sign(_) => "T_END",
+            JsonToken::Punct(b'{') => "T_OBJ_BEGIN",
+            JsonToken::Punct(b'}') => "T_OBJ_END",
+            JsonToken::Punct(b'[') => "T_ARR_BEGIN",
+            JsonToken::Punct(b']') => "T_ARR_END",
+            JsonToken::Punct(b',') => "T_COMMA",
+            JsonToken::Punct(b':') => "T_COLON",
+            JsonToken::Punct(_) => "T_END",
             JsonToken::Scalar(Value::String(_)) => "T_STRING",
             JsonToken::Scalar(Value::Number(_)) => "T_NUMBER",
             JsonToken::Scalar(Value::Boolean(_)) => "T_BOOLEAN",

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::ClusterDemo;
 use crate::cli::crew::{RequestOutcome, query_status};
 use crate::cli::{fields, waiting};
-use crate::server::{Answer, Caller};
+use crate::server::{RespClient, RespValue};
 
 const KEY: &str = "waves";
 
@@ -94,12 +94,12 @@ impl Load {
 
     /// Increments the counter and returns the new total, if the server replies. The total must cover all acknowledged
     /// writes and this one.
-    fn increment(&self, caller: &mut Caller) -> Option<u64> {
+    fn increment(&self, caller: &mut RespClient) -> Option<u64> {
         let answered = self.stats.lock().answered;
-        let outcome = RequestOutcome::of(caller.ask(&["INCR", KEY]));
+        let outcome = RequestOutcome::of(caller.call(&["INCR", KEY]));
         let mut stats = self.stats.lock();
         let count = match outcome {
-            RequestOutcome::Replied(Answer::Number(count)) => u64::try_from(count).unwrap_or(0),
+            RequestOutcome::Replied(RespValue::Number(count)) => u64::try_from(count).unwrap_or(0),
             RequestOutcome::Refused => return None,
             _ => {
                 stats.unanswered += 1;
@@ -144,7 +144,7 @@ impl ClusterDemo {
     }
 
     /// Traces a write while no other client writes, if the client is connected to the leader.
-    fn trace_write(&self, caller: &mut Caller) -> Option<PendingTrace> {
+    fn trace_write(&self, caller: &mut RespClient) -> Option<PendingTrace> {
         let _alone = self.load.trace_lock.try_write_for(QUIET_MAX)?;
         let before = query_status(caller).filter(|it| it.leader == Some(it.node))?;
         self.monitors.iter().for_each(|monitor| monitor.start_fast_polling(TRACE_DURATION));
