@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
 
 /// The number of consecutive misses from which a scan reads ahead synchronously.
-const RUN_MIN: u32 = 2;
+const SEQUENTIAL_MISSES_MIN: u32 = 2;
 
 /// Minimum and maximum readahead, in bytes. The size doubles with each read. The minimum costs a
 /// disk hardly more than one block.
@@ -38,29 +38,30 @@ impl ReadAhead {
         table: &Table,
         leaf: &Leaf,
         position: usize,
-        keep: bool,
+        fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
         let block = table.reading_block(position, || self.read(table, leaf, position))?;
         self.next = position + 1;
-        Ok(table.keep_block(leaf, position, keep, block))
+        Ok(table.cache_block(leaf, position, fill_cache, block))
     }
 
     fn read(&mut self, table: &Table, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
         let run =
             if position == self.next && position > 0 { self.run.saturating_add(1) } else { 0 };
-        (self.run, self.size) = (run, if run < RUN_MIN { WINDOW_MIN } else { self.size });
+        (self.run, self.size) =
+            (run, if run < SEQUENTIAL_MISSES_MIN { WINDOW_MIN } else { self.size });
         if self.window.sealed(handle).is_none() {
             let is_backwards = position + 2 == self.next;
             if run == 0 && !is_backwards && u64::from(handle.size) < WINDOW_MIN {
                 // Wait only for this block, and request the following blocks without blocking.
                 let block = (!is_from_memory()).then(|| table.read_data_block(leaf, position));
-                let asked = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
+                let prefetched = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
                 if let Some(block) = block {
                     return block;
                 }
-                asked?;
-            } else if run >= RUN_MIN && (handle.size as usize) < HUGE_SIZE {
+                prefetched?;
+            } else if run >= SEQUENTIAL_MISSES_MIN && (handle.size as usize) < HUGE_SIZE {
                 // Ignore errors, which may concern a later block. Only a failure to read this block
                 // is reported.
                 let _ = self.window.read(table, handle, self.size);
@@ -75,6 +76,6 @@ impl ReadAhead {
         let mut content = Vec::new();
         unseal_into(BlockKind::Data, sealed, table.meta().id, handle.offset, &mut content)
             .map_err(|reason| Error::corruption(table.path(), handle.offset, reason))?;
-        table.accept_data_block(leaf, position, content)
+        table.validate_data_block(leaf, position, content)
     }
 }

@@ -42,7 +42,7 @@ const OVERHEAD: u64 = 144;
 const SLOT_SIZE: u64 = 20;
 
 /// Young blocks may take a tenth of the capacity.
-const YOUNG_SHARE: u64 = 10;
+const YOUNG_DIVISOR: u64 = 10;
 
 /// The cap on a block's use count, so that a block that is no longer used is evicted after this
 /// many rounds.
@@ -109,7 +109,7 @@ impl<T: CacheItem + ?Sized> Cached<T> {
     }
 
     #[inline]
-    fn note_use(&self) {
+    fn record_use(&self) {
         let uses = self.uses.load(Ordering::Relaxed);
         if uses < USES_MAX {
             self.uses.store(uses + 1, Ordering::Relaxed);
@@ -136,8 +136,8 @@ pub struct BlockCache {
     /// The bytes available to the cache and to open SSTables together. `capacity_min` and
     /// `capacity_max` bound the cache's own share.
     total: AtomicU64,
-    least: AtomicU64,
-    most: AtomicU64,
+    capacity_min: AtomicU64,
+    capacity_max: AtomicU64,
     /// The bytes that open SSTables hold outside the cache. `needed` is the part that they cannot
     /// work without, and `held_max` is the limit for holding more than that.
     held: AtomicU64,
@@ -164,16 +164,16 @@ pub struct CacheCounts {
 #[derive(Default)]
 struct Queues {
     /// Removed items, to be dropped once the lock is released.
-    gone: Vec<Arc<Cached<dyn CacheItem>>>,
-    young: VecDeque<CachePlace>,
-    old: VecDeque<CachePlace>,
+    removed: Vec<Arc<Cached<dyn CacheItem>>>,
+    young: VecDeque<QueueEntry>,
+    old: VecDeque<QueueEntry>,
     young_size: u64,
     size: u64,
     counts: CacheCounts,
 }
 
 /// A queue entry, which identifies the slot of a block.
-struct CachePlace {
+struct QueueEntry {
     slots: Arc<dyn AnySlots>,
     position: u32,
 }
@@ -184,20 +184,20 @@ type Slot<T> = Mutex<Option<Arc<Cached<T>>>>;
 struct Slots<T> {
     blocks: Box<[Slot<T>]>,
     /// The number of occupied slots.
-    taken: AtomicU32,
+    occupied: AtomicU32,
     /// Lock-free slots for hot blocks. Allocated only when the first block becomes hot, because
     /// each of these slots is slow to drop.
     hot: OnceLock<Box<[ArcSwapOption<Cached<T>>]>>,
     /// For each block, the cache's insertion count when the block was last evicted from the young
     /// queue, or 0 if it never was.
-    dropped: Box<[AtomicU32]>,
+    evicted_at: Box<[AtomicU32]>,
 }
 
 /// Type-erased access to [`Slots`], for the queues.
 trait AnySlots: Send + Sync {
-    fn look(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>>;
+    fn peek(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>>;
     fn take(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>>;
-    fn note_dropped(&self, position: usize, stamp: u32);
+    fn record_eviction(&self, position: usize, stamp: u32);
 }
 
 /// One SSTable's part of the cache. Dropping it removes the SSTable's blocks.
@@ -208,11 +208,11 @@ pub(super) struct TableBlocks<T: CacheItem = Block> {
 
 /// Memory reserved from the cache's capacity until this value is dropped.
 #[derive(Debug)]
-pub(super) struct LentMemory(Arc<BlockCache>, u64);
+pub(super) struct CacheReservation(Arc<BlockCache>, u64);
 
-impl Drop for LentMemory {
+impl Drop for CacheReservation {
     fn drop(&mut self) {
-        self.0.give_back(self.1, 0);
+        self.0.release(self.1, 0);
     }
 }
 
@@ -220,11 +220,11 @@ impl BlockCache {
     /// Creates a cache of `capacity` bytes; 0 disables it.
     #[must_use]
     pub fn new(capacity: u64) -> BlockCache {
-        let [total, least, most] = [capacity; 3].map(AtomicU64::new);
+        let [total, capacity_min, capacity_max] = [capacity; 3].map(AtomicU64::new);
         BlockCache {
             total,
-            least,
-            most,
+            capacity_min,
+            capacity_max,
             held: AtomicU64::new(0),
             needed: AtomicU64::new(0),
             held_max: AtomicU64::new(u64::MAX),
@@ -242,9 +242,10 @@ impl BlockCache {
     /// Maximum size in bytes, after subtracting the memory that open SSTables hold.
     #[must_use]
     pub fn capacity(&self) -> u64 {
-        let [total, least, most] =
-            [&self.total, &self.least, &self.most].map(|limit| limit.load(Ordering::Relaxed));
-        total.saturating_sub(self.held()).max(least).min(most)
+        let [total, capacity_min, capacity_max] =
+            [&self.total, &self.capacity_min, &self.capacity_max]
+                .map(|limit| limit.load(Ordering::Relaxed));
+        total.saturating_sub(self.held()).max(capacity_min).min(capacity_max)
     }
 
     /// Changes the limits, and evicts any excess immediately.
@@ -252,10 +253,10 @@ impl BlockCache {
     /// `total` is shared by the cache and the memory that open SSTables hold. The cache gets
     /// between `capacity_min` and `capacity_max` bytes of it. Once SSTables hold `held_max` bytes,
     /// they take only memory that they cannot work without.
-    pub fn set_limits(&self, total: u64, (least, most): (u64, u64), held_max: u64) {
+    pub fn set_limits(&self, total: u64, (capacity_min, capacity_max): (u64, u64), held_max: u64) {
         self.total.store(total, Ordering::Relaxed);
-        self.least.store(least, Ordering::Relaxed);
-        self.most.store(most, Ordering::Relaxed);
+        self.capacity_min.store(capacity_min, Ordering::Relaxed);
+        self.capacity_max.store(capacity_max, Ordering::Relaxed);
         self.held_max.store(held_max, Ordering::Relaxed);
         self.evict_excess();
     }
@@ -268,16 +269,16 @@ impl BlockCache {
     }
 
     /// Temporarily reserves cache capacity for memory that is used elsewhere.
-    pub(super) fn lend(self: &Arc<Self>, bytes: u64) -> LentMemory {
+    pub(super) fn reserve(self: &Arc<Self>, bytes: u64) -> CacheReservation {
         self.held.fetch_add(bytes, Ordering::Relaxed);
         self.evict_excess();
-        LentMemory(Arc::clone(self), bytes)
+        CacheReservation(Arc::clone(self), bytes)
     }
 
     fn evict_excess(&self) {
         let capacity = self.capacity();
         if self.size() > capacity {
-            self.change(|queues| queues.shrink(capacity));
+            self.with_queues(|queues| queues.shrink(capacity));
         }
     }
 
@@ -301,13 +302,13 @@ impl BlockCache {
             let held = held.saturating_add(bytes);
             (is_needed || held <= held_max).then_some(held)
         };
-        let may = self.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok();
+        let accepted = self.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok();
         self.needed.fetch_add(if is_needed { bytes } else { 0 }, Ordering::Relaxed);
-        may
+        accepted
     }
 
     /// Releases `bytes` that an SSTable held, of which `needed` bytes were charged as needed.
-    pub(super) fn give_back(&self, bytes: u64, needed: u64) {
+    pub(super) fn release(&self, bytes: u64, needed: u64) {
         self.held.fetch_sub(bytes, Ordering::Relaxed);
         self.needed.fetch_sub(needed, Ordering::Relaxed);
     }
@@ -318,13 +319,13 @@ impl BlockCache {
         self.queues.lock().counts
     }
 
-    fn change(&self, change: impl FnOnce(&mut Queues)) {
+    fn with_queues(&self, change: impl FnOnce(&mut Queues)) {
         let mut queues = self.queues.lock();
         change(&mut queues);
         self.size.store(queues.size, Ordering::Relaxed);
-        let gone = std::mem::take(&mut queues.gone);
+        let removed = std::mem::take(&mut queues.removed);
         drop(queues);
-        drop(gone);
+        drop(removed);
     }
 }
 
@@ -333,9 +334,9 @@ impl<T: CacheItem> TableBlocks<T> {
     pub(super) fn new(cache: Arc<BlockCache>, count: usize) -> TableBlocks<T> {
         let slots = Slots {
             blocks: (0..count).map(|_| Mutex::default()).collect(),
-            taken: AtomicU32::new(0),
+            occupied: AtomicU32::new(0),
             hot: OnceLock::new(),
-            dropped: (0..count).map(|_| AtomicU32::new(0)).collect(),
+            evicted_at: (0..count).map(|_| AtomicU32::new(0)).collect(),
         };
         TableBlocks { cache, slots: Arc::new(slots) }
     }
@@ -346,7 +347,7 @@ impl<T: CacheItem> TableBlocks<T> {
         let Some(hot) = self.slots.hot.get() else { return self.slots.get_locked(position) };
         let hot = hot[position].load();
         let Some(block) = hot.as_ref() else { return self.slots.get_locked(position) };
-        block.note_use();
+        block.record_use();
         hot
     }
 
@@ -354,7 +355,7 @@ impl<T: CacheItem> TableBlocks<T> {
     pub(super) fn insert(&self, position: usize, block: &Arc<Cached<T>>) {
         let capacity = self.cache.capacity();
         if block.weight() <= capacity {
-            self.cache.change(|queues| {
+            self.cache.with_queues(|queues| {
                 queues.insert(&self.slots, position, block);
                 queues.shrink(capacity);
             });
@@ -363,8 +364,9 @@ impl<T: CacheItem> TableBlocks<T> {
 
     /// Removes all blocks.
     pub(super) fn clear(&self) {
-        if self.slots.taken.load(Ordering::Relaxed) > 0 {
-            self.cache.change(|queues| queues.forget(&*self.slots, self.slots.blocks.len()));
+        if self.slots.occupied.load(Ordering::Relaxed) > 0 {
+            self.cache
+                .with_queues(|queues| queues.remove_all(&*self.slots, self.slots.blocks.len()));
         }
     }
 
@@ -386,7 +388,7 @@ impl<T: CacheItem> Slots<T> {
     fn get_locked(&self, position: usize) -> CacheGuard<T> {
         let slot = self.blocks[position].lock();
         if let Some(block) = slot.as_ref() {
-            block.note_use();
+            block.record_use();
             let reads = block.locked_reads.load(Ordering::Relaxed) + 1;
             block.locked_reads.store(reads % HOT_READS, Ordering::Relaxed);
             if reads == HOT_READS {
@@ -399,7 +401,7 @@ impl<T: CacheItem> Slots<T> {
 }
 
 impl<T: CacheItem> AnySlots for Slots<T> {
-    fn look(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>> {
+    fn peek(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>> {
         let block = self.blocks[position].lock().clone()?;
         Some(block)
     }
@@ -407,7 +409,7 @@ impl<T: CacheItem> AnySlots for Slots<T> {
     fn take(&self, position: usize) -> Option<Arc<Cached<dyn CacheItem>>> {
         let mut slot = self.blocks[position].lock();
         let block = slot.take()?;
-        self.taken.fetch_sub(1, Ordering::Relaxed);
+        self.occupied.fetch_sub(1, Ordering::Relaxed);
         // Few blocks are hot, and a load is cheaper than a store.
         if let Some(hot) = self.hot.get().map(|hot| &hot[position])
             && hot.load().is_some()
@@ -417,8 +419,8 @@ impl<T: CacheItem> AnySlots for Slots<T> {
         Some(block)
     }
 
-    fn note_dropped(&self, position: usize, stamp: u32) {
-        self.dropped[position].store(stamp, Ordering::Relaxed);
+    fn record_eviction(&self, position: usize, stamp: u32) {
+        self.evicted_at[position].store(stamp, Ordering::Relaxed);
     }
 }
 
@@ -433,10 +435,10 @@ impl Queues {
         if slot.is_some() {
             return; // Two readers missed it at the same time.
         }
-        let dropped = slots.dropped[position].load(Ordering::Relaxed);
+        let evicted_at = slots.evicted_at[position].load(Ordering::Relaxed);
         // The stamp wraps around, so all arithmetic on it does too.
-        let age = (self.counts.inserted as u32).wrapping_sub(dropped);
-        let came_back = dropped != 0 && u64::from(age) < self.counts.blocks;
+        let age = (self.counts.inserted as u32).wrapping_sub(evicted_at);
+        let came_back = evicted_at != 0 && u64::from(age) < self.counts.blocks;
         let is_old = came_back || block.is_shared();
         self.counts.inserted += 1;
         self.counts.blocks += 1;
@@ -444,9 +446,9 @@ impl Queues {
         block.uses.store(0, Ordering::Relaxed);
         block.old.store(is_old, Ordering::Relaxed);
         *slot = Some(Arc::clone(block));
-        slots.taken.fetch_add(1, Ordering::Relaxed);
+        slots.occupied.fetch_add(1, Ordering::Relaxed);
         let slots: Arc<dyn AnySlots> = Arc::<Slots<T>>::clone(slots);
-        let entry = CachePlace { slots, position: position as u32 };
+        let entry = QueueEntry { slots, position: position as u32 };
         if is_old {
             self.old.push_back(entry);
         } else {
@@ -457,17 +459,17 @@ impl Queues {
 
     fn shrink(&mut self, capacity: u64) {
         while self.size > capacity {
-            let young = self.young_size > capacity / YOUNG_SHARE || self.old.is_empty();
+            let young = self.young_size > capacity / YOUNG_DIVISOR || self.old.is_empty();
             let queue = if young { &mut self.young } else { &mut self.old };
             let Some(entry) = queue.pop_front() else { return };
-            self.judge(entry, young);
+            self.evict_or_requeue(entry, young);
         }
     }
 
     /// Keeps or evicts the block of an entry that reached the end of its queue.
-    fn judge(&mut self, entry: CachePlace, young: bool) {
+    fn evict_or_requeue(&mut self, entry: QueueEntry, young: bool) {
         let position = entry.position as usize;
-        let Some(block) = entry.slots.look(position) else { return };
+        let Some(block) = entry.slots.peek(position) else { return };
         let uses = block.uses.load(Ordering::Relaxed);
         if uses > 0 {
             block.uses.store(if young { 0 } else { uses - 1 }, Ordering::Relaxed);
@@ -482,14 +484,14 @@ impl Queues {
         self.counts.evicted += 1;
         if young {
             self.young_size -= block.weight();
-            entry.slots.note_dropped(position, (self.counts.inserted as u32).max(1));
+            entry.slots.record_eviction(position, (self.counts.inserted as u32).max(1));
         }
-        self.gone.push(block);
+        self.removed.push(block);
     }
 
     /// Removes all blocks of an SSTable. Their stale queue entries stay until they reach the end of
     /// the queue or become too many.
-    fn forget(&mut self, slots: &dyn AnySlots, count: usize) {
+    fn remove_all(&mut self, slots: &dyn AnySlots, count: usize) {
         for position in 0..count {
             let Some(block) = slots.take(position) else { continue };
             self.size -= block.weight();
@@ -497,11 +499,11 @@ impl Queues {
             self.young_size -= if young { block.weight() } else { 0 };
             self.counts.blocks -= 1;
             self.counts.forgotten += 1;
-            self.gone.push(block);
+            self.removed.push(block);
         }
         let entries = self.young.len() + self.old.len();
         if entries > 2 * self.counts.blocks as usize + STALE_MIN {
-            let kept = |entry: &CachePlace| entry.slots.look(entry.position as usize).is_some();
+            let kept = |entry: &QueueEntry| entry.slots.peek(entry.position as usize).is_some();
             self.young.retain(kept);
             self.old.retain(kept);
         }

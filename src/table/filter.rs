@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::cache::{Cached, TableBlocks};
-use super::memory::{TablePart, reading};
-use super::parts::{damaged, read_block, read_piece};
-use super::reader::{READS_SHARE, Table};
-use super::stats::{Count, HeldPart};
-use super::watch::{Unwatched, Watch};
+use super::memory::{TablePart, track_missing};
+use super::parts::{damaged, read_block, read_partition};
+use super::reader::{LOAD_WHOLE_DIVISOR, Table};
+use super::stats::{HeldPart, TableCounter};
+use super::watch::{NoObserver, TableObserver};
 use crate::error::Result;
 use crate::format::block::BlockKind;
 use crate::format::filter::{Filter, line_index};
@@ -19,11 +19,11 @@ use crate::format::table::{FilterPieces, PIECE_LINES};
 pub(super) struct TableFilter {
     whole: OnceLock<Filter>,
     /// `None` if the filter can only be read whole.
-    pieces: Option<Pieces>,
+    partitions: Option<Partitions>,
 }
 
 #[derive(Debug)]
-struct Pieces {
+struct Partitions {
     place: FilterPieces,
     cached: TableBlocks<Filter>,
     /// The number of partitions read so far.
@@ -32,23 +32,25 @@ struct Pieces {
 
 impl TableFilter {
     /// Returns a disabled filter, which rules out no key.
-    pub(super) fn unused() -> TableFilter {
-        TableFilter { whole: OnceLock::from(Filter::default()), pieces: None }
+    pub(super) fn disabled() -> TableFilter {
+        TableFilter { whole: OnceLock::from(Filter::default()), partitions: None }
     }
 
     /// Returns a filter that is read in partitions, or a disabled filter if the SSTable has none.
-    pub(super) fn in_pieces(place: FilterPieces, cached: TableBlocks<Filter>) -> TableFilter {
+    pub(super) fn partitioned(place: FilterPieces, cached: TableBlocks<Filter>) -> TableFilter {
         if place.lines == 0 {
-            return TableFilter::unused();
+            return TableFilter::disabled();
         }
-        let pieces = Pieces { place, cached, reads: AtomicU32::new(0) };
-        TableFilter { whole: OnceLock::new(), pieces: Some(pieces) }
+        let partitions = Partitions { place, cached, reads: AtomicU32::new(0) };
+        TableFilter { whole: OnceLock::new(), partitions: Some(partitions) }
     }
 
     /// Returns the memory that the filter uses before any of it is loaded, in bytes.
     pub(super) fn size(&self) -> u64 {
-        let pieces = self.pieces.as_ref();
-        pieces.map_or(0, |pieces| pieces.place.checksums.len() as u64 * 4 + pieces.cached.size())
+        let partitions = self.partitions.as_ref();
+        partitions.map_or(0, |partitions| {
+            partitions.place.checksums.len() as u64 * 4 + partitions.cached.size()
+        })
     }
 }
 
@@ -61,7 +63,7 @@ impl Table {
     #[deprecated(note = "use `Table::get`, which checks the Bloom filter and reports read errors")]
     #[must_use]
     pub fn may_contain(&self, hash: u64) -> bool {
-        self.check_filter(hash, &mut Unwatched).unwrap_or(true)
+        self.check_filter(hash, &mut NoObserver).unwrap_or(true)
     }
 
     /// Returns `false` if the Bloom filter rules out every user key with this hash.
@@ -69,53 +71,72 @@ impl Table {
     /// # Errors
     /// As [`Table::get`].
     #[inline(always)]
-    pub(super) fn check_filter(&self, hash: u64, watch: &mut impl Watch) -> Result<bool> {
-        let (exists, answer) = match self.filter.whole.get() {
+    pub(super) fn check_filter(
+        &self,
+        hash: u64,
+        observer: &mut impl TableObserver,
+    ) -> Result<bool> {
+        let (exists, may_contain) = match self.filter.whole.get() {
             Some(filter) => (filter.probes() > 0, filter.may_contain(hash)),
-            None => {
-                reading(self.meta().id, TablePart::Filter(hash), || self.ask_filter(hash, watch))?
-            }
+            None => track_missing(self.meta().id, TablePart::Filter(hash), || {
+                self.check_filter_slow(hash, observer)
+            })?,
         };
-        self.stats().count(if answer { Count::FilterPassed } else { Count::FilterNegative });
-        watch.filter(exists, answer);
-        Ok(answer)
+        self.stats().count(if may_contain {
+            TableCounter::FilterPassed
+        } else {
+            TableCounter::FilterNegative
+        });
+        observer.filter(exists, may_contain);
+        Ok(may_contain)
     }
 
     /// Checks a filter that is not yet loaded whole. Returns whether the SSTable has a filter, and
     /// whether a key with this hash may be present.
     #[inline(never)]
-    fn ask_filter(&self, hash: u64, watch: &mut impl Watch) -> Result<(bool, bool)> {
+    fn check_filter_slow(
+        &self,
+        hash: u64,
+        observer: &mut impl TableObserver,
+    ) -> Result<(bool, bool)> {
         let whole = |filter: &Filter| (filter.probes() > 0, filter.may_contain(hash));
-        let Some(Pieces { place, cached, reads }) = &self.filter.pieces else {
-            return self.load_filter(true, watch).map(|found| found.map_or((false, true), whole));
+        let Some(Partitions { place, cached, reads }) = &self.filter.partitions else {
+            return self
+                .load_filter(true, observer)
+                .map(|found| found.map_or((false, true), whole));
         };
         let line = line_index(hash, place.lines);
         let (number, line) = (line / PIECE_LINES, line % PIECE_LINES);
-        if let Some(piece) = cached.get(number).as_ref() {
-            return Ok((true, piece.may_contain_in(line, hash)));
+        if let Some(partition) = cached.get(number).as_ref() {
+            return Ok((true, partition.may_contain_in(line, hash)));
         }
         let reads = reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
-        if reads * READS_SHARE >= place.checksums.len()
-            && let Some(filter) = self.load_filter(false, watch)?
+        if reads * LOAD_WHOLE_DIVISOR >= place.checksums.len()
+            && let Some(filter) = self.load_filter(false, observer)?
         {
             return Ok(whole(filter));
         }
         let (handle, checksum) = (place.place(self.meta().filter, number), place.checksums[number]);
-        let bytes = read_piece(self.file(), self.meta().id, (BlockKind::Filter, handle), checksum)?;
-        watch.read(u64::from(handle.size));
-        let piece = Arc::new(Cached::new(Filter::from_lines(place.probes, &bytes)));
-        cached.insert(number, &piece);
-        Ok((true, piece.may_contain_in(line, hash)))
+        let bytes =
+            read_partition(self.file(), self.meta().id, (BlockKind::Filter, handle), checksum)?;
+        observer.read(u64::from(handle.size));
+        let partition = Arc::new(Cached::new(Filter::from_lines(place.probes, &bytes)));
+        cached.insert(number, &partition);
+        Ok((true, partition.may_contain_in(line, hash)))
     }
 
     /// Loads the whole filter, if `is_needed` is set or there is memory for it.
-    fn load_filter(&self, is_needed: bool, watch: &mut impl Watch) -> Result<Option<&Filter>> {
+    fn load_filter(
+        &self,
+        is_needed: bool,
+        observer: &mut impl TableObserver,
+    ) -> Result<Option<&Filter>> {
         let size = u64::from(self.meta().filter.size);
         let (whole, part) = (&self.filter.whole, (HeldPart::Filter, size, is_needed));
-        let filter = self.holding().keep_whole(whole, part, || self.read_filter())?;
+        let filter = self.account().load_whole(whole, part, || self.read_filter())?;
         if filter.is_some() {
-            self.filter.pieces.as_ref().inspect(|pieces| pieces.cached.clear());
-            watch.read(size);
+            self.filter.partitions.as_ref().inspect(|partitions| partitions.cached.clear());
+            observer.read(size);
         }
         Ok(filter)
     }

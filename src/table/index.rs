@@ -9,7 +9,7 @@ use crate::format::table::{BlockPlace, Handle, leaves};
 /// Index leaves store the common prefix of their keys only once. When leaves are concatenated, the
 /// expanded prefixes may total `JOINED_RATIO` times the index size plus `JOINED_MAX` bytes. No
 /// writer comes near this limit.
-const JOINED_SHARE: u64 = 64;
+const JOINED_RATIO: u64 = 64;
 const JOINED_MAX: u64 = 1 << 20;
 
 /// A block's entries. If the block will be searched often, also a dense array with the first eight
@@ -18,21 +18,21 @@ const JOINED_MAX: u64 = 1 << 20;
 /// A search compares those eight bytes first, eight keys per cache line, and compares whole keys
 /// only on a tie.
 #[derive(Debug)]
-pub(super) struct SearchedBlock {
+pub(super) struct SearchableBlock {
     pub(super) block: Block,
     /// The first eight bytes of each key suffix, big-endian and padded with zeros. They never put
     /// two keys in the wrong order, but may be equal.
     heads: Option<Heads>,
 }
 
-impl SearchedBlock {
+impl SearchableBlock {
     /// Wraps a block that will be searched only a few times.
-    pub(super) fn new(block: Block) -> SearchedBlock {
-        SearchedBlock { block, heads: None }
+    pub(super) fn new(block: Block) -> SearchableBlock {
+        SearchableBlock { block, heads: None }
     }
 
     /// Builds the array of heads, which makes searches faster.
-    pub(super) fn prepared(mut self) -> SearchedBlock {
+    pub(super) fn with_heads(mut self) -> SearchableBlock {
         let heads = (0..self.block.count()).map(|position| head(self.block.suffix(position)));
         self.heads = Some(Heads::new(heads.collect()));
         self
@@ -46,7 +46,7 @@ impl SearchedBlock {
             PrefixPlace::After => self.block.count(),
             PrefixPlace::Within(suffix) => {
                 let ties = match &self.heads {
-                    Some(heads) => heads.ties(head(suffix)),
+                    Some(heads) => heads.equal_range(head(suffix)),
                     None => 0..self.block.count(),
                 };
                 // Rule 15: the block found is the one that can hold the key.
@@ -68,7 +68,7 @@ impl SearchedBlock {
 /// An SSTable's index, or a range of its entries, with the block handles decoded and checked.
 #[derive(Debug)]
 pub struct Index {
-    keys: SearchedBlock,
+    keys: SearchableBlock,
     /// Offsets of the data blocks, and the end of the last.
     offsets: Vec<u64>,
 }
@@ -82,16 +82,16 @@ impl Index {
     pub fn new(content: Vec<u8>, data_end: u64) -> Result<Index, String> {
         let mut leaves = leaves(&content)?;
         let keys = leaves.iter().map(|(_, leaf)| (leaf.prefix().len() * leaf.count()) as u64);
-        if leaves.len() > 1 && keys.sum::<u64>() > JOINED_MAX + JOINED_SHARE * content.len() as u64
+        if leaves.len() > 1 && keys.sum::<u64>() > JOINED_MAX + JOINED_RATIO * content.len() as u64
         {
             return Err("its keys are far too long for its size".to_owned());
         }
         let block = match (leaves.len(), leaves.pop()) {
             (1, Some((_, leaf))) => leaf,
-            (_, last) => joined(leaves.into_iter().chain(last).map(|(_, leaf)| leaf))?,
+            (_, last) => concatenate(leaves.into_iter().chain(last).map(|(_, leaf)| leaf))?,
         };
         block.verify_order()?;
-        Index::of_blocks(block, Some(0), Some(data_end)).map(Index::prepared)
+        Index::of_blocks(block, Some(0), Some(data_end)).map(Index::with_heads)
     }
 
     /// Creates an index from a block of ascending entries. If `start` or `end` is given, the data
@@ -126,12 +126,12 @@ impl Index {
             return Err(format!("data blocks end at {found:#x}, expected {end:#x}"));
         }
         offsets.push(found);
-        Ok(Index { keys: SearchedBlock::new(block), offsets })
+        Ok(Index { keys: SearchableBlock::new(block), offsets })
     }
 
     /// Builds the array of heads, which makes searches faster.
-    pub(super) fn prepared(self) -> Index {
-        Index { keys: self.keys.prepared(), ..self }
+    pub(super) fn with_heads(self) -> Index {
+        Index { keys: self.keys.with_heads(), ..self }
     }
 
     /// Number of data blocks.
@@ -191,7 +191,7 @@ pub fn verified_index(content: Vec<u8>, data_end: u64) -> Result<(Block, Vec<u64
 }
 
 /// Concatenates the entries of these blocks into one block.
-fn joined(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
+fn concatenate(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
     let (mut builder, mut content) = (Builder::new(), Vec::new());
     for block in blocks {
         for entry in 0..block.count() {
@@ -228,7 +228,7 @@ impl Heads {
     /// Returns the range of positions whose heads equal `head`. If there are none, the range is
     /// empty and starts at the insertion point.
     #[inline]
-    fn ties(&self, head: u64) -> Range<usize> {
+    fn equal_range(&self, head: u64) -> Range<usize> {
         let start = self.lower_bound(head);
         // If an SSTable has two families of keys, they may have no common prefix. Thousands of keys
         // then have the same head.
@@ -281,13 +281,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ties_of_any_length_are_found_whole() {
+    fn equal_range_finds_runs_of_any_length() {
         let runs = [(0, 3), (5, 16), (6, 1), (7, 17), (9, 5000), (u64::MAX, 40)];
         let all: Vec<u64> = runs.into_iter().flat_map(|(head, count)| vec![head; count]).collect();
         let heads = Heads::new(all.clone());
         for head in (0..11).chain([u64::MAX - 1, u64::MAX]) {
             let end = all.partition_point(|other| *other <= head);
-            assert_eq!(heads.ties(head), all.partition_point(|other| *other < head)..end);
+            assert_eq!(heads.equal_range(head), all.partition_point(|other| *other < head)..end);
         }
     }
 }

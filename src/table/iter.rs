@@ -7,7 +7,7 @@ use super::cache::{Cached, CachedBlock};
 use super::entry::BlockValue;
 use super::leaf::Leaf;
 use super::reader::Table;
-use super::watch::Unwatched;
+use super::watch::NoObserver;
 use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
@@ -17,7 +17,7 @@ use crate::format::key::Trailer;
 pub struct TableIter {
     table: Arc<Table>,
     /// Whether to add the blocks that are read to the block cache.
-    keep: bool,
+    fill_cache: bool,
     /// The current data block, or `None` without a position. `position` is its position in the
     /// SSTable, and `leaf` is the index leaf that lists it.
     block: Option<Arc<CachedBlock>>,
@@ -27,10 +27,10 @@ pub struct TableIter {
     /// block's prefix is replaced on each step.
     entry: usize,
     user: Vec<u8>,
-    ahead: ReadAhead,
+    readahead: ReadAhead,
     /// Whether the current block is a placeholder without its value; see
     /// [`TableIter::release_value`].
-    is_aside: bool,
+    is_released: bool,
 }
 
 impl TableIter {
@@ -39,14 +39,14 @@ impl TableIter {
     pub fn new(table: Arc<Table>) -> TableIter {
         TableIter {
             table,
-            keep: true,
+            fill_cache: true,
             block: None,
             position: 0,
             leaf: None,
             entry: 0,
             user: Vec::new(),
-            ahead: ReadAhead::default(),
-            is_aside: false,
+            readahead: ReadAhead::default(),
+            is_released: false,
         }
     }
 
@@ -54,7 +54,7 @@ impl TableIter {
     /// start to end.
     #[must_use]
     pub fn without_caching(self) -> TableIter {
-        TableIter { keep: false, ..self }
+        TableIter { fill_cache: false, ..self }
     }
 
     /// Returns whether the iterator is on an entry.
@@ -117,7 +117,7 @@ impl TableIter {
     /// # Errors
     /// As [`TableIter::first`].
     pub fn seek(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        let found = self.table.find(user, trailer, self.keep, &mut Unwatched);
+        let found = self.table.find(user, trailer, self.fill_cache, &mut NoObserver);
         let Some((leaf, position)) = found.inspect_err(|_| self.block = None)? else {
             self.block = None;
             return Ok(());
@@ -130,7 +130,7 @@ impl TableIter {
         if entry == block.count() {
             return self.enter(position + 1, |_| 0);
         }
-        self.stand_at(block, position, entry);
+        self.set_position(block, position, entry);
         Ok(())
     }
 
@@ -182,12 +182,12 @@ impl TableIter {
         let (mut next, mut latest_ms) = (self.position, 0);
         while next < self.table.block_count() {
             if !leaf.positions().contains(&next) {
-                let (after, passed_ms) = self.table.pass_expired(next, now_ms);
+                let (after, passed_ms) = self.table.skip_expired(next, now_ms);
                 (next, latest_ms) = (after, latest_ms.max(passed_ms));
                 if next == self.table.block_count() {
                     break;
                 }
-                leaf = self.table.leaf_of(next, self.keep)?.into();
+                leaf = self.table.leaf_of(next, self.fill_cache)?.into();
             }
             let Some(expired_ms) = leaf.expires_ms(next).filter(|it| *it <= now_ms) else { break };
             (next, latest_ms) = (next + 1, latest_ms.max(expired_ms));
@@ -195,7 +195,7 @@ impl TableIter {
         if next == self.position {
             return Ok(None);
         }
-        Ok(Some((self.table.leaf_of(next - 1, self.keep)?.user_key(next - 1), latest_ms)))
+        Ok(Some((self.table.leaf_of(next - 1, self.fill_cache)?.user_key(next - 1), latest_ms)))
     }
 
     /// Moves to the previous entry; before the first one, there is no position.
@@ -226,23 +226,23 @@ impl TableIter {
 
     /// Frees a huge value until [`TableIter::reload_value`] or the next move. The key stays
     /// available.
-    pub(crate) fn set_aside(&mut self) {
+    pub(crate) fn release_value(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.is_aside) =
+            (*block, self.is_released) =
                 (Arc::new(CachedBlock::new(block.key_only_placeholder())), true);
         }
     }
 
     /// Reads the current value again if it was released.
-    pub(crate) fn take_up(&mut self) -> Result<()> {
-        if self.is_aside && self.valid() { self.enter(self.position, |_| 0) } else { Ok(()) }
+    pub(crate) fn reload_value(&mut self) -> Result<()> {
+        if self.is_released && self.valid() { self.enter(self.position, |_| 0) } else { Ok(()) }
     }
 
     /// Moves to the entry that `choose` returns in the data block at `position`.
     fn enter(&mut self, position: usize, choose: impl FnOnce(&Block) -> usize) -> Result<()> {
         let block = self.load(position)?;
         let entry = choose(&block);
-        self.stand_at(block, position, entry);
+        self.set_position(block, position, entry);
         Ok(())
     }
 
@@ -250,22 +250,22 @@ impl TableIter {
     /// neighbours, as in [`Table::data_block`]. Leaves the iterator without a position, whether or
     /// not the load succeeds.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
-        let is_here = !std::mem::take(&mut self.is_aside) && self.position == position;
+        let is_here = !std::mem::take(&mut self.is_released) && self.position == position;
         if let Some(block) = self.block.take().filter(|_| is_here) {
             return Ok(block);
         }
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {
             Some(leaf) => leaf,
-            None => self.table.leaf_of(position, self.keep)?.into(),
+            None => self.table.leaf_of(position, self.fill_cache)?.into(),
         };
         let leaf = self.leaf.insert(leaf);
         match self.table.cached(leaf, position) {
             Some(block) => Ok(block),
-            None => self.ahead.load(&self.table, leaf, position, self.keep),
+            None => self.readahead.load(&self.table, leaf, position, self.fill_cache),
         }
     }
 
-    fn stand_at(&mut self, block: Arc<CachedBlock>, position: usize, entry: usize) {
+    fn set_position(&mut self, block: Arc<CachedBlock>, position: usize, entry: usize) {
         block.user_key_into(entry, &mut self.user);
         (self.block, self.position, self.entry) = (Some(block), position, entry);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::cache::{BlockCache, CacheItem, TableBlocks};
-use super::index::{Index, SearchedBlock};
+use super::index::{Index, SearchableBlock};
 use crate::format::block::{Block, TRAILER_SIZE};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, LeafPlace, TableMeta, may_end_with};
@@ -130,12 +130,12 @@ impl Leaf {
 /// The top-level index, which finds the leaf that may hold a key.
 #[derive(Debug)]
 pub(super) struct TableRoot {
-    keys: SearchedBlock,
+    keys: SearchableBlock,
     /// For each leaf, its offset in the file and the position of its first data block.
     starts: Vec<(u64, usize)>,
     /// For each leaf, whether its key order has been verified. When the leaf is read again, its
     /// checksum proves that the keys are unchanged.
-    ascends: Vec<AtomicBool>,
+    order_verified: Vec<AtomicBool>,
     /// Number of data blocks.
     blocks: usize,
 }
@@ -144,7 +144,7 @@ impl TableRoot {
     /// Creates the root, and checks that the leaves fill the index block and end with the SSTable's
     /// last key.
     pub(super) fn new(leaves: Block, meta: &TableMeta) -> Result<TableRoot, String> {
-        let keys = SearchedBlock::new(leaves).prepared();
+        let keys = SearchableBlock::new(leaves).with_heads();
         if !keys.ends_with(&meta.largest) {
             return Err(format!("its last key is not {}", meta.largest));
         }
@@ -162,8 +162,8 @@ impl TableRoot {
         if offset + TRAILER_SIZE as u64 != end {
             return Err("its leaves do not fill the index block".to_owned());
         }
-        let ascends = starts.iter().map(|_| AtomicBool::new(false)).collect();
-        Ok(TableRoot { keys, starts, ascends, blocks: first })
+        let order_verified = starts.iter().map(|_| AtomicBool::new(false)).collect();
+        Ok(TableRoot { keys, starts, order_verified, blocks: first })
     }
 
     fn leaf(&self, number: usize) -> LeafPlace {
@@ -203,10 +203,10 @@ impl TableRoot {
     /// Skips the consecutive leaves in which all entries have expired, starting with the leaf that
     /// begins at data block `position`. Returns the position of the first data block after them,
     /// and their latest expiry time.
-    pub(super) fn pass_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
+    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
         let first = self.leaf_of(position);
-        let deadlines = (first..self.count()).map(|number| self.leaf(number).expires_ms);
-        let expired = deadlines.map_while(|at| at.filter(|at| *at <= now_ms));
+        let expiry_times = (first..self.count()).map(|number| self.leaf(number).expires_ms);
+        let expired = expiry_times.map_while(|at| at.filter(|at| *at <= now_ms));
         let (next, latest_ms) = expired.fold((first, 0), |(next, ms), at| (next + 1, at.max(ms)));
         (self.starts.get(next).map_or(self.blocks, |(_, first)| *first), latest_ms)
     }
@@ -224,9 +224,9 @@ impl TableRoot {
         let key = |number: usize| self.keys.block.key(number);
         let (start, end) = ((number == 0).then_some(0), is_last.then_some(data_end));
         let block = Block::new(content)?;
-        if !self.ascends[number].load(Ordering::Relaxed) {
+        if !self.order_verified[number].load(Ordering::Relaxed) {
             block.verify_order()?;
-            self.ascends[number].store(true, Ordering::Relaxed);
+            self.order_verified[number].store(true, Ordering::Relaxed);
         }
         let index = Index::of_blocks(block, start, end)?;
         index.check_last(&key(number))?;

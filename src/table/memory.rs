@@ -12,7 +12,7 @@ use crate::vfs::File;
 
 /// Reading and decompressing more bytes than this takes longer than handing the work to another
 /// thread.
-const AT_ONCE_MAX: u64 = 64 << 10;
+const INLINE_READ_MAX: u64 = 64 << 10;
 
 /// A part of an SSTable that a non-blocking read needed but did not find in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ thread_local! {
 }
 
 /// Restores the state of the enclosing call when dropped, even after a panic.
-struct Outer(Option<Vec<MissingPart>>, bool);
+struct ScopeGuard(Option<Vec<MissingPart>>, bool);
 
-impl Drop for Outer {
+impl Drop for ScopeGuard {
     fn drop(&mut self) {
         MISSING.set(self.0.take());
         READS_UNCACHEABLE.set(self.1);
@@ -59,7 +59,7 @@ impl Drop for Outer {
 /// Runs `read` with SSTable reads restricted to memory. Reads that need the disk fail with
 /// [`Error::NotInMemory`]. Returns the result of `read` and the parts that were missing.
 pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
-    let _outer = Outer(MISSING.replace(Some(Vec::new())), READS_UNCACHEABLE.replace(false));
+    let _guard = ScopeGuard(MISSING.replace(Some(Vec::new())), READS_UNCACHEABLE.replace(false));
     let done = read();
     (done, MISSING.take().unwrap_or_default())
 }
@@ -100,7 +100,7 @@ pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, 
 /// [`Error::NotInMemory`] if the size exceeds the limit of [`without_larger_blocks`], or if the
 /// block is large and this thread is in [`from_memory`].
 pub fn may_hold(size: u64) -> Result<()> {
-    may_take(size)?;
+    check_inline_size(size)?;
     let (size_max, _) = LARGEST.get();
     if size <= size_max {
         return Ok(());
@@ -111,7 +111,7 @@ pub fn may_hold(size: u64) -> Result<()> {
 
 /// Runs `read` with file reads allowed, within a [`from_memory`] call.
 pub fn from_disk<T>(read: impl FnOnce() -> T) -> T {
-    let _outer = Outer(MISSING.take(), READS_UNCACHEABLE.get());
+    let _guard = ScopeGuard(MISSING.take(), READS_UNCACHEABLE.get());
     read()
 }
 
@@ -137,7 +137,7 @@ pub fn may_read(table: FileId, part: TablePart) -> Result<()> {
 
 /// Runs `read`, which reads `part` from the SSTable's file. Records the part as missing if the read
 /// fails with [`Error::NotInMemory`].
-pub(super) fn reading<T>(
+pub(super) fn track_missing<T>(
     table: FileId,
     part: TablePart,
     read: impl FnOnce() -> Result<T>,
@@ -151,8 +151,8 @@ pub(super) fn reading<T>(
 
 /// Fails with [`Error::NotInMemory`] if this thread must not block and `size` is too large to read
 /// inline.
-pub(super) fn may_take(size: u64) -> Result<()> {
-    if size > AT_ONCE_MAX && is_from_memory() { Err(Error::NotInMemory) } else { Ok(()) }
+pub(super) fn check_inline_size(size: u64) -> Result<()> {
+    if size > INLINE_READ_MAX && is_from_memory() { Err(Error::NotInMemory) } else { Ok(()) }
 }
 
 /// Like [`File::read_at`]. Within [`from_memory`], reads only from the page cache, and fails if
@@ -161,10 +161,12 @@ pub(super) fn read_at(
     file: &dyn File,
     buffer: &mut [u8],
     offset: u64,
-    least: usize,
+    size_min: usize,
 ) -> Result<usize> {
     if !is_from_memory() {
         return file.read_at(buffer, offset);
     }
-    Some(file.read_at_once(buffer, offset)).filter(|read| *read >= least).ok_or(Error::NotInMemory)
+    Some(file.read_at_once(buffer, offset))
+        .filter(|read| *read >= size_min)
+        .ok_or(Error::NotInMemory)
 }

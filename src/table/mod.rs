@@ -49,12 +49,18 @@ pub use memory::{
 };
 pub use parts::{read_block, read_footer};
 pub use reader::Table;
-pub use scan::{Stored, TableScan};
-pub use stats::{Count, TableStats};
-pub use watch::{Unwatched, Watch};
+pub use scan::{RawBlock, TableScan};
+pub use stats::{TableCounter, TableStats};
+pub use watch::{NoObserver, TableObserver};
 pub use writer::{TableOrigin, TableWriter, WriterOptions};
 
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{
+    NoObserver as Unwatched, RawBlock as Stored, TableCounter as Count, TableObserver as Watch,
+};

@@ -1,6 +1,6 @@
 //! Reads individual parts of an SSTable file. Shared by open SSTables and the tools.
 
-use super::memory::{may_hold, may_take, read_at};
+use super::memory::{check_inline_size, may_hold, read_at};
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind};
@@ -58,7 +58,7 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
 }
 
 fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
-    may_take(handle.size.into())?;
+    check_inline_size(handle.size.into())?;
     let mut bytes = vec![0; handle.size as usize];
     let read = read_at(file, &mut bytes, handle.offset, handle.size as usize)?;
     if read < bytes.len() {
@@ -82,7 +82,7 @@ pub(super) fn damaged(
 ///
 /// # Errors
 /// As [`read_block`].
-pub(super) fn read_piece(
+pub(super) fn read_partition(
     file: &dyn File,
     id: FileId,
     (kind, handle): (BlockKind, Handle),

@@ -16,10 +16,10 @@ use super::entry::BlockEntry;
 use super::filter::TableFilter;
 use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
-use super::memory::{TablePart, reading};
-use super::parts::{damaged, read_block, read_footer, read_piece, read_properties};
-use super::stats::{Count, HeldPart, Holding, TableStats};
-use super::watch::{Unwatched, Watch};
+use super::memory::{TablePart, track_missing};
+use super::parts::{damaged, read_block, read_footer, read_partition, read_properties};
+use super::stats::{HeldPart, TableAccount, TableCounter, TableStats};
+use super::watch::{NoObserver, TableObserver};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::{Block, BlockKind};
@@ -30,10 +30,10 @@ use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
 
 /// A Bloom filter or index is loaded whole once 1/N of its partitions have been read.
-pub(super) const READS_SHARE: usize = 8;
+pub(super) const LOAD_WHOLE_DIVISOR: usize = 8;
 
 /// Index memory per data block besides its index entry: its head, offset and cache slot.
-const BLOCK_SIZE: u64 = 37;
+const BLOCK_OVERHEAD: u64 = 37;
 
 /// An open SSTable.
 ///
@@ -55,13 +55,13 @@ pub struct Table {
     /// The position and memory size of each data block that was too large for the cache.
     oversized: Mutex<BTreeMap<usize, u64>>,
     /// Accounts for this SSTable's memory and reads.
-    holding: Holding,
+    account: TableAccount,
 }
 
 /// A leaf of the index for the duration of one read.
 pub(super) enum LeafRef<'t> {
-    Held(&'t Arc<Cached<Leaf>>),
-    Own(Arc<Cached<Leaf>>),
+    Borrowed(&'t Arc<Cached<Leaf>>),
+    Owned(Arc<Cached<Leaf>>),
 }
 
 impl Deref for LeafRef<'_> {
@@ -70,8 +70,8 @@ impl Deref for LeafRef<'_> {
     #[inline]
     fn deref(&self) -> &Leaf {
         match self {
-            LeafRef::Held(leaf) => leaf,
-            LeafRef::Own(leaf) => leaf,
+            LeafRef::Borrowed(leaf) => leaf,
+            LeafRef::Owned(leaf) => leaf,
         }
     }
 }
@@ -79,8 +79,8 @@ impl Deref for LeafRef<'_> {
 impl From<LeafRef<'_>> for Arc<Cached<Leaf>> {
     fn from(leaf: LeafRef<'_>) -> Arc<Cached<Leaf>> {
         match leaf {
-            LeafRef::Held(leaf) => Arc::clone(leaf),
-            LeafRef::Own(leaf) => leaf,
+            LeafRef::Borrowed(leaf) => Arc::clone(leaf),
+            LeafRef::Owned(leaf) => leaf,
         }
     }
 }
@@ -156,37 +156,37 @@ impl Table {
         with_filter: bool,
     ) -> Result<Table> {
         let (mut filter, index, mut root) = (TableFilter::default(), OnceLock::new(), None);
-        let holding = Holding::new(cache.clone());
+        let account = TableAccount::new(cache.clone());
         if let Some(place) = meta.root() {
             let content = read_block(&*file, meta.id, BlockKind::Root, place)?;
             let damaged = damaged(&*file, BlockKind::Root, place);
             let decoded = Root::decode(&content).map_err(&damaged)?;
             if let Some(cache) = &cache {
                 let cached = TableBlocks::new(Arc::clone(cache), decoded.filter.checksums.len());
-                filter = TableFilter::in_pieces(decoded.filter, cached);
+                filter = TableFilter::partitioned(decoded.filter, cached);
             }
             root = Some(TableRoot::new(decoded.leaves, &meta).map_err(damaged)?);
         } else {
             let whole = Arc::new(Cached::new(read_whole_index(&*file, &meta, cache.clone())?));
-            holding.hold(HeldPart::Index, whole.weight(), true);
+            account.hold(HeldPart::Index, whole.weight(), true);
             index.get_or_init(|| whole);
         }
         if !with_filter {
-            filter = TableFilter::unused();
+            filter = TableFilter::disabled();
         }
         let slots = |root: &TableRoot| Some(TableBlocks::new(cache.clone()?, root.count()));
         let leaves = root.as_ref().and_then(slots);
         let slots = leaves.as_ref().map_or(0, TableBlocks::size);
         let size = slots + root.as_ref().map_or(0, TableRoot::size) + filter.size();
-        holding.hold(HeldPart::Index, size, true);
+        account.hold(HeldPart::Index, size, true);
         let (leaf_reads, oversized) = Default::default();
-        Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, oversized, holding })
+        Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, oversized, account })
     }
 
     /// Makes the SSTable record its reads and memory use in `stats`.
     #[must_use]
     pub fn with_stats(mut self, stats: Arc<TableStats>) -> Table {
-        self.holding.count_into(stats);
+        self.account.set_stats(stats);
         self
     }
 
@@ -202,7 +202,7 @@ impl Table {
         seqno: SeqNo,
         hash: u64,
     ) -> Result<Option<(Trailer, BlockEntry)>> {
-        self.get_watched(user, seqno, hash, &mut Unwatched)
+        self.get_watched(user, seqno, hash, &mut NoObserver)
     }
 
     /// Like [`Table::get`], but reports each step to `observer`.
@@ -215,31 +215,31 @@ impl Table {
         user: &[u8],
         seqno: SeqNo,
         hash: u64,
-        watch: &mut impl Watch,
+        observer: &mut impl TableObserver,
     ) -> Result<Option<(Trailer, BlockEntry)>> {
-        if !self.check_filter(hash, watch)? {
+        if !self.check_filter(hash, observer)? {
             return Ok(None);
         }
         let target = Trailer::seek(seqno);
-        let Some((leaf, position)) = self.find(user, target, true, watch)? else {
-            watch.absent(self.count_false_positive(self.meta.largest.user == user));
+        let Some((leaf, position)) = self.find(user, target, true, observer)? else {
+            observer.absent(self.count_false_positive(self.meta.largest.user == user));
             return Ok(None);
         };
-        let guard = self.block_guard(&leaf, position, watch)?;
+        let guard = self.block_guard(&leaf, position, observer)?;
         let Some(block) = guard.as_ref() else { return Ok(None) };
         block.touch_keys();
         let index = self.find_in(block, (&leaf, position), user, target)?;
         if index < block.count() && block.key_is(index, user) {
             let (trailer, value) = (block.trailer(index), block.value_range(index));
             let entry = BlockEntry::new(value, guard);
-            watch.found(trailer, &entry);
+            observer.found(trailer, &entry);
             return Ok(Some((trailer, entry)));
         }
-        let is_there = match index {
+        let has_newer_version = match index {
             0 => leaf.follows(position, user),
             _ => block.key_is(index - 1, user),
         };
-        watch.absent(self.count_false_positive(is_there));
+        observer.absent(self.count_false_positive(has_newer_version));
         Ok(None)
     }
 
@@ -250,25 +250,27 @@ impl Table {
         &self,
         user: &[u8],
         trailer: Trailer,
-        keep: bool,
-        watch: &mut impl Watch,
+        fill_cache: bool,
+        observer: &mut impl TableObserver,
     ) -> Result<Option<(LeafRef<'_>, usize)>> {
         let leaf = match (self.index.get(), &self.root) {
             (None, Some(root)) => match root.find(user, trailer) {
                 number if number == root.count() => return Ok(None),
-                number => self.leaf(root, number, keep, watch)?,
+                number => self.leaf(root, number, fill_cache, observer)?,
             },
-            (whole, _) => LeafRef::Held(whole.expect("without a root, the index is there")),
+            (whole, _) => LeafRef::Borrowed(whole.expect("without a root, the index is there")),
         };
         let position = leaf.find(user, trailer);
         Ok((position < leaf.positions().end).then_some((leaf, position)))
     }
 
     /// Returns the index leaf that lists the data block at `position`.
-    pub(super) fn leaf_of(&self, position: usize, keep: bool) -> Result<LeafRef<'_>> {
+    pub(super) fn leaf_of(&self, position: usize, fill_cache: bool) -> Result<LeafRef<'_>> {
         match (self.index.get(), &self.root) {
-            (None, Some(root)) => self.leaf(root, root.leaf_of(position), keep, &mut Unwatched),
-            (whole, _) => Ok(LeafRef::Held(whole.expect("without a root, the index is there"))),
+            (None, Some(root)) => {
+                self.leaf(root, root.leaf_of(position), fill_cache, &mut NoObserver)
+            }
+            (whole, _) => Ok(LeafRef::Borrowed(whole.expect("without a root, the index is there"))),
         }
     }
 
@@ -277,58 +279,60 @@ impl Table {
         &self,
         root: &TableRoot,
         number: usize,
-        keep: bool,
-        watch: &mut impl Watch,
+        fill_cache: bool,
+        observer: &mut impl TableObserver,
     ) -> Result<LeafRef<'_>> {
         let cached = self.leaves.as_ref();
         let found = cached.and_then(|cached| CacheGuard::into_inner(cached.get(number)));
         if let Some(leaf) = found {
-            return Ok(LeafRef::Own(leaf));
+            return Ok(LeafRef::Owned(leaf));
         }
-        reading(self.meta.id, TablePart::Leaf(number), || self.read_leaf(root, number, keep, watch))
+        track_missing(self.meta.id, TablePart::Leaf(number), || {
+            self.read_leaf(root, number, fill_cache, observer)
+        })
     }
 
     fn read_leaf(
         &self,
         root: &TableRoot,
         number: usize,
-        keep: bool,
-        watch: &mut impl Watch,
+        fill_cache: bool,
+        observer: &mut impl TableObserver,
     ) -> Result<LeafRef<'_>> {
-        if keep && let Some(whole) = self.load_index(root, watch)? {
-            return Ok(LeafRef::Held(whole));
+        if fill_cache && let Some(whole) = self.load_index(root, observer)? {
+            return Ok(LeafRef::Borrowed(whole));
         }
         let (place, checksum) = root.place(number);
         let (id, data_end) = (self.meta.id, self.meta.filter.offset);
-        let content = read_piece(&*self.file, id, (BlockKind::Index, place), checksum)?;
-        watch.read(u64::from(place.size));
-        let cache = self.cache.as_ref().filter(|_| keep);
+        let content = read_partition(&*self.file, id, (BlockKind::Index, place), checksum)?;
+        observer.read(u64::from(place.size));
+        let cache = self.cache.as_ref().filter(|_| fill_cache);
         let leaf = root.open_leaf(number, content, data_end, cache);
         let leaf = leaf.map_err(damaged(self.file(), BlockKind::Index, place))?;
         let leaf = Arc::new(Cached::new(leaf));
-        self.leaves.as_ref().filter(|_| keep).inspect(|cached| cached.insert(number, &leaf));
-        Ok(LeafRef::Own(leaf))
+        self.leaves.as_ref().filter(|_| fill_cache).inspect(|cached| cached.insert(number, &leaf));
+        Ok(LeafRef::Owned(leaf))
     }
 
     /// Loads the whole index if enough leaves have been read and there is memory for it.
     fn load_index(
         &self,
         root: &TableRoot,
-        watch: &mut impl Watch,
+        observer: &mut impl TableObserver,
     ) -> Result<Option<&Arc<Cached<Leaf>>>> {
         let reads = self.leaf_reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
-        let size = u64::from(self.meta.index.size) + BLOCK_SIZE * root.blocks() as u64;
-        let pays = self.leaves.is_none() || reads * READS_SHARE >= root.count();
-        if !pays {
+        let size = u64::from(self.meta.index.size) + BLOCK_OVERHEAD * root.blocks() as u64;
+        let is_worthwhile = self.leaves.is_none() || reads * LOAD_WHOLE_DIVISOR >= root.count();
+        if !is_worthwhile {
             return Ok(None);
         }
-        let index = self.holding.keep_whole(&self.index, (HeldPart::Index, size, false), || {
+        let index = self.account.load_whole(&self.index, (HeldPart::Index, size, false), || {
             let whole = read_whole_index(&*self.file, &self.meta, self.cache.clone())?;
             Ok(Arc::new(Cached::new(whole)))
         })?;
         if index.is_some() {
             self.leaves.as_ref().inspect(|leaves| leaves.clear());
-            watch.read(u64::from(self.meta.index.size));
+            observer.read(u64::from(self.meta.index.size));
         }
         Ok(index)
     }
@@ -343,8 +347,8 @@ impl Table {
     }
 
     /// See [`TableRoot::skip_expired`].
-    pub(super) fn pass_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
-        self.root.as_ref().map_or((position, 0), |root| root.pass_expired(position, now_ms))
+    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
+        self.root.as_ref().map_or((position, 0), |root| root.skip_expired(position, now_ms))
     }
 
     /// Returns the byte range of the data block that can hold a key. If there is none, returns an
@@ -354,7 +358,7 @@ impl Table {
     /// As [`Table::get`].
     pub fn place_of(&self, user: &[u8], trailer: Trailer) -> Result<Range<u64>> {
         let end = self.meta.filter.offset;
-        Ok(self.find(user, trailer, true, &mut Unwatched)?.map_or(end..end, |(leaf, position)| {
+        Ok(self.find(user, trailer, true, &mut NoObserver)?.map_or(end..end, |(leaf, position)| {
             let Handle { offset, size } = leaf.handle(position);
             offset..offset + u64::from(size)
         }))
@@ -383,9 +387,9 @@ impl Table {
     pub fn fetch(&self, part: TablePart, count: usize) -> Result<()> {
         match part {
             TablePart::Root => Ok(()),
-            TablePart::Filter(hash) => self.check_filter(hash, &mut Unwatched).map(drop),
+            TablePart::Filter(hash) => self.check_filter(hash, &mut NoObserver).map(drop),
             TablePart::Leaf(number) => match &self.root {
-                Some(root) => self.leaf(root, number, true, &mut Unwatched).map(drop),
+                Some(root) => self.leaf(root, number, true, &mut NoObserver).map(drop),
                 None => Ok(()),
             },
             TablePart::Data(position) => {
@@ -400,12 +404,12 @@ impl Table {
     ///
     /// # Errors
     /// As [`Table::get`].
-    pub fn data_block(&self, position: usize, keep: bool) -> Result<Arc<CachedBlock>> {
-        let leaf = self.leaf_of(position, keep)?;
+    pub fn data_block(&self, position: usize, fill_cache: bool) -> Result<Arc<CachedBlock>> {
+        let leaf = self.leaf_of(position, fill_cache)?;
         if let Some(block) = self.cached(&leaf, position) {
             return Ok(block);
         }
-        self.load_block(&leaf, position, keep)
+        self.load_block(&leaf, position, fill_cache)
     }
 
     /// Returns the data block in a short-lived guard, which is never empty.
@@ -414,18 +418,18 @@ impl Table {
         &self,
         leaf: &Leaf,
         position: usize,
-        watch: &mut impl Watch,
+        observer: &mut impl TableObserver,
     ) -> Result<BlockGuard> {
         if let Some(blocks) = &leaf.blocks {
             let guard = blocks.get(leaf.slot(position));
             if guard.is_some() {
-                self.stats().count(Count::CacheHit);
-                watch.block(leaf, position, true);
+                self.stats().count(TableCounter::CacheHit);
+                observer.block(leaf, position, true);
                 return Ok(guard);
             }
         }
         let block = self.load_block(leaf, position, true)?;
-        watch.block(leaf, position, false);
+        observer.block(leaf, position, false);
         Ok(BlockGuard::from_inner(Some(block)))
     }
 
@@ -433,16 +437,16 @@ impl Table {
     pub(super) fn cached(&self, leaf: &Leaf, position: usize) -> Option<Arc<CachedBlock>> {
         let blocks = leaf.blocks.as_ref()?;
         let block = BlockGuard::into_inner(blocks.get(leaf.slot(position)))?;
-        self.stats().count(Count::CacheHit);
+        self.stats().count(TableCounter::CacheHit);
         Some(block)
     }
 
     pub(super) fn stats(&self) -> &TableStats {
-        &self.holding.stats
+        &self.account.stats
     }
 
-    pub(super) fn holding(&self) -> &Holding {
-        &self.holding
+    pub(super) fn account(&self) -> &TableAccount {
+        &self.account
     }
 
     /// Reads the properties.
@@ -498,17 +502,17 @@ impl Table {
         let handle = leaf.handle(position);
         let content = read_block(&*self.file, self.meta.id, BlockKind::Data, handle)?;
         self.count_read(1, u64::from(handle.size));
-        self.accept_data_block(leaf, position, content)
+        self.validate_data_block(leaf, position, content)
     }
 
     pub(super) fn count_read(&self, blocks: u64, bytes: u64) {
-        self.stats().add(Count::BlockRead, blocks);
-        self.stats().add(Count::BlockBytesRead, bytes);
+        self.stats().add(TableCounter::BlockRead, blocks);
+        self.stats().add(TableCounter::BlockBytesRead, bytes);
     }
 
     /// Validates the content of the data block at `position`: its structure, its key order relative
     /// to its neighbours, and the kinds of its entries.
-    pub(super) fn accept_data_block(
+    pub(super) fn validate_data_block(
         &self,
         leaf: &Leaf,
         position: usize,
@@ -535,11 +539,11 @@ impl Table {
 
     /// Counts a Bloom filter false positive for a read that found nothing, unless the key exists in
     /// versions too new for the read. Returns whether it was counted.
-    fn count_false_positive(&self, is_there: bool) -> bool {
-        if !is_there {
-            self.stats().count(Count::FilterFalsePositive);
+    fn count_false_positive(&self, has_newer_version: bool) -> bool {
+        if !has_newer_version {
+            self.stats().count(TableCounter::FilterFalsePositive);
         }
-        !is_there
+        !has_newer_version
     }
 
     pub(super) fn damaged(&self, handle: Handle, reason: impl fmt::Display) -> Error {

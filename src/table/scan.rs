@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::cache::{Cached, LentMemory};
+use super::cache::{CacheReservation, Cached};
 use super::leaf::Leaf;
 use super::reader::Table;
 use super::window::BlockWindow;
@@ -39,15 +39,15 @@ pub struct TableScan {
     /// Memory for the content of the next block.
     content: Vec<u8>,
     /// Charges a large block to the store's memory budget.
-    lent: Option<LentMemory>,
+    reservation: Option<CacheReservation>,
     /// Whether the current block is a placeholder without its value; see
     /// [`TableScan::release_value`].
-    is_aside: bool,
+    is_released: bool,
 }
 
 /// A verified data block in its on-disk form.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored<'a> {
+pub struct RawBlock<'a> {
     /// The decoded entries.
     pub block: &'a Block,
     /// The block's bytes in the file, including the trailer.
@@ -75,8 +75,8 @@ impl TableScan {
             compressing: false,
             entry: 0,
             content: Vec::new(),
-            lent: None,
-            is_aside: false,
+            reservation: None,
+            is_released: false,
         }
     }
 
@@ -109,10 +109,10 @@ impl TableScan {
 
     /// Returns the current block in its on-disk form, or `None` if it is huge and uncompressed.
     #[must_use]
-    pub fn stored(&self) -> Option<Stored<'_>> {
+    pub fn stored(&self) -> Option<RawBlock<'_>> {
         let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
         let position = self.next - 1;
-        Some(Stored {
+        Some(RawBlock {
             block,
             sealed: self.window.sealed(leaf.handle(position))?,
             compression: self.compression,
@@ -142,8 +142,8 @@ impl TableScan {
     /// # Errors
     /// As [`Table::get`]. The scan cannot continue after an error.
     pub fn next_block(&mut self) -> Result<bool> {
-        (self.lent, self.is_aside) = (None, false);
-        self.window.let_go_of_huge();
+        (self.reservation, self.is_released) = (None, false);
+        self.window.release_if_huge();
         if let Some(block) = self.block.take().filter(|block| block.size() < HUGE_SIZE) {
             self.content = block.into_content();
         }
@@ -161,8 +161,8 @@ impl TableScan {
         if block.size() as u64 > WINDOW_SIZE {
             // Reserve twice the size, because the block also exists in its on-disk form, or
             // compressed for the output SSTable.
-            let cache = self.table.holding().cache.as_ref();
-            self.lent = cache.map(|cache| cache.lend(2 * block.size() as u64));
+            let cache = self.table.account().cache.as_ref();
+            self.reservation = cache.map(|cache| cache.reserve(2 * block.size() as u64));
         }
         (self.leaf, self.block) = (Some(leaf), Some(block));
         (self.entry, self.next) = (0, position + 1);
@@ -170,16 +170,17 @@ impl TableScan {
     }
 
     /// Frees a huge value until [`TableScan::reload_value`]. The key stays available.
-    pub(crate) fn set_aside(&mut self) {
+    pub(crate) fn release_value(&mut self) {
         if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.lent, self.is_aside) = (block.key_only_placeholder(), None, true);
-            self.window.let_go_of_huge();
+            (*block, self.reservation, self.is_released) =
+                (block.key_only_placeholder(), None, true);
+            self.window.release_if_huge();
         }
     }
 
     /// Reads the current value again if it was released.
-    pub(crate) fn take_up(&mut self) -> Result<()> {
-        if self.is_aside {
+    pub(crate) fn reload_value(&mut self) -> Result<()> {
+        if self.is_released {
             self.next -= 1;
             self.next_block()?;
         }
@@ -207,7 +208,7 @@ impl TableScan {
         self.compression =
             stored.map_err(|reason| Error::corruption(self.table.path(), handle.offset, reason))?;
         self.compressing |= self.compression != Compression::None;
-        self.table.accept_data_block(leaf, position, content)
+        self.table.validate_data_block(leaf, position, content)
     }
 
     /// Returns whether a block is compressed, according to its unverified trailer.

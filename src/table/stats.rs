@@ -10,7 +10,7 @@ use crate::error::Result;
 
 /// Identifies one counter of [`TableStats`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Count {
+pub enum TableCounter {
     /// Point reads that a Bloom filter ruled out.
     FilterNegative,
     /// Point reads that a Bloom filter did not rule out.
@@ -27,7 +27,7 @@ pub enum Count {
     BlockBytesRead,
 }
 
-const COUNTS: usize = Count::BlockBytesRead as usize + 1;
+const COUNTS: usize = TableCounter::BlockBytesRead as usize + 1;
 
 /// Number of stripes: enough that few threads share one.
 const STRIPES: usize = 16;
@@ -56,20 +56,20 @@ pub(super) struct OpenTables {
 impl TableStats {
     /// Increments a counter.
     #[inline]
-    pub fn count(&self, what: Count) {
-        self.add(what, 1);
+    pub fn count(&self, counter: TableCounter) {
+        self.add(counter, 1);
     }
 
     /// Adds to a counter.
     #[inline]
-    pub fn add(&self, what: Count, count: u64) {
-        self.stripes[stripe()].0[what as usize].fetch_add(count, Ordering::Relaxed);
+    pub fn add(&self, counter: TableCounter, count: u64) {
+        self.stripes[stripe()].0[counter as usize].fetch_add(count, Ordering::Relaxed);
     }
 
     /// The current count.
     #[must_use]
-    pub fn get(&self, what: Count) -> u64 {
-        self.stripes.iter().map(|stripe| stripe.0[what as usize].load(Ordering::Relaxed)).sum()
+    pub fn get(&self, counter: TableCounter) -> u64 {
+        self.stripes.iter().map(|stripe| stripe.0[counter as usize].load(Ordering::Relaxed)).sum()
     }
 
     /// Number of open SSTables, including those that only a reader still keeps open.
@@ -98,11 +98,11 @@ impl fmt::Debug for TableStats {
 }
 
 /// Approximate memory of an open SSTable besides its index and Bloom filter.
-const TABLE_SIZE: u64 = 1024;
+const TABLE_OVERHEAD: u64 = 1024;
 
 /// Accounts for one open SSTable and the memory that it holds, until dropped.
 #[derive(Debug)]
-pub(super) struct Holding {
+pub(super) struct TableAccount {
     pub(super) stats: Arc<TableStats>,
     pub(super) cache: Option<Arc<BlockCache>>,
     index_bytes: AtomicU64,
@@ -118,19 +118,25 @@ pub(super) enum HeldPart {
     Filter,
 }
 
-impl Holding {
-    pub(super) fn new(cache: Option<Arc<BlockCache>>) -> Holding {
+impl TableAccount {
+    pub(super) fn new(cache: Option<Arc<BlockCache>>) -> TableAccount {
         let stats = Arc::<TableStats>::default();
         stats.open.count.fetch_add(1, Ordering::Relaxed);
         if let Some(cache) = &cache {
-            cache.hold(TABLE_SIZE, true);
+            cache.hold(TABLE_OVERHEAD, true);
         }
         let (index_bytes, filter_bytes) = Default::default();
-        Holding { stats, cache, index_bytes, filter_bytes, needed: AtomicU64::new(TABLE_SIZE) }
+        TableAccount {
+            stats,
+            cache,
+            index_bytes,
+            filter_bytes,
+            needed: AtomicU64::new(TABLE_OVERHEAD),
+        }
     }
 
     /// Moves this SSTable's totals to `stats`, and records there from now on.
-    pub(super) fn count_into(&mut self, stats: Arc<TableStats>) {
+    pub(super) fn set_stats(&mut self, stats: Arc<TableStats>) {
         self.move_counts(-1);
         self.stats = stats;
         self.move_counts(1);
@@ -150,7 +156,7 @@ impl Holding {
     }
 
     /// Reads a whole Bloom filter or index into `place`, if there is room or `is_needed` is set.
-    pub(super) fn keep_whole<'p, T>(
+    pub(super) fn load_whole<'p, T>(
         &self,
         place: &'p OnceLock<T>,
         (part, bytes, is_needed): (HeldPart, u64, bool),
@@ -162,21 +168,21 @@ impl Holding {
         let is_new = read().map(|whole| place.set(whole).is_ok());
         if !matches!(is_new, Ok(true)) {
             // The read failed, or another thread loaded the part first.
-            self.give_back(part, bytes, is_needed);
+            self.release(part, bytes, is_needed);
         }
         is_new?;
         Ok(place.get())
     }
 
     /// Undoes a [`TableAccount::hold`].
-    fn give_back(&self, part: HeldPart, bytes: u64, was_needed: bool) {
+    fn release(&self, part: HeldPart, bytes: u64, was_needed: bool) {
         let (own, all) = self.counts(part);
         own.fetch_sub(bytes, Ordering::Relaxed);
         all.fetch_sub(bytes as i64, Ordering::Relaxed);
         let needed = if was_needed { bytes } else { 0 };
         self.needed.fetch_sub(needed, Ordering::Relaxed);
         if let Some(cache) = &self.cache {
-            cache.give_back(bytes, needed);
+            cache.release(bytes, needed);
         }
     }
 
@@ -203,19 +209,19 @@ impl Table {
     #[deprecated(note = "use `TableStats::index_bytes` and `TableStats::filter_bytes`")]
     #[must_use]
     pub fn pinned_size(&self) -> u64 {
-        let Holding { index_bytes, filter_bytes, .. } = self.holding();
+        let TableAccount { index_bytes, filter_bytes, .. } = self.account();
         index_bytes.load(Ordering::Relaxed) + filter_bytes.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for Holding {
+impl Drop for TableAccount {
     fn drop(&mut self) {
         self.move_counts(-1);
         if let Some(cache) = &self.cache {
             let bytes =
                 [&self.index_bytes, &self.filter_bytes].map(|it| it.load(Ordering::Relaxed));
-            let all = bytes.into_iter().sum::<u64>() + TABLE_SIZE;
-            cache.give_back(all, self.needed.load(Ordering::Relaxed));
+            let all = bytes.into_iter().sum::<u64>() + TABLE_OVERHEAD;
+            cache.release(all, self.needed.load(Ordering::Relaxed));
         }
     }
 }

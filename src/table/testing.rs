@@ -221,23 +221,23 @@ pub(super) fn small_model(count: u64) -> Model {
 
 /// An SSTable with valid checksums that no correct writer would produce. The Bloom filter, index
 /// and properties match `blocks`, except where the other fields override them.
-pub(super) struct Forgery {
+pub(super) struct ForgedTable {
     pub(super) blocks: Vec<Vec<(&'static str, Trailer)>>,
     /// A key that is missing from the Bloom filter.
     pub(super) hidden: Option<&'static str>,
     /// The data block after which there are extra bytes.
-    pub(super) gap_behind: Option<usize>,
+    pub(super) gap_after: Option<usize>,
     /// The number of entries in the properties.
     pub(super) entries: u64,
     /// The last key of the first data block, according to the index.
-    pub(super) first_last: Option<&'static str>,
+    pub(super) first_index_key: Option<&'static str>,
 }
 
-impl Forgery {
-    pub(super) fn new(blocks: &[&[(&'static str, Trailer)]]) -> Forgery {
+impl ForgedTable {
+    pub(super) fn new(blocks: &[&[(&'static str, Trailer)]]) -> ForgedTable {
         let blocks: Vec<_> = blocks.iter().map(|block| block.to_vec()).collect();
         let entries = blocks.iter().map(|block| block.len() as u64).sum();
-        Forgery { blocks, hidden: None, gap_behind: None, entries, first_last: None }
+        ForgedTable { blocks, hidden: None, gap_after: None, entries, first_index_key: None }
     }
 
     pub(super) fn write(&self) -> OneFile {
@@ -264,9 +264,9 @@ impl Forgery {
             let mut place = Vec::new();
             seal(&mut bytes, BlockKind::Data, &content).encode(&mut place);
             let last = entries.last().unwrap();
-            let user = if number == 0 { self.first_last.unwrap_or(last.0) } else { last.0 };
+            let user = if number == 0 { self.first_index_key.unwrap_or(last.0) } else { last.0 };
             index.add(user.as_bytes(), last.1, &place);
-            if self.gap_behind == Some(number) {
+            if self.gap_after == Some(number) {
                 bytes.extend_from_slice(&[0; 3]);
             }
         }

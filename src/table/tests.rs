@@ -97,7 +97,7 @@ proptest! {
     fn a_table_answers_like_a_sorted_map(
         model in models(),
         options in all_options(),
-        strangers in proptest::collection::vec(keys(), 0..20),
+        other_keys in proptest::collection::vec(keys(), 0..20),
     ) {
         let (vfs, meta) = write(&model, 99, options);
         let table = open(&vfs, &meta).unwrap();
@@ -114,7 +114,7 @@ proptest! {
         let present = model.keys().map(|(user, _)| user.clone());
         let index = table.index().unwrap();
         let separators = (0..index.count()).map(|i| index.block().user_key(i));
-        for user in present.chain(strangers).chain(separators) {
+        for user in present.chain(other_keys).chain(separators) {
             for seqno in [0, 1, 5, 11, 12].map(SeqNo) {
                 prop_assert_eq!(get(&table, &user, seqno).unwrap(), model_get(&model, &user, seqno));
             }
@@ -138,7 +138,7 @@ proptest! {
 
     /// With several random bytes overwritten, reads return an error or the data that was written.
     #[test]
-    fn random_damage_never_gives_wrong_data(
+    fn random_corruption_never_gives_wrong_data(
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
         lz4 in any::<bool>(),
     ) {
@@ -200,7 +200,7 @@ fn every_flipped_bit_is_found() {
 /// Every truncation and a few extensions of a file are rejected, with and without the manifest's
 /// metadata.
 #[test]
-fn every_cut_is_found() {
+fn every_truncation_is_detected() {
     let model = small_model(24);
     let (vfs, meta) = write(&model, 99, options(150, Compression::Lz4));
     let bytes = vfs.bytes();
@@ -284,7 +284,7 @@ fn the_manifest_and_the_file_must_agree() {
 
 /// Files that are not SSTables and files of later format versions get different errors.
 #[test]
-fn strangers_and_later_versions_are_told_apart() {
+fn other_files_and_later_versions_get_different_errors() {
     let (vfs, meta) = write(&small_model(3), 99, WriterOptions::default());
     for bytes in [Vec::new(), b"hello".to_vec(), vec![0; 100], vec![0xff; 5000]] {
         let error = Table::open_file(&vfs.with(bytes), path()).map(|_| ()).unwrap_err();
@@ -383,7 +383,7 @@ fn the_cache_saves_reads() {
     while iter.valid() {
         iter.next().unwrap();
     }
-    assert_eq!((stats.get(Count::BlockRead), cache.size()), (blocks, 0));
+    assert_eq!((stats.get(TableCounter::BlockRead), cache.size()), (blocks, 0));
     let reads = || vfs.0.reads.load(Ordering::Relaxed);
     assert_eq!(scan(&table).unwrap(), model);
     assert_eq!(get(&table, b"nobody", SeqNo(99)).unwrap(), None);
@@ -391,13 +391,13 @@ fn the_cache_saves_reads() {
     assert_eq!(scan(&table).unwrap(), model);
     assert_eq!(get(&table, b"user0042", SeqNo(99)).unwrap().unwrap().1, b"value 42");
     assert_eq!(reads(), before);
-    assert_eq!(stats.get(Count::CacheHit), blocks + 1);
+    assert_eq!(stats.get(TableCounter::CacheHit), blocks + 1);
 }
 
 /// A forward scan reads many blocks at once and returns the right entries. Random reads and
 /// backward scans do not read ahead.
 #[test]
-fn a_walk_reads_ahead() {
+fn a_forward_scan_reads_ahead() {
     let model = small_model(10_000);
     let (vfs, meta) = write(&model, 99, options(200, Compression::Lz4));
     let table = Arc::new(Table::open(&vfs, path(), &meta, None).unwrap());
@@ -431,14 +431,14 @@ fn the_filter_saves_reads() {
     for i in 0..2000 {
         assert_eq!(get(&table, format!("user{i:04}x").as_bytes(), SeqNo(99)).unwrap(), None);
     }
-    let negative = stats.get(Count::FilterNegative);
-    let positive = stats.get(Count::FilterFalsePositive);
-    assert_eq!((stats.get(Count::FilterPassed), negative + positive), (positive, 2000));
+    let negative = stats.get(TableCounter::FilterNegative);
+    let positive = stats.get(TableCounter::FilterFalsePositive);
+    assert_eq!((stats.get(TableCounter::FilterPassed), negative + positive), (positive, 2000));
     assert!(positive < 40, "{positive}");
     for i in 0..2000 {
         assert_eq!(get(&table, format!("user{i:04}").as_bytes(), SeqNo(0)).unwrap(), None);
     }
-    assert_eq!(stats.get(Count::FilterFalsePositive), positive);
+    assert_eq!(stats.get(TableCounter::FilterFalsePositive), positive);
 }
 
 /// Uses keys of nearly maximum length that differ only at the end, as a memtable may hold. The
@@ -476,7 +476,7 @@ fn a_large_value_gets_a_block_of_its_own() {
 
 /// The properties record the SSTable's origin and correct counts.
 #[test]
-fn properties_tell_origin_and_counts() {
+fn properties_record_origin_and_counts() {
     let model = small_model(100);
     let (vfs, meta) = write(&model, 99, options(200, Compression::Lz4));
     let (table, properties) = Table::open_file(&vfs, path()).unwrap();
@@ -505,7 +505,7 @@ fn properties_tell_origin_and_counts() {
 }
 
 /// Returns the errors from `verify` and from a plain scan of a forged SSTable.
-fn judge(forgery: &Forgery) -> (Option<Error>, Option<Error>) {
+fn verify_and_scan(forgery: &ForgedTable) -> (Option<Error>, Option<Error>) {
     match Table::open_file(&forgery.write(), path()) {
         Ok((table, _)) => (table.verify().err(), scan(&Arc::new(table)).err()),
         Err(error) => (Some(error.clone()), Some(error)),
@@ -515,35 +515,38 @@ fn judge(forgery: &Forgery) -> (Option<Error>, Option<Error>) {
 /// Forges SSTables with valid checksums, as a buggy writer might produce. Every reader detects
 /// errors across blocks, and `verify` detects errors within a block.
 #[test]
-fn a_broken_writer_is_found_out() {
+fn invalid_tables_with_valid_checksums_are_detected() {
     let honest =
-        || Forgery::new(&[&[("a", put(1)), ("b", put(1)), ("c", put(1))], &[("d", put(1))]]);
-    assert!(matches!(judge(&honest()), (None, None)));
+        || ForgedTable::new(&[&[("a", put(1)), ("b", put(1)), ("c", put(1))], &[("d", put(1))]]);
+    assert!(matches!(verify_and_scan(&honest()), (None, None)));
 
-    let overlap = Forgery::new(&[&[("a", put(1)), ("c", put(1))], &[("b", put(1)), ("d", put(1))]]);
-    let gap = Forgery { gap_behind: Some(0), ..honest() };
-    let end = Forgery { gap_behind: Some(1), ..honest() };
-    let index = Forgery { first_last: Some("cc"), ..honest() };
+    let overlap =
+        ForgedTable::new(&[&[("a", put(1)), ("c", put(1))], &[("b", put(1)), ("d", put(1))]]);
+    let gap = ForgedTable { gap_after: Some(0), ..honest() };
+    let end = ForgedTable { gap_after: Some(1), ..honest() };
+    let index = ForgedTable { first_index_key: Some("cc"), ..honest() };
     for (forgery, expected) in [
         (overlap, "its first key does not follow the block before it"),
         (gap, "index block: entry 1 begins at"),
         (end, "index block: data blocks end at"),
         (index, "its last key is not the one in the index"),
     ] {
-        let (Some(verified), Some(scanned)) = judge(&forgery) else { panic!("{expected}") };
+        let (Some(verified), Some(scanned)) = verify_and_scan(&forgery) else {
+            panic!("{expected}")
+        };
         assert!(verified.to_string().contains(expected), "{verified}, expected {expected}");
         assert!(scanned.to_string().contains(expected), "{scanned}, expected {expected}");
     }
 
-    let order = Forgery::new(&[&[("a", put(1)), ("c", put(1)), ("b", put(1)), ("d", put(1))]]);
-    let hidden = Forgery { hidden: Some("b"), ..honest() };
-    let count = Forgery { entries: 5, ..honest() };
+    let order = ForgedTable::new(&[&[("a", put(1)), ("c", put(1)), ("b", put(1)), ("d", put(1))]]);
+    let hidden = ForgedTable { hidden: Some("b"), ..honest() };
+    let count = ForgedTable { entries: 5, ..honest() };
     for (forgery, expected) in [
         (order, "the key of entry 2 does not follow the one before it"),
         (hidden, "the filter hides \"b\""),
         (count, "it says 5 entries in 2 blocks, there are 4 in 2"),
     ] {
-        let verified = judge(&forgery).0.unwrap().to_string();
+        let verified = verify_and_scan(&forgery).0.unwrap().to_string();
         assert!(verified.contains(expected), "{verified}, expected {expected}");
     }
 }
@@ -553,7 +556,7 @@ fn a_broken_writer_is_found_out() {
 #[test]
 fn entries_of_unknown_kind_are_unsupported() {
     let reserved = Trailer(1 << 8 | 3);
-    let forgery = Forgery::new(&[&[("a", put(1)), ("b", reserved)]]);
+    let forgery = ForgedTable::new(&[&[("a", put(1)), ("b", reserved)]]);
     let (table, _) = Table::open_file(&forgery.write(), path()).unwrap();
     for error in [get(&table, b"a", SeqNo(9)).unwrap_err(), scan(&Arc::new(table)).unwrap_err()] {
         assert!(matches!(&error, Error::Unsupported { what, .. } if what == "an entry of kind 3"));
@@ -563,7 +566,7 @@ fn entries_of_unknown_kind_are_unsupported() {
 /// Expired blocks are skipped, but never so far that an older version of a key would appear to be
 /// the newest.
 #[test]
-fn expired_blocks_are_passed_unless_they_hide_something() {
+fn expired_blocks_are_skipped_unless_they_hide_an_older_version() {
     let expires = |at_ms| Attributes::expiring(at_ms).before(b"gone");
     let expiring = |seqno| Trailer::new(SeqNo(seqno), ValueKind::PutWith);
     let mut model = Model::new();

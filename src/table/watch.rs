@@ -6,7 +6,7 @@ use crate::format::key::Trailer;
 
 /// Observes the steps of a point read in an SSTable. Every method does nothing by default. Reads
 /// are monomorphized for each observer, so unobserved reads pay nothing.
-pub trait Watch {
+pub trait TableObserver {
     /// Called when part of the Bloom filter or the index was read from the file, with its size in
     /// bytes.
     #[inline(always)]
@@ -33,6 +33,6 @@ pub trait Watch {
 
 /// An observer that does nothing.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Unwatched;
+pub struct NoObserver;
 
-impl Watch for Unwatched {}
+impl TableObserver for NoObserver {}

@@ -1,6 +1,6 @@
 //! Reads many data blocks of an SSTable at once.
 
-use super::memory::{may_take, read_at};
+use super::memory::{check_inline_size, read_at};
 use super::reader::Table;
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
@@ -25,7 +25,7 @@ impl BlockWindow {
     }
 
     /// Frees the buffer if it was grown for a huge block.
-    pub(super) fn let_go_of_huge(&mut self) {
+    pub(super) fn release_if_huge(&mut self) {
         if self.bytes.capacity() >= HUGE_SIZE {
             self.bytes = Vec::new();
         }
@@ -36,7 +36,7 @@ impl BlockWindow {
     pub(super) fn read(&mut self, table: &Table, first: Handle, size_max: u64) -> Result<()> {
         let (start, data_end) = (first.offset, table.meta().filter.offset);
         let size = size_max.min(data_end.saturating_sub(start)).max(first.size.into());
-        may_take(size)?;
+        check_inline_size(size)?;
         self.bytes.resize(size as usize, 0);
         self.start = start;
         let read = read_at(table.file(), &mut self.bytes, start, first.size as usize);

@@ -28,7 +28,7 @@ const BLOCK_SIZE_MAX: usize = 16 << 20;
 
 /// An SSTable should be at least this many times as large as its index, which may be read whole.
 /// Likewise, a data block should be at least this many times as large as its index key.
-const INDEX_SHARE: u64 = 16;
+const INDEX_RATIO: u64 = 16;
 
 /// The largest index to which two more blocks can be added.
 const INDEX_SIZE_MAX: u64 = CONTENT_SIZE_MAX as u64 - 3 * KEY_SIZE_MAX as u64;
@@ -129,7 +129,7 @@ pub struct TableWriter {
     trailer: Trailer,
     ranges: Vec<RangeTombstone>,
     /// The expiry times of the values added.
-    deadlines: Vec<u64>,
+    expiry_times: Vec<u64>,
     /// The latest expiry time in the current block, or `None` if one of its entries never expires.
     block_expires_ms: Option<u64>,
     /// No range tombstone up to this sequence number deletes any of the entries.
@@ -178,7 +178,7 @@ impl TableWriter {
             user: Vec::new(),
             trailer: Trailer::FIRST,
             ranges: Vec::new(),
-            deadlines: Vec::new(),
+            expiry_times: Vec::new(),
             block_expires_ms: Some(0),
             applied_upto: SeqNo::ZERO,
             timeline: Arc::default(),
@@ -233,13 +233,13 @@ impl TableWriter {
         let head = Builder::head_of(user, self.trailer, value.len());
         let [head, rest, trailer] = self.sealer.seal_huge(head, value, offset);
         self.buffer.extend_from_slice(&head);
-        self.put_pieces(rest.chunks(BUFFER_SIZE).chain([&*trailer]))?;
-        self.enter_block(user, Handle { offset, size: (self.offset() - offset) as u32 })
+        self.put_chunks(rest.chunks(BUFFER_SIZE).chain([&*trailer]))?;
+        self.add_to_index(user, Handle { offset, size: (self.offset() - offset) as u32 })
     }
 
-    fn put_pieces<'p>(&mut self, mut pieces: impl Iterator<Item = &'p [u8]>) -> Result<()> {
-        pieces.try_for_each(|piece| {
-            self.buffer.extend_from_slice(piece);
+    fn put_chunks<'p>(&mut self, mut chunks: impl Iterator<Item = &'p [u8]>) -> Result<()> {
+        chunks.try_for_each(|chunk| {
+            self.buffer.extend_from_slice(chunk);
             self.write_if_full()
         })
     }
@@ -253,7 +253,7 @@ impl TableWriter {
         counts.min_seqno = counts.min_seqno.min(trailer.seqno());
         counts.max_seqno = counts.max_seqno.max(trailer.seqno());
         let expires_ms = expiry(trailer, value);
-        self.deadlines.extend(expires_ms);
+        self.expiry_times.extend(expires_ms);
         self.block_expires_ms = self.block_expires_ms.zip(expires_ms).map(|(a, b)| a.max(b));
     }
 
@@ -262,7 +262,7 @@ impl TableWriter {
     fn block_size_before(&self, next: &[u8]) -> u64 {
         let separator = key::separator(&self.user, next);
         let key_size = separator.map_or(self.user.len(), |user| user.len()) as u64;
-        let size = (key_size * INDEX_SHARE).max(self.options.block_size as u64);
+        let size = (key_size * INDEX_RATIO).max(self.options.block_size as u64);
         (size << (self.index.size() / INDEX_STEP)).min(BLOCK_SIZE_MAX as u64)
     }
 
@@ -287,7 +287,7 @@ impl TableWriter {
     /// 16 times the size of the index if that is larger.
     #[must_use]
     pub fn counted_bytes(&self) -> u64 {
-        self.written_bytes().max(self.index.size() * INDEX_SHARE)
+        self.written_bytes().max(self.index.size() * INDEX_RATIO)
     }
 
     /// Number of entries so far.
@@ -312,7 +312,7 @@ impl TableWriter {
             largest: InternalKey { user: self.user.clone(), trailer: self.trailer },
             data_bytes: self.offset(),
             ranges: TableRanges { tombstones, applied_upto: self.applied_upto },
-            expiry: TableExpiry::of(std::mem::take(&mut self.deadlines), self.entries()),
+            expiry: TableExpiry::of(std::mem::take(&mut self.expiry_times), self.entries()),
             written: self
                 .timeline
                 .period_over(self.properties.min_seqno, self.properties.max_seqno),
@@ -352,11 +352,11 @@ impl TableWriter {
         self.block.finish(&mut content);
         let handle = self.put_block(BlockKind::Data, &content);
         self.content = content;
-        self.enter_block(&first, handle?)
+        self.add_to_index(&first, handle?)
     }
 
     /// Adds a data block to the index. The block must end with the last key added.
-    fn enter_block(&mut self, first: &[u8], handle: Handle) -> Result<()> {
+    fn add_to_index(&mut self, first: &[u8], handle: Handle) -> Result<()> {
         if self.index.size() > INDEX_SIZE_MAX {
             return self.fail(Error::InvalidArgument(format!(
                 "{}: the table is too large for one index; divide its keys among several tables",

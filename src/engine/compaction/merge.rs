@@ -39,7 +39,7 @@ impl Source {
         let scan = tables.next().map(TableScan::new);
         let mut source = Source { tables, scan, user: Vec::new(), head: 0, skip, entries: 0 };
         source.next_block()?;
-        source.scan.iter_mut().for_each(TableScan::set_aside);
+        source.scan.iter_mut().for_each(TableScan::release_value);
         Ok(source)
     }
 
@@ -64,7 +64,7 @@ impl Source {
 
     /// Reloads the current block if its huge value was released.
     pub(super) fn reload_value(&mut self) -> Result<()> {
-        self.scan.as_mut().map_or(Ok(()), TableScan::take_up)
+        self.scan.as_mut().map_or(Ok(()), TableScan::reload_value)
     }
 
     /// Whether the current entry is the first of a block.
@@ -170,7 +170,7 @@ impl Merge {
         self.sources[index].next_block()?;
         self.tournament.replay(&self.sources);
         if self.first() != Some(index) {
-            self.sources[index].scan.iter_mut().for_each(TableScan::set_aside);
+            self.sources[index].scan.iter_mut().for_each(TableScan::release_value);
         }
         Ok(())
     }

@@ -34,7 +34,7 @@ use super::write::writer::StoreWriter;
 use crate::error::{self, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::table::Unwatched;
+use crate::table::NoObserver;
 
 /// An open store. Clones are cheap, refer to the same store, and can be used from any thread or
 /// task.
@@ -136,7 +136,7 @@ impl Db {
     /// cannot be read: `None` always means that the key is absent.
     /// [`crate::Error::InvalidArgument`] for a key of more than 65,535 bytes.
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(PinnedValue::into_value))
+        Ok(self.reader.get(&key.stored(), None, &mut NoObserver)?.map(PinnedValue::into_value))
     }
 
     /// Passes the value of `key` to `read` and returns the result, or `None` if the key is absent. The
@@ -145,7 +145,7 @@ impl Db {
     /// # Errors
     /// As [`Db::get`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
-        Ok(self.reader.get(&key.stored(), None, &mut Unwatched)?.map(|found| read(found.bytes())))
+        Ok(self.reader.get(&key.stored(), None, &mut NoObserver)?.map(|found| read(found.bytes())))
     }
 
     /// Like [`Db::get`], with a trace: every memtable and SSTable that was searched or skipped, and

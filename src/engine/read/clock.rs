@@ -35,7 +35,7 @@ use crate::format::attributes::Attributes;
 use crate::format::batch::{TIME_KEY, WriteBatch, read_time};
 use crate::format::keyspace::StoredKey;
 use crate::runtime::Worker;
-use crate::table::Unwatched;
+use crate::table::NoObserver;
 use crate::types::SeqNo;
 
 /// The time of a read that began while the store's written time could not be read.
@@ -163,7 +163,7 @@ impl crate::Db {
 }
 
 fn read_written_time(superversion: &SuperVersion, seqno: SeqNo) -> Result<u64> {
-    let found = get::get(superversion, &TIME_KEY, seqno, &mut Unwatched)?;
+    let found = get::get(superversion, &TIME_KEY, seqno, &mut NoObserver)?;
     Ok(found.and_then(|found| read_time(found.bytes())).unwrap_or(0))
 }
 
@@ -236,7 +236,7 @@ impl StoreReader {
         let superversion = self.superversion.load();
         // If the offset cannot be read, the time continues from the written time.
         let found =
-            get::get(&superversion, AHEAD_KEY, self.seqno_of(&superversion), &mut Unwatched);
+            get::get(&superversion, AHEAD_KEY, self.seqno_of(&superversion), &mut NoObserver);
         let Ok(Some(found)) = found else { return };
         let numbers: Vec<_> = found.bytes().split(|byte| *byte == b' ').map(read_time).collect();
         let [Some(time_ms), Some(ahead_ms), Some(started_ms)] = numbers[..] else { return };

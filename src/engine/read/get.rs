@@ -12,7 +12,7 @@ use crate::format::attributes::Attributes;
 use crate::format::filter;
 use crate::format::key::{KEY_SIZE_MAX, Trailer};
 use crate::format::keyspace::Keyspace;
-use crate::table::{BlockEntry, Unwatched, Watch};
+use crate::table::{BlockEntry, NoObserver, TableObserver};
 use crate::types::{SeqNo, ValueKind};
 
 /// A value that a get has found, pinned in its memtable or block.
@@ -51,7 +51,7 @@ impl PinnedValue {
 }
 
 /// Observes the steps of a get; see [`TableObserver`].
-pub(crate) trait ReadObserver: Watch {
+pub(crate) trait ReadObserver: TableObserver {
     /// A memtable was searched, with this result.
     #[inline(always)]
     fn memtable(&mut self, _found: Option<&(Trailer, MemValue)>) {}
@@ -65,7 +65,7 @@ pub(crate) trait ReadObserver: Watch {
     fn end(&mut self, _superversion: &SuperVersion, _key: &[u8], _seqno: SeqNo) {}
 }
 
-impl ReadObserver for Unwatched {}
+impl ReadObserver for NoObserver {}
 
 impl StoreReader {
     /// The value of `key` at the snapshot, or the latest one.
@@ -128,7 +128,7 @@ impl StoreReader {
         }
         // The value may have been renewed between the lookup and its expiry, so read it again.
         let (superversion, at, _pin) = self.current_read_point();
-        self.unless_expired(get(&superversion, key, at.seqno, &mut Unwatched)?, at.now_ms)
+        self.unless_expired(get(&superversion, key, at.seqno, &mut NoObserver)?, at.now_ms)
     }
 
     /// Returns `found` unless it has expired by `now_ms`.

@@ -449,7 +449,7 @@ impl MergeIter {
         for (index, source) in self.sources.iter_mut().enumerate() {
             step(index, source).inspect_err(|_| self.tournament = Tournament::new())?;
             if let Some(table) = source.table().filter(|table| table.holds_huge()) {
-                table.set_aside();
+                table.release_value();
                 self.has_huge = true;
             }
         }
@@ -476,8 +476,8 @@ impl MergeIter {
         self.has_huge = true;
         let Some(first) = self.tournament.winner() else { return Ok(()) };
         let others = self.sources.iter_mut().enumerate().filter(|(index, _)| *index != first);
-        others.filter_map(|(_, source)| source.table()).for_each(TableIter::set_aside);
-        let taken = self.sources[first].table().map_or(Ok(()), TableIter::take_up);
+        others.filter_map(|(_, source)| source.table()).for_each(TableIter::release_value);
+        let taken = self.sources[first].table().map_or(Ok(()), TableIter::reload_value);
         taken.inspect_err(|_| self.tournament = Tournament::new())
     }
 }

@@ -15,7 +15,7 @@ use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::table::{self, TablePart, Unwatched};
+use crate::table::{self, NoObserver, TablePart};
 use crate::types::SeqNo;
 
 /// The maximum number of keys for which `multi_get` starts disk reads before it waits for the
@@ -177,10 +177,10 @@ impl Snapshot {
     #[inline]
     fn find(&self, key: &[u8]) -> Result<Option<PinnedValue>> {
         let Some(superversion) = &self.superversion else {
-            return self.reader.get(key, Some(self.at), &mut Unwatched);
+            return self.reader.get(key, Some(self.at), &mut NoObserver);
         };
         let Some(key) = self.reader.as_stored(key) else { return Ok(None) };
-        let found = get(superversion, key, self.at.seqno, &mut Unwatched)?;
+        let found = get(superversion, key, self.at.seqno, &mut NoObserver)?;
         self.reader.unless_expired(found, self.at.now_ms)
     }
 

@@ -19,7 +19,7 @@ use crate::format::attributes::ATTRIBUTES_SIZE;
 use crate::format::key::Trailer;
 use crate::format::table::FOOTER_SIZE;
 use crate::runtime::Runtime;
-use crate::table::{BlockEntry, Leaf, Watch};
+use crate::table::{BlockEntry, Leaf, TableObserver};
 use crate::types::{FileNumber, Level, SeqNo, ValueKind};
 
 /// The steps of a get, in order.
@@ -287,7 +287,7 @@ impl<W: Fn(u64) -> bool> ReadObserver for Tracer<'_, W> {
     }
 }
 
-impl<W> Watch for Tracer<'_, W> {
+impl<W> TableObserver for Tracer<'_, W> {
     fn read(&mut self, bytes: u64) {
         if let Some((_, step)) = self.steps.last_mut() {
             step.bytes_read += bytes;

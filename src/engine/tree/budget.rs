@@ -17,7 +17,7 @@ use super::tables::{ClosableFile, TableFile};
 use crate::engine::options::Options;
 use crate::engine::stats::{MemoryStats, ReadStats};
 use crate::runtime::limits;
-use crate::table::{BlockCache, Count, TableStats};
+use crate::table::{BlockCache, TableCounter, TableStats};
 
 /// Divides the memory of a store between memtables, open SSTables and the block cache.
 #[derive(Debug)]
@@ -126,17 +126,18 @@ impl MemoryBudget {
     pub(crate) fn reads(&self) -> ReadStats {
         let count = |counter| self.stats.get(counter);
         let cache = self.cache.counts();
-        let (negative, passed) = (count(Count::FilterNegative), count(Count::FilterPassed));
+        let (negative, passed) =
+            (count(TableCounter::FilterNegative), count(TableCounter::FilterPassed));
         ReadStats {
             filter_checked: negative + passed,
             filter_negative: negative,
-            filter_false_positive: count(Count::FilterFalsePositive),
-            cache_hits: count(Count::CacheHit),
-            cache_misses: count(Count::CacheMiss),
+            filter_false_positive: count(TableCounter::FilterFalsePositive),
+            cache_hits: count(TableCounter::CacheHit),
+            cache_misses: count(TableCounter::CacheMiss),
             cache_inserted: cache.inserted,
             cache_evicted: cache.evicted,
-            blocks_read: count(Count::BlockRead),
-            block_bytes_read: count(Count::BlockBytesRead),
+            blocks_read: count(TableCounter::BlockRead),
+            block_bytes_read: count(TableCounter::BlockBytesRead),
         }
     }
 }

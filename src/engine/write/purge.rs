@@ -16,7 +16,7 @@ use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::record::{self, ScanItem, Scanner};
-use crate::table::Unwatched;
+use crate::table::NoObserver;
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::open_if_there;
 
@@ -92,7 +92,7 @@ impl StoreWriter {
         let superversion = self.superversion.load_full();
         let (seqno, _pin) = self.pin_latest(&superversion);
         let is_deleted =
-            |key: &[u8]| !matches!(get(&superversion, key, seqno, &mut Unwatched), Ok(Some(_)));
+            |key: &[u8]| !matches!(get(&superversion, key, seqno, &mut NoObserver), Ok(Some(_)));
         !table.ranges.tombstones.is_empty()
             || is_deleted(&table.smallest.user)
             || is_deleted(&table.largest.user)

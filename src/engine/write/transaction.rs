@@ -36,7 +36,7 @@ use crate::format::batch::{BatchPosition, WriteBatch};
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
 use crate::format::ranges;
-use crate::table::{self, MissingPart, Unwatched};
+use crate::table::{self, MissingPart, NoObserver};
 use crate::types::{SeqNo, ValueKind};
 
 /// After this many attempts, a transaction that still misses blocks reads from disk while other
@@ -133,7 +133,7 @@ impl Transaction {
     /// transaction runs again once the value is in memory. Otherwise as [`crate::Db::get`].
     pub fn get(&mut self, key: impl Key) -> Result<Option<Value>> {
         let seqno = self.last_seqno();
-        let found = get(self.superversion(), &key.stored(), seqno, &mut Unwatched)?;
+        let found = get(self.superversion(), &key.stored(), seqno, &mut NoObserver)?;
         Ok(self.reader.unless_expired(found, self.now_ms)?.map(PinnedValue::into_value))
     }
 

@@ -19,11 +19,11 @@ fn cache_of(blocks: u64) -> Arc<BlockCache> {
 
 /// Acts like a reader: uses the block if it is cached, else inserts it. Returns whether it was cached.
 fn read(table: &TableBlocks, position: usize) -> bool {
-    let there = table.get(position).is_some();
-    if !there {
+    let is_cached = table.get(position).is_some();
+    if !is_cached {
         table.insert(position, &block(1000));
     }
-    there
+    is_cached
 }
 
 fn read_all(table: &TableBlocks, positions: Range<usize>) {
@@ -52,7 +52,7 @@ fn check(cache: &BlockCache, tables: &[&TableBlocks]) {
 
 /// The same position in two SSTables refers to two different blocks.
 #[test]
-fn blocks_are_kept_by_table_and_place() {
+fn blocks_are_keyed_by_table_and_position() {
     let cache = cache_of(100);
     let [one, two] = [10, 10].map(|count| TableBlocks::new(Arc::clone(&cache), count));
     one.insert(0, &block(10));
@@ -65,7 +65,7 @@ fn blocks_are_kept_by_table_and_place() {
 /// Inserts ten times the capacity into caches of several sizes, including zero, and shrinks one
 /// afterwards.
 #[test]
-fn the_capacity_is_kept_to() {
+fn the_cache_stays_within_its_capacity() {
     for capacity in [0, 10_000, 1 << 20] {
         let cache = Arc::new(BlockCache::new(capacity));
         let count = capacity as usize / 400 + 10;
@@ -82,7 +82,7 @@ fn the_capacity_is_kept_to() {
 
 /// Reads a hot set twice, then scans ten times the capacity. The hot set must still be cached.
 #[test]
-fn a_long_scan_drives_out_only_itself() {
+fn a_long_scan_evicts_only_its_own_blocks() {
     let cache = cache_of(100);
     let table = TableBlocks::new(Arc::clone(&cache), 2000);
     for _ in 0..2 {
@@ -97,7 +97,7 @@ fn a_long_scan_drives_out_only_itself() {
 
 /// A block that is read again soon after its eviction survives the next scan.
 #[test]
-fn a_block_that_comes_back_is_old_at_once() {
+fn a_recently_evicted_block_reenters_the_old_queue() {
     let cache = cache_of(100);
     let table = TableBlocks::new(Arc::clone(&cache), 2000);
     read_all(&table, 0..101);
@@ -128,7 +128,7 @@ fn a_new_hot_set_replaces_the_old_one() {
 /// Repeatedly opens and closes SSTables. Their blocks must be removed, other blocks must stay, and
 /// stale queue entries must not accumulate.
 #[test]
-fn blocks_leave_with_their_table() {
+fn closing_a_table_removes_its_blocks() {
     let cache = cache_of(100);
     let lasting = TableBlocks::new(Arc::clone(&cache), 10);
     read_all(&lasting, 0..10);
@@ -146,7 +146,7 @@ fn blocks_leave_with_their_table() {
 /// Four threads concurrently read, drop and create SSTables with one cache. The totals must stay
 /// correct.
 #[test]
-fn many_threads_keep_the_sums_right() {
+fn totals_stay_correct_with_many_threads() {
     let cache = cache_of(100);
     let shared = TableBlocks::new(Arc::clone(&cache), 500);
     std::thread::scope(|scope| {

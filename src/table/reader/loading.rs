@@ -7,8 +7,8 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::table::cache::CachedBlock;
 use crate::table::leaf::Leaf;
-use crate::table::memory::{TablePart, from_disk, reading, reads_uncacheable};
-use crate::table::stats::Count;
+use crate::table::memory::{TablePart, from_disk, reads_uncacheable, track_missing};
+use crate::table::stats::TableCounter;
 
 impl Table {
     /// Reads a block that was not in the cache.
@@ -17,10 +17,10 @@ impl Table {
         &self,
         leaf: &Leaf,
         position: usize,
-        keep: bool,
+        fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
         let block = self.reading_block(position, || self.read_data_block(leaf, position))?;
-        Ok(self.keep_block(leaf, position, keep, block))
+        Ok(self.cache_block(leaf, position, fill_cache, block))
     }
 
     /// Runs `read`, which reads the data block at `position` from the file.
@@ -35,7 +35,7 @@ impl Table {
         };
         match reads_uncacheable() && is_uncacheable() {
             true => from_disk(read),
-            false => reading(self.meta.id, TablePart::Data(position), read),
+            false => track_missing(self.meta.id, TablePart::Data(position), read),
         }
     }
 
@@ -44,11 +44,11 @@ impl Table {
     }
 
     /// Wraps a block that was read from the file, and caches it if `fill_cache` is set.
-    pub(in crate::table) fn keep_block(
+    pub(in crate::table) fn cache_block(
         &self,
         leaf: &Leaf,
         position: usize,
-        keep: bool,
+        fill_cache: bool,
         block: Block,
     ) -> Arc<CachedBlock> {
         let block = Arc::new(CachedBlock::new(block));
@@ -56,8 +56,8 @@ impl Table {
             self.oversized.lock().insert(position, block.weight());
         }
         if let Some(blocks) = &leaf.blocks {
-            self.stats().count(Count::CacheMiss);
-            if keep {
+            self.stats().count(TableCounter::CacheMiss);
+            if fill_cache {
                 blocks.insert(leaf.slot(position), &block);
             }
         }

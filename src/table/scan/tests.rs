@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::table::testing::*;
-use crate::table::{Count, TableStats, TableWriter, WriterOptions};
+use crate::table::{TableCounter, TableStats, TableWriter, WriterOptions};
 use crate::vfs::File;
 
 /// Reads all entries, block by block.
@@ -57,8 +57,8 @@ fn a_scan_reads_many_blocks_at_once() {
         let leaves = u64::from(meta.index.size) / 4096 + 1;
         let few = 2 * bytes / WINDOW_SIZE + 4 + leaves;
         assert!(reads <= few, "{reads} reads of {bytes} bytes");
-        assert_eq!(stats.get(Count::BlockRead), blocks);
-        assert_eq!(stats.get(Count::BlockBytesRead), bytes);
+        assert_eq!(stats.get(TableCounter::BlockRead), blocks);
+        assert_eq!(stats.get(TableCounter::BlockBytesRead), bytes);
     }
 }
 
@@ -68,7 +68,7 @@ proptest! {
     /// Adds blocks to another SSTable, mixed with single entries. All entries must survive, whether
     /// a block is copied, joined or split.
     #[test]
-    fn blocks_of_one_table_make_another(
+    fn blocks_added_to_another_table_keep_their_entries(
         sizes in prop::collection::vec(0..400usize, 1..300),
         from in (prop::sample::select(vec![1usize, 500, 1000, 2000]), any::<bool>()),
         to in (prop::sample::select(vec![1usize, 500, 1000, 2000]), any::<bool>()),
@@ -142,7 +142,7 @@ fn copied_blocks_stay_near_their_target_size() {
 
 /// Blocks that are much smaller or much larger than the target size are rebuilt instead of copied.
 #[test]
-fn blocks_far_from_the_target_size_are_made_anew() {
+fn blocks_far_from_the_target_size_are_rebuilt() {
     for size in [400, 16_000] {
         let (vfs, meta) = write(&model_of([90; 1_000]), 99, options(size, Compression::None));
         let table = open(&vfs, &meta).unwrap();
@@ -190,15 +190,15 @@ fn every_changed_byte_of_the_data_is_found() {
 /// Forges blocks with valid checksums whose keys contradict the index.
 #[test]
 fn a_scan_checks_the_neighbours_of_a_block() {
-    let error = |forgery: Forgery| {
+    let error = |forgery: ForgedTable| {
         let (table, _) = Table::open_file(&forgery.write(), path()).unwrap();
         scan(&Arc::new(table)).unwrap_err().to_string()
     };
-    let overlap = Forgery::new(&[&[("c", put(1))], &[("b", put(1)), ("d", put(1))]]);
+    let overlap = ForgedTable::new(&[&[("c", put(1))], &[("b", put(1)), ("d", put(1))]]);
     let found = error(overlap);
     assert!(found.contains("its first key does not follow the block before it"), "{found}");
-    let other = Forgery::new(&[&[("a", put(1))], &[("d", put(1))]]);
-    let found = error(Forgery { first_last: Some("b"), ..other });
+    let other = ForgedTable::new(&[&[("a", put(1))], &[("d", put(1))]]);
+    let found = error(ForgedTable { first_index_key: Some("b"), ..other });
     assert!(found.contains("its last key is not the one in the index"), "{found}");
 }
 
@@ -221,7 +221,7 @@ fn an_error_ends_a_scan() {
 
 /// With `sync_bytes`, the writer syncs at about that interval, and once more at the end.
 #[test]
-fn a_writer_syncs_on_its_way_if_asked() {
+fn a_writer_syncs_periodically_with_sync_bytes() {
     let syncs = |sync_bytes| {
         let file = MemFile::new(path());
         let options = WriterOptions {

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
-use crate::table::Stored;
+use crate::table::RawBlock;
 
 impl TableWriter {
     /// Appends all entries of a block from another SSTable. Their user keys must be distinct and
@@ -18,7 +18,7 @@ impl TableWriter {
     ///
     /// # Errors
     /// As [`TableWriter::add`].
-    pub fn add_block(&mut self, stored: &Stored<'_>) -> Result<bool> {
+    pub fn add_block(&mut self, stored: &RawBlock<'_>) -> Result<bool> {
         self.check()?;
         let block = stored.block;
         let (target, size) = (self.options.block_size, block.size());
@@ -43,14 +43,14 @@ impl TableWriter {
         Ok(())
     }
 
-    fn copy_block(&mut self, stored: &Stored<'_>) -> Result<()> {
+    fn copy_block(&mut self, stored: &RawBlock<'_>) -> Result<()> {
         self.finish_block()?;
         self.count_block(stored.block);
         let offset = self.offset();
         let (bytes, checksum) = self.sealer.relocate(stored.sealed, stored.place, offset);
-        self.put_pieces(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
+        self.put_chunks(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
         let size = stored.sealed.len() as u32;
-        self.enter_block(&stored.block.user_key(0), Handle { offset, size })
+        self.add_to_index(&stored.block.user_key(0), Handle { offset, size })
     }
 
     /// Appends the entries to the current block, which may then exceed its target size, and ends

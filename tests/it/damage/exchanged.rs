@@ -7,7 +7,7 @@ use super::*;
 /// manifest's size, and `CURRENT` has a checksum. An SSTable's size is checked when it is first
 /// read.
 #[test]
-fn every_cut_is_found() {
+fn every_truncation_is_detected() {
     for store in [closed_store(11), killed_store(12), recovered_store(13)] {
         let mut tally = Tally::new();
         for (path, bytes) in store_files(&store.0) {

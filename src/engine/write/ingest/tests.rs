@@ -3,7 +3,7 @@ use crate::Db;
 use crate::engine::options::Options;
 use crate::engine::read::get::get;
 use crate::runtime::inline::InlineRuntime;
-use crate::table::Unwatched;
+use crate::table::NoObserver;
 use crate::vfs::sim::SimVfs;
 
 fn open() -> Db {
@@ -26,7 +26,7 @@ fn a_superversion_from_before_an_ingest_sees_no_later_write() -> Result<()> {
     db.put("c", "behind")?;
     let seqno = db.reader.seqno_of(&superversion);
     let found = |key: &str| {
-        get(&superversion, key.as_bytes(), seqno, &mut Unwatched).expect("a read").is_some()
+        get(&superversion, key.as_bytes(), seqno, &mut NoObserver).expect("a read").is_some()
     };
     assert_eq!(["a", "b", "c"].map(found), [true, false, false]);
     let now = ["a", "b", "c"].map(|key| db.get(key).expect("get").is_some());
