@@ -35,7 +35,7 @@ fn texts(iter: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Vec<S
     iter.map(|item| text(item.expect("a pair"))).collect()
 }
 
-fn both_ways(iter: impl Fn() -> Iter) -> Vec<String> {
+fn scan_both_ways(iter: impl Fn() -> Iter) -> Vec<String> {
     let mut backwards = texts(iter().rev());
     backwards.reverse();
     let forwards = texts(iter());
@@ -45,7 +45,7 @@ fn both_ways(iter: impl Fn() -> Iter) -> Vec<String> {
 
 /// Runs an introductory example, then reopens the store and checks its content.
 #[test]
-fn the_first_example_does_what_it_says() -> Result<()> {
+fn basic_reads_and_writes_survive_a_reopen() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     db.put(b"tide", b"low")?;
@@ -149,7 +149,7 @@ fn within_a_batch_the_later_operation_wins() -> Result<()> {
     batch.put("a", "1").put("a", "2").delete("b").put("b", "3").put("c", "4").delete("c");
     assert_eq!(db.write(batch, Durability::Sync)?, SeqNo(6));
     for _ in 0..2 {
-        assert_eq!(both_ways(|| db.iter()), ["a=2", "b=3"]);
+        assert_eq!(scan_both_ways(|| db.iter()), ["a=2", "b=3"]);
         assert_eq!(db.get("c")?, None);
         db.flush()?;
     }
@@ -196,7 +196,7 @@ fn mixed_store(db: &Db) -> Result<BTreeMap<Vec<u8>, &'static str>> {
 /// Tries every pair of bounds of every kind, on existing keys and between them. Scans in both
 /// directions match a sorted map, even if the range is empty or reversed.
 #[test]
-fn a_range_holds_what_its_bounds_say() -> Result<()> {
+fn a_range_scan_returns_the_keys_within_its_bounds() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     let model = mixed_store(&db)?;
@@ -224,7 +224,7 @@ fn a_range_holds_what_its_bounds_say() -> Result<()> {
             });
             let expected: Vec<_> =
                 expected.map(|key| format!("{}=v", key.escape_ascii())).collect();
-            let found = both_ways(|| db.range((from.clone(), to.clone())));
+            let found = scan_both_ways(|| db.range((from.clone(), to.clone())));
             assert_eq!(found, expected, "{from:?} to {to:?}");
         }
     }
@@ -233,7 +233,7 @@ fn a_range_holds_what_its_bounds_say() -> Result<()> {
 
 /// Includes the empty prefix and prefixes of 0xff bytes, which have no upper bound.
 #[test]
-fn a_prefix_holds_what_begins_with_it() -> Result<()> {
+fn a_prefix_scan_returns_the_keys_with_that_prefix() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     let model = mixed_store(&db)?;
@@ -242,7 +242,7 @@ fn a_prefix_holds_what_begins_with_it() -> Result<()> {
     for prefix in prefixes {
         let expected = model.keys().filter(|key| key.starts_with(prefix));
         let expected: Vec<_> = expected.map(|key| format!("{}=v", key.escape_ascii())).collect();
-        assert_eq!(both_ways(|| db.prefix(prefix)), expected, "{prefix:?}");
+        assert_eq!(scan_both_ways(|| db.prefix(prefix)), expected, "{prefix:?}");
     }
     Ok(())
 }
@@ -300,13 +300,13 @@ fn a_seek_moves_the_front_within_the_range() -> Result<()> {
 /// A snapshot and an open iterator stay unchanged while keys are repeatedly overwritten, deleted
 /// and flushed. New reads see the changes.
 #[test]
-fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
+fn later_writes_change_neither_a_snapshot_nor_an_iterator() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Options::new().memtable_size(2000).open(&sand)?;
     for n in 0..20 {
         db.put(format!("key{n:02}"), "first")?;
     }
-    let expected = both_ways(|| db.iter());
+    let expected = scan_both_ways(|| db.iter());
     let snapshot = db.snapshot();
     let seqno = snapshot.seqno();
     let (fresh, mut begun) = (db.iter(), db.iter());
@@ -320,7 +320,7 @@ fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
         }
         db.put(format!("new{round}"), "x")?;
         db.flush()?;
-        assert_eq!(both_ways(|| snapshot.iter()), expected, "round {round}");
+        assert_eq!(scan_both_ways(|| snapshot.iter()), expected, "round {round}");
         assert_eq!(snapshot.get("key03")?.as_deref(), Some(&b"first"[..]));
         assert_eq!(snapshot.get(format!("new{round}"))?, None);
     }
@@ -338,7 +338,7 @@ fn a_snapshot_and_an_iterator_keep_their_moment() -> Result<()> {
 /// Values from the memtable and from an SSTable stay valid while their keys are overwritten and
 /// flushed, and after the store is closed and deleted.
 #[test]
-fn a_value_outlives_its_place() -> Result<()> {
+fn a_value_outlives_its_memtable_or_sstable() -> Result<()> {
     let (dir, sand) = sand();
     let db = Options::new().cache_size(0).open(&sand)?;
     db.put("table", "T".repeat(5000))?;
@@ -372,9 +372,9 @@ fn a_tombstone_is_never_seen() -> Result<()> {
         db.delete(format!("k{n:02}"))?;
     }
     let expected: Vec<_> = (0..50).step_by(7).map(|n| format!("k{n:02}=v")).collect();
-    assert_eq!(both_ways(|| db.iter()), expected);
+    assert_eq!(scan_both_ways(|| db.iter()), expected);
     db.flush()?;
-    assert_eq!(both_ways(|| db.iter()), expected);
-    assert_eq!(both_ways(|| db.range("k01".."k07")), Vec::<String>::new());
+    assert_eq!(scan_both_ways(|| db.iter()), expected);
+    assert_eq!(scan_both_ways(|| db.range("k01".."k07")), Vec::<String>::new());
     Ok(())
 }

@@ -74,14 +74,14 @@ fn the_module_has_at_most_a_megabyte() {
 
 /// Runs the same browser scenario as the test of `beach play`, with all lessons.
 #[test]
-fn the_practice_store_does_all_that_it_does_with_a_server() {
+fn the_practice_store_works_without_a_server() {
     let Some(report) = visit("practice") else { return };
     let recovered = report["recovered"].as_str().expect("a sentence");
     assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
 }
 
 #[test]
-fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write() {
+fn a_power_loss_shows_the_surviving_bytes_and_loses_no_acknowledged_write() {
     visit("plug");
 }
 
@@ -89,7 +89,7 @@ fn a_pulled_plug_shows_the_bytes_that_were_kept_and_loses_no_acknowledged_write(
 /// statuses.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn every_fixture_gets_the_answers_of_the_command_line() {
+fn the_web_ui_matches_the_command_line_for_every_fixture() {
     let Some(report) = visit("fixtures") else { return };
     for (what, least) in [("stores", 35), ("files", 80), ("keys", 5000), ("findings", 5)] {
         assert!(report[what].as_u64() >= Some(least), "{report}");
@@ -99,20 +99,20 @@ fn every_fixture_gets_the_answers_of_the_command_line() {
 /// The page is loaded from a server that then stops. Folders and single files, with markup in their
 /// data, are opened by drag and drop and with the file picker.
 #[test]
-fn somebody_finds_what_was_deleted_and_nothing_leaves_the_computer() {
+fn deleted_data_is_found_and_nothing_is_uploaded() {
     visit("examine");
 }
 
 /// The folder is dropped on a page that is a local file, which Chromium treats differently.
 #[test]
-fn a_word_brings_a_value_back_from_a_browsers_profile() {
+fn a_search_recovers_a_value_from_a_browser_profile() {
     visit("profile");
 }
 
 /// `BEACH_SITE_MB` sets the size of the store in megabytes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_large_store_passes_through_little_memory() {
+fn a_large_store_is_inspected_with_little_memory() {
     let megabytes: u64 =
         std::env::var("BEACH_SITE_MB").map_or(300, |it| it.parse().expect("a number"));
     let report = visit_with("large", |home| {

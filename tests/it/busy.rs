@@ -101,7 +101,7 @@ fn get(snapshot: &Snapshot, part: &str, group: u64) -> Option<u64> {
 
 /// Asserts that all four keys of each group are present with the same version. Returns the version
 /// of each group.
-fn check_whole(pairs: impl Iterator<Item = (Vec<u8>, u64)>) -> BTreeMap<u64, u64> {
+fn check_atomicity(pairs: impl Iterator<Item = (Vec<u8>, u64)>) -> BTreeMap<u64, u64> {
     let mut groups: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (key, version) in pairs {
         let text = std::str::from_utf8(&key).expect("text");
@@ -132,30 +132,30 @@ type Pairs = Vec<(Vec<u8>, u64)>;
 struct Reader<'a> {
     db: &'a Db,
     progress: &'a Progress,
-    dice: Dice,
+    rng: Dice,
     snapshots: VecDeque<(Snapshot, BTreeMap<u64, u64>)>,
     iterators: VecDeque<(Iter, Pairs)>,
-    looks: u64,
+    reads: u64,
 }
 
 impl<'a> Reader<'a> {
     fn new(db: &'a Db, progress: &'a Progress, seed: u64) -> Reader<'a> {
         let (snapshots, iterators) = (VecDeque::new(), VecDeque::new());
-        Reader { db, progress, dice: Dice::new(seed, 0), snapshots, iterators, looks: 0 }
+        Reader { db, progress, rng: Dice::new(seed, 0), snapshots, iterators, reads: 0 }
     }
 
     fn run(mut self) -> u64 {
         let clock = ThreadRuntime::default();
         while !self.progress.is_over() {
-            match self.dice.below(40) {
+            match self.rng.below(40) {
                 0 => self.scan(),
                 1 => self.hold_snapshot(),
                 2 => self.hold_iterator(),
                 3..8 => self.step_iterators(),
                 _ => self.get(),
             }
-            self.looks += 1;
-            if self.looks.is_multiple_of(50) {
+            self.reads += 1;
+            if self.reads.is_multiple_of(50) {
                 // Yield the CPU so that the compaction thread gets to run.
                 clock.sleep_us(2000);
             }
@@ -166,12 +166,12 @@ impl<'a> Reader<'a> {
         while let Some(held) = self.snapshots.pop_front() {
             Reader::check_snapshot(&held);
         }
-        self.looks
+        self.reads
     }
 
     fn get(&mut self) {
-        let group = self.dice.below(GROUPS);
-        let key = key(self.dice.one_of(&PARTS), group);
+        let group = self.rng.below(GROUPS);
+        let key = key(self.rng.one_of(&PARTS), group);
         let done = self.progress.done(group);
         let found = self.db.get(&key).expect("get");
         let found = found.map(|value| version(key.as_bytes(), &value));
@@ -180,13 +180,13 @@ impl<'a> Reader<'a> {
 
     fn scan(&mut self) {
         let done: Vec<u64> = (0..GROUPS).map(|group| self.progress.done(group)).collect();
-        let mut found = match self.dice.below(2) {
+        let mut found = match self.rng.below(2) {
             0 => pairs(self.db.iter()),
             _ => pairs(self.db.iter().rev()),
         };
         found.sort();
         assert!(found.windows(2).all(|two| two[0].0 < two[1].0), "a key twice");
-        let found = check_whole(found.into_iter());
+        let found = check_atomicity(found.into_iter());
         for group in 0..GROUPS {
             self.progress.check(group, done[group as usize], found.get(&group).copied());
         }
@@ -194,7 +194,7 @@ impl<'a> Reader<'a> {
 
     fn hold_snapshot(&mut self) {
         let snapshot = self.db.snapshot();
-        let shown = check_whole(pairs(snapshot.iter()).into_iter());
+        let shown = check_atomicity(pairs(snapshot.iter()).into_iter());
         self.snapshots.push_back((snapshot, shown));
         if self.snapshots.len() > 6
             && let Some(held) = self.snapshots.pop_front()
@@ -205,7 +205,7 @@ impl<'a> Reader<'a> {
 
     /// Checks that a snapshot still shows its original content, in a reverse scan and with gets.
     fn check_snapshot((snapshot, shown): &(Snapshot, BTreeMap<u64, u64>)) {
-        assert_eq!(&check_whole(pairs(snapshot.iter().rev()).into_iter()), shown);
+        assert_eq!(&check_atomicity(pairs(snapshot.iter().rev()).into_iter()), shown);
         for group in (0..GROUPS).step_by(17) {
             for part in PARTS {
                 assert_eq!(get(snapshot, part, group), shown.get(&group).copied());
@@ -230,7 +230,7 @@ impl<'a> Reader<'a> {
         if let Some((iter, mut found)) = self.iterators.pop_front() {
             found.extend(pairs(iter));
             assert!(found.windows(2).all(|two| two[0].0 < two[1].0), "out of order");
-            check_whole(found.into_iter());
+            check_atomicity(found.into_iter());
         }
     }
 }
@@ -278,7 +278,7 @@ fn write_until_busy(db: &Db, progress: &Progress, us: u64) {
 /// returns a valid state, no batch is torn, and snapshots and iterators stay unchanged however long
 /// they are held. Afterwards the store holds exactly the written data, also after reopening.
 #[test]
-fn readers_are_right_beside_flushes_and_compactions() {
+fn reads_are_consistent_during_flushes_and_compactions() {
     for strategy in STRATEGIES.into_iter().take(by_tier(1, STRATEGIES.len())) {
         let dir = tempfile::tempdir().expect("a directory");
         let sand = dir.path().join("sand");
@@ -304,14 +304,14 @@ fn readers_are_right_beside_flushes_and_compactions() {
         println!("{strategy:?}: {looks:?} looks, {flushes} flushes, {compactions} compactions");
         assert!(looks.into_inner() > 0, "nothing was read");
         assert!(flushes >= 20 && compactions >= 8, "{flushes} flushes, {compactions} compactions");
-        check_end(&db, &progress);
+        check_final_content(&db, &progress);
         db.close().expect("close");
-        check_end(&options(strategy).open(&sand).expect("open"), &progress);
+        check_final_content(&options(strategy).open(&sand).expect("open"), &progress);
     }
 }
 
-fn check_end(db: &Db, progress: &Progress) {
-    let found = check_whole(pairs(db.iter()).into_iter());
+fn check_final_content(db: &Db, progress: &Progress) {
+    let found = check_atomicity(pairs(db.iter()).into_iter());
     for group in 0..GROUPS {
         let done = progress.done(group);
         let due = (done > 0 && !is_deletion(done)).then_some(done);
@@ -351,7 +351,7 @@ fn open_and_refresh(
             }
         }
         let Some(reader) = &reader else { continue };
-        let shown = check_whole(pairs(reader.iter()).into_iter());
+        let shown = check_atomicity(pairs(reader.iter()).into_iter());
         for group in 0..GROUPS {
             progress.check(group, done[group as usize], shown.get(&group).copied());
         }
@@ -366,7 +366,7 @@ fn open_and_refresh(
 /// deletes SSTables and WALs, and rolls over manifests. Every attempt succeeds.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn every_opening_beside_a_compacting_writer_succeeds() {
+fn read_only_opens_succeed_while_the_writer_compacts() {
     let dir = tempfile::tempdir().expect("a directory");
     let sand = dir.path().join("sand");
     let db = options(Strategy::Hybrid).open(&sand).expect("a store");
@@ -391,5 +391,5 @@ fn every_opening_beside_a_compacting_writer_succeeds() {
     let stats = db.stats();
     println!("{} flushes, {} compactions", stats.flushes, stats.compactions);
     assert!(stats.flushes >= 20 && stats.compactions >= 8, "{stats:?}");
-    check_end(&db, &progress);
+    check_final_content(&db, &progress);
 }

@@ -56,7 +56,7 @@ fn ingest(db: &Db, key: &str) -> Result<()> {
     writer.commit().map(drop)
 }
 
-fn is_told_to_begin_again<T>(result: Result<T>, why: &str) -> bool {
+fn is_resync_error<T>(result: Result<T>, why: &str) -> bool {
     matches!(result, Err(Error::BeginAgain(reason)) if reason.contains(why))
 }
 
@@ -199,7 +199,7 @@ fn a_copy_built_from_the_changes_equals_the_store() -> Result<()> {
 /// The feed emits whole batches. A buffered batch appears after its sync or flush, and a failed
 /// batch never appears. This holds for the writer's handle and for a read-only handle.
 #[test]
-fn only_durable_writes_are_told() -> Result<()> {
+fn the_feed_emits_only_durable_writes() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let faulty = FaultVfs::new(Arc::new(sim.clone()));
     let db = tiny(faulty.clone(), &runtime).open(DIR)?;
@@ -231,7 +231,7 @@ fn only_durable_writes_are_told() -> Result<()> {
 /// Checks right before each sync, when the files hold the most unsynced data. This includes the
 /// syncs of flushes, ingests and new manifests.
 #[test]
-fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
+fn no_power_failure_undoes_a_change_that_another_process_received() -> Result<()> {
     let (sim, _, db) = fresh()?;
     let start = db.position()?;
     let looks = Arc::new(parking_lot::Mutex::new(Vec::new()));
@@ -262,7 +262,7 @@ fn no_power_cut_takes_back_what_another_process_was_told() -> Result<()> {
 /// Only the last chunk of a large ingest has a position. The feed emits the ingest even after a
 /// compaction has removed its SSTables.
 #[test]
-fn a_large_ingest_comes_in_pieces() -> Result<()> {
+fn a_large_ingest_is_emitted_in_chunks() -> Result<()> {
     let db = Options::new().vfs(Arc::new(SimVfs::new())).table_size(1 << 20).open(DIR)?;
     db.put("0500", "old")?;
     let before = db.position()?;
@@ -282,7 +282,7 @@ fn a_large_ingest_comes_in_pieces() -> Result<()> {
 /// Ingested SSTables that are retained for the feed have the same limits as retained WALs, and are
 /// deleted together with them.
 #[test]
-fn ingested_tables_are_kept_like_old_logs() -> Result<()> {
+fn ingested_tables_are_retained_like_wals() -> Result<()> {
     for (limit, count) in [(0, 0), (1, 1), (1 << 30, 32)] {
         let sim = SimVfs::new();
         let db = tiny(sim.clone(), &InlineRuntime::new(1)).old_logs_size(limit).open(DIR)?;
@@ -302,7 +302,7 @@ fn ingested_tables_are_kept_like_old_logs() -> Result<()> {
 /// The missing change may be a batch or an ingest. A consumer that has missed nothing continues
 /// even though its WAL is gone.
 #[test]
-fn a_gap_is_told() -> Result<()> {
+fn a_gap_in_the_feed_is_reported() -> Result<()> {
     let (sim, runtime, db) = fresh()?;
     let before = db.position()?;
     db.put("a", "1")?;
@@ -310,14 +310,14 @@ fn a_gap_is_told() -> Result<()> {
     db.compact_all()?;
     let reader = options(&sim, &runtime).open_read_only(DIR)?;
     for db in [&db, &reader] {
-        assert!(is_told_to_begin_again(since(db, before), "no longer kept"));
+        assert!(is_resync_error(since(db, before), "no longer kept"));
         assert_eq!(since(db, after)?, [""; 0]);
     }
     ingest(&db, "a")?;
     assert_eq!(since(&db, after)?, ["a"]);
     db.compact_all()?;
     let mut changes = db.changes_since(after)?;
-    assert!(is_told_to_begin_again(changes.wait(LONG), "no longer kept"));
+    assert!(is_resync_error(changes.wait(LONG), "no longer kept"));
     assert!(changes.next().is_none() && changes.reached().is_none() && changes.wait(LONG).is_err());
     Ok(())
 }
@@ -337,14 +337,14 @@ fn a_position_of_another_history_is_refused() -> Result<()> {
         let position = db.position()?;
         db.checkpoint("/copy")?;
         let copy = options(&sim, &runtime).open("/copy")?;
-        assert!(is_told_to_begin_again(since(&copy, position), ""));
+        assert!(is_resync_error(since(&copy, position), ""));
         assert_eq!(keys(&mut copy.changes()?)?, ["ab"]);
 
         let back = options(&old, &runtime).open(DIR)?;
-        assert!(is_told_to_begin_again(since(&back, position), "restore"));
+        assert!(is_resync_error(since(&back, position), "restore"));
         write(&back, "c")?;
         assert_eq!(back.position()?.seqno(), position.seqno());
-        assert!(is_told_to_begin_again(since(&back, position), "restore"));
+        assert!(is_resync_error(since(&back, position), "restore"));
         assert_eq!(since(&back, common)?, ["c"]);
     }
     Ok(())
@@ -374,7 +374,7 @@ fn a_mistyped_position_does_no_harm() -> Result<()> {
 }
 
 #[test]
-fn damage_in_the_live_log_is_an_error() -> Result<()> {
+fn corruption_in_the_live_wal_is_an_error() -> Result<()> {
     let (sim, _, db) = fresh()?;
     let before = db.position()?;
     db.put("a", "to be damaged")?;
@@ -390,7 +390,7 @@ fn damage_in_the_live_log_is_an_error() -> Result<()> {
 /// Counts the reads of the WAL, which fetch 16 KiB at a time. Neither a poll nor a new consumer
 /// rereads the WAL from its beginning.
 #[test]
-fn following_reads_only_what_is_new() -> Result<()> {
+fn a_consumer_reads_only_the_new_part_of_the_wal() -> Result<()> {
     let faulty = FaultVfs::new(Arc::new(SimVfs::new()));
     let options = Options::new().vfs(Arc::new(faulty.clone()));
     let db = options.clone().open(DIR)?;
@@ -411,7 +411,7 @@ fn following_reads_only_what_is_new() -> Result<()> {
 /// Uses real threads and files. On the writer's handle, each change is visible to reads by the time
 /// it is emitted. Closing the store ends a consumer's wait.
 #[test]
-fn followers_keep_up_with_writers() -> Result<()> {
+fn consumers_keep_up_with_writers() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let db = Options::new().memtable_size(64 << 10).old_logs_size(1 << 30).open(dir.path())?;
     let (start, outside) = (db.position()?, Db::open_read_only(dir.path())?);
@@ -456,7 +456,7 @@ fn a_position_that_is_too_old_does_not_look_caught_up() -> Result<()> {
     db.compact_all()?;
     buffered(&db, "not synced")?;
     let outside = options(&sim, &runtime).open_read_only(DIR)?;
-    assert!(is_told_to_begin_again(since(&outside, position), "no longer kept"));
+    assert!(is_resync_error(since(&outside, position), "no longer kept"));
     Ok(())
 }
 

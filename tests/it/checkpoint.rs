@@ -30,7 +30,7 @@ fn open(vfs: impl Vfs + 'static, dir: &str) -> beachdb::Result<Db> {
 
 /// Creates a store with data in overlapping SSTables, an immutable memtable and the active
 /// memtable. The data includes tombstones and overwritten versions.
-fn everywhere(vfs: impl Vfs + 'static) -> Db {
+fn populated_store(vfs: impl Vfs + 'static) -> Db {
     let db = open(vfs, DIR).expect("a store");
     let fill = |from: u32, value: &str| {
         for n in from..from + 3 {
@@ -80,7 +80,7 @@ fn store_id(vfs: &dyn Vfs, dir: &str) -> StoreId {
 #[test]
 fn a_checkpoint_is_a_store_of_its_own_with_the_same_content() {
     let vfs = SimVfs::new();
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     let (content, last) = (content_of(&db), db.stats().last_seqno);
     let made = db.checkpoint(OUT).expect("a checkpoint");
     assert_eq!((made.last_seqno, made.linked), (last, 2));
@@ -121,7 +121,7 @@ fn a_checkpoint_is_a_store_of_its_own_with_the_same_content() {
 #[test]
 fn a_checkpoint_is_durable_when_it_returns() {
     let vfs = SimVfs::new();
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     let content = content_of(&db);
     db.checkpoint(OUT).expect("a checkpoint");
     for plan in CrashPlan::all(5) {
@@ -133,14 +133,14 @@ fn a_checkpoint_is_durable_when_it_returns() {
 
 /// Checks the disk images that crashes during a checkpoint leave, and counts the outcomes.
 #[derive(Debug, Default)]
-struct Left {
+struct CrashOutcomes {
     seen: BTreeSet<u64>,
     absent: u64,
     unfinished: u64,
     complete: u64,
 }
 
-impl Left {
+impl CrashOutcomes {
     fn check(&mut self, image: &SimVfs, content: &Content, acknowledged: bool, what: &str) {
         if !self.seen.insert(image.image_hash()) {
             return;
@@ -175,12 +175,12 @@ impl Left {
 /// created again in the same directory. (After a power failure the original may lack buffered
 /// writes.)
 #[test]
-fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
+fn a_crashed_checkpoint_is_complete_or_can_be_retried() {
     let vfs = SimVfs::new();
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     db.sync().expect("sync");
     let content = content_of(&db);
-    let left = Arc::new(Mutex::new(Left::default()));
+    let left = Arc::new(Mutex::new(CrashOutcomes::default()));
     let inner = Arc::clone(&left);
     let expected = content.clone();
     vfs.set_observer(Box::new(move |count, vfs| {
@@ -200,7 +200,7 @@ fn a_crash_while_a_checkpoint_is_made_leaves_all_of_it_or_a_place_for_it() {
 /// Each file system call of a checkpoint fails in turn, once and permanently. The error is
 /// reported, the original stays usable, and the checkpoint succeeds once the fault is gone.
 #[test]
-fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
+fn a_fault_anywhere_in_a_checkpoint_is_reported_and_a_retry_succeeds() {
     let (mut failed, mut cleared) = (0, 0);
     for op in OpKind::ALL {
         for (times, error) in [
@@ -212,7 +212,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
             for after in (0..).step_by(by_tier(7, 1)) {
                 let sim = SimVfs::new();
                 let vfs = FaultVfs::over_sim(sim.clone());
-                let db = everywhere(vfs.clone());
+                let db = populated_store(vfs.clone());
                 let content = content_of(&db);
                 let what = format!("{op:?} {times:?} {error:?} after {after}");
                 vfs.add(Fault { op: *op, path_contains: "copy".into(), after, times, error });
@@ -248,7 +248,7 @@ fn a_fault_anywhere_in_a_checkpoint_is_told_and_it_can_be_made_again() {
 /// If the file system does not support hard links, the SSTables are copied instead. Any other link
 /// error is reported.
 #[test]
-fn what_cannot_be_linked_is_copied() {
+fn tables_that_cannot_be_linked_are_copied() {
     for (kind, copied) in [
         (ErrorKind::CrossesDevices, true),
         (ErrorKind::PermissionDenied, true),
@@ -260,7 +260,7 @@ fn what_cannot_be_linked_is_copied() {
             OpKind::Link => Err(Error::io("link", path, kind.into())),
             _ => Ok(()),
         });
-        let db = everywhere(vfs);
+        let db = populated_store(vfs);
         let made = db.checkpoint(OUT);
         assert_eq!(made.is_ok(), copied, "{kind}");
         let Ok(made) = made else { continue };
@@ -274,9 +274,9 @@ fn what_cannot_be_linked_is_copied() {
 /// A non-empty target directory is rejected and left untouched, whether it holds another store, the
 /// original store, an unrelated file, or a store without `CURRENT`. An empty directory is accepted.
 #[test]
-fn a_checkpoint_takes_no_place_that_is_taken() {
+fn a_checkpoint_refuses_a_non_empty_directory() {
     let vfs = SimVfs::new();
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     open(vfs.clone(), "/beach/other").expect("a store").put("a", "1").expect("put");
     vfs.install("/beach/papers/thesis.txt", b"the only copy").expect("a file");
     vfs.install("/beach/broken/000007.sst", b"a table").expect("a file");
@@ -297,9 +297,9 @@ fn a_checkpoint_takes_no_place_that_is_taken() {
 /// complete even if the writer has deleted an SSTable. For the writer's handle, a missing SSTable
 /// is corruption: the error is reported, and no partial checkpoint is left.
 #[test]
-fn a_reader_makes_a_checkpoint_of_its_moment() {
+fn a_read_only_handle_checkpoints_its_own_state() {
     let vfs = SimVfs::new();
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     let reader =
         tiny(vfs.clone(), &InlineRuntime::new(3)).open_read_only(Path::new(DIR)).expect("a reader");
     let content = content_of(&db);
@@ -322,7 +322,7 @@ fn a_reader_makes_a_checkpoint_of_its_moment() {
 /// handle was opened, and a pair that is only in the WAL. Its checkpoint writes a new SSTable for
 /// that pair, which needs an unused file number.
 #[test]
-fn a_reader_that_moved_on_makes_a_checkpoint_with_numbers_of_its_own() {
+fn the_checkpoint_of_a_refreshed_reader_uses_unused_file_numbers() {
     let vfs = SimVfs::new();
     let db = open(vfs.clone(), DIR).expect("a store");
     let reader =
@@ -341,7 +341,7 @@ fn a_reader_that_moved_on_makes_a_checkpoint_with_numbers_of_its_own() {
 /// A write arrives while the checkpoint writes out the memtables. The checkpoint does not contain
 /// it, not even as an entry that would become visible after further writes.
 #[test]
-fn what_is_written_while_a_checkpoint_is_made_is_not_in_it() {
+fn a_checkpoint_excludes_concurrent_writes() {
     let sim = SimVfs::new();
     let waiting: Arc<Mutex<Option<Weak<Db>>>> = Arc::default();
     let hook = Arc::clone(&waiting);
@@ -355,7 +355,7 @@ fn what_is_written_while_a_checkpoint_is_made_is_not_in_it() {
         }
         Ok(())
     });
-    let db = Arc::new(everywhere(vfs));
+    let db = Arc::new(populated_store(vfs));
     let content = content_of(&db);
     *waiting.lock() = Some(Arc::downgrade(&db));
     let made = db.checkpoint(OUT).expect("a checkpoint");
@@ -370,7 +370,7 @@ fn what_is_written_while_a_checkpoint_is_made_is_not_in_it() {
 /// The same range is deleted repeatedly: before the checkpoint, when it starts, and while it writes
 /// its SSTables. The deletes do not block, and keys deleted before the checkpoint are not in it.
 #[test]
-fn what_was_deleted_before_a_checkpoint_is_not_in_it() {
+fn a_checkpoint_excludes_ranges_deleted_before_it() {
     let sim = SimVfs::new();
     let waiting: Arc<Mutex<Option<Weak<Db>>>> = Arc::default();
     let hook = Arc::clone(&waiting);
@@ -387,7 +387,7 @@ fn what_was_deleted_before_a_checkpoint_is_not_in_it() {
         }
         Ok(())
     });
-    let db = Arc::new(everywhere(vfs));
+    let db = Arc::new(populated_store(vfs));
     // All deletes go into one memtable.
     db.flush().expect("flush");
     db.delete_prefix("key").expect("deleted");
@@ -403,7 +403,7 @@ fn what_was_deleted_before_a_checkpoint_is_not_in_it() {
 fn a_poisoned_store_can_be_saved_by_a_checkpoint() {
     let sim = SimVfs::new();
     let vfs = FaultVfs::over_sim(sim.clone());
-    let db = everywhere(vfs.clone());
+    let db = populated_store(vfs.clone());
     let content = content_of(&db);
     let path_contains = ".wal".to_owned();
     let (op, times, error) = (OpKind::Sync, Times::Once, FaultError::Eio);
@@ -418,7 +418,7 @@ fn a_poisoned_store_can_be_saved_by_a_checkpoint() {
 /// checkpoint has both keys or neither, ends at the reported sequence number, and holds every write
 /// acknowledged before it was requested.
 #[test]
-fn checkpoints_beside_a_writer_are_whole() {
+fn checkpoints_during_writes_are_consistent() {
     let place = tempfile::tempdir().expect("a directory");
     let options = beachdb::Options::new().memtable_size(200_000);
     let db = options.open(place.path().join("db")).expect("a store");

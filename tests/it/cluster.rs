@@ -16,23 +16,23 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
-use crate::server::doors::ask;
+use crate::server::doors::http_call;
 use crate::server::logs::{append, entry, follow};
 use crate::server::{Connection, ServerProcess, free_port, until};
 
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
-struct Servers {
+struct TestCluster {
     home: tempfile::TempDir,
     peer_ports: Vec<u16>,
     running: Vec<Option<ServerProcess>>,
 }
 
-impl Servers {
-    fn begin(count: usize) -> Servers {
+impl TestCluster {
+    fn new(count: usize) -> TestCluster {
         let home = tempfile::tempdir().expect("a directory");
-        let mut servers = Servers { home, peer_ports: Vec::new(), running: Vec::new() };
+        let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
         (0..count).for_each(|_| servers.join());
-        servers.wait_for_votes(count);
+        servers.wait_for_voters(count);
         servers
     }
 
@@ -92,7 +92,7 @@ impl Servers {
         })
     }
 
-    fn wait_for_votes(&self, count: usize) {
+    fn wait_for_voters(&self, count: usize) {
         until("all have a vote", || {
             let (_, out, _) = self.beach(1, &["cluster", "status", "--json"]);
             let votes = out.matches(r#""leads""#).count() + out.matches(r#""follows""#).count();
@@ -102,9 +102,9 @@ impl Servers {
 
     /// Sends a command to a server, and retries while the connection is closed or the reply is
     /// `-TRYAGAIN`.
-    fn ask(&self, number: usize, words: &[&str]) -> String {
+    fn call(&self, number: usize, words: &[&str]) -> String {
         until("an answer", || {
-            let answer = self.connect(number).try_ask(words);
+            let answer = self.connect(number).try_call(words);
             let is_none = answer.is_empty() || answer.starts_with("-TRYAGAIN");
             (!is_none).then_some(answer)
         })
@@ -127,43 +127,43 @@ fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
 /// Every server serves the same data, even after the leader is killed, and so does the old leader
 /// once it restarts.
 #[test]
-fn three_servers_are_one_store() {
-    let mut servers = Servers::begin(3);
+fn three_servers_serve_the_same_data() {
+    let mut servers = TestCluster::new(3);
     for number in 1..=3 {
-        assert_eq!(servers.ask(number, &["SET", &format!("k{number}"), "v"]), "+OK\r\n");
+        assert_eq!(servers.call(number, &["SET", &format!("k{number}"), "v"]), "+OK\r\n");
     }
     let all = "*3\r\n$1\r\nv\r\n$1\r\nv\r\n$1\r\nv\r\n";
-    assert!((1..=3).all(|it| servers.ask(it, &["MGET", "k1", "k2", "k3"]) == all));
+    assert!((1..=3).all(|it| servers.call(it, &["MGET", "k1", "k2", "k3"]) == all));
     // A transaction can begin at any server, and the command line goes through the server of its store.
     let mut client = servers.connect(3);
-    assert_eq!(client.ask(&["MULTI"]), "+OK\r\n");
-    assert_eq!(client.ask(&["INCR", "n"]), "+QUEUED\r\n");
-    assert_eq!(client.ask(&["EXEC"]), "*1\r\n:1\r\n");
+    assert_eq!(client.call(&["MULTI"]), "+OK\r\n");
+    assert_eq!(client.call(&["INCR", "n"]), "+QUEUED\r\n");
+    assert_eq!(client.call(&["EXEC"]), "*1\r\n:1\r\n");
     assert_eq!(servers.beach(2, &["get", "n"]), (0, "1\n".to_owned(), String::new()));
     let leader = servers.leader();
-    let figures = servers.ask(leader, &["METRICS"]);
+    let figures = servers.call(leader, &["METRICS"]);
     assert!(figures.contains("beachdb_raft_leads 1\n"), "{figures}");
     let other = format!("beachdb_raft_silence_seconds{{node=\"{}\"}}", leader % 3 + 1);
     assert!(figures.contains(&other), "{figures}");
     servers.kill(leader);
     let other = leader % 3 + 1;
-    assert_eq!(servers.ask(other, &["INCR", "n"]), ":2\r\n");
+    assert_eq!(servers.call(other, &["INCR", "n"]), ":2\r\n");
     servers.start(leader, &[]);
-    assert_eq!(servers.ask(leader, &["GET", "n"]), "$1\r\n2\r\n");
+    assert_eq!(servers.call(leader, &["GET", "n"]), "$1\r\n2\r\n");
 }
 
 /// A single server's store becomes the first of a cluster, and servers that join get all of its data.
 #[test]
-fn a_store_that_was_there_is_everybodys() {
+fn existing_data_is_replicated_to_servers_that_join() {
     let home = tempfile::tempdir().expect("a directory");
-    let mut servers = Servers { home, peer_ports: Vec::new(), running: Vec::new() };
+    let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
     for words in [&["put", "old", "1"][..], &["--in", "users", "put", "ada", "2"]] {
         assert_eq!(servers.beach(1, words).0, 0);
     }
     servers.join();
     servers.join();
-    servers.wait_for_votes(2);
-    assert_eq!(servers.ask(2, &["GET", "old"]), "$1\r\n1\r\n");
+    servers.wait_for_voters(2);
+    assert_eq!(servers.call(2, &["GET", "old"]), "$1\r\n1\r\n");
     let found = until("it is in the second one's own files", || {
         let (status, out, _) = servers.beach(2, &["--in", "users", "scan"]);
         (status == 0 && !out.is_empty()).then_some(out)
@@ -175,24 +175,24 @@ fn a_store_that_was_there_is_everybodys() {
 /// a key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_client_stays_in_its_keyspace_whoever_leads() {
-    let servers = Servers::begin(3);
+fn a_client_keeps_its_keyspace_across_a_leader_change() {
+    let servers = TestCluster::new(3);
     let leader = servers.leader();
     let mut clients = ["tide", "moon"].map(|name| {
         let mut client = servers.connect(leader);
-        assert_eq!(client.ask(&["KEYSPACE", name]), "+OK\r\n");
+        assert_eq!(client.call(&["KEYSPACE", name]), "+OK\r\n");
         client
     });
-    assert_eq!(clients[1].ask(&["SET", "k", "full"]), "+OK\r\n");
+    assert_eq!(clients[1].call(&["SET", "k", "full"]), "+OK\r\n");
     let process = Pid::from_child(&servers.running[leader - 1].as_ref().expect("it runs").process);
     kill_process(process, Signal::STOP).expect("it pauses");
-    assert_eq!(servers.ask(leader % 3 + 1, &["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(servers.call(leader % 3 + 1, &["SET", "k", "v"]), "+OK\r\n");
     kill_process(process, Signal::CONT).expect("it goes on");
     until("it knows who leads", || (servers.leader() != leader).then_some(()));
     let [mut tide, mut moon] = clients;
     let answer = |client: &mut Connection| {
         until("an answer", || {
-            Some(client.ask(&["GET", "k"])).filter(|answer| !answer.starts_with("-TRYAGAIN"))
+            Some(client.call(&["GET", "k"])).filter(|answer| !answer.starts_with("-TRYAGAIN"))
         })
     };
     assert_eq!(answer(&mut tide), "$-1\r\n");
@@ -201,24 +201,24 @@ fn a_client_stays_in_its_keyspace_whoever_leads() {
 
 /// A key that has expired for one client stays expired for all clients, even under a new leader.
 #[test]
-fn what_has_expired_stays_so() {
-    let mut servers = Servers::begin(3);
-    assert_eq!(servers.ask(1, &["SET", "tide", "low", "PX", "300"]), "+OK\r\n");
-    assert_eq!(servers.ask(1, &["SET", "moon", "full", "EX", "1000"]), "+OK\r\n");
-    until("it expires", || (servers.ask(2, &["GET", "tide"]) == "$-1\r\n").then_some(()));
+fn an_expired_key_stays_expired_after_a_failover() {
+    let mut servers = TestCluster::new(3);
+    assert_eq!(servers.call(1, &["SET", "tide", "low", "PX", "300"]), "+OK\r\n");
+    assert_eq!(servers.call(1, &["SET", "moon", "full", "EX", "1000"]), "+OK\r\n");
+    until("it expires", || (servers.call(2, &["GET", "tide"]) == "$-1\r\n").then_some(()));
     let leader = servers.leader();
     servers.kill(leader);
     let other = leader % 3 + 1;
-    assert_eq!(servers.ask(other, &["MGET", "tide", "moon"]), "*2\r\n$-1\r\n$4\r\nfull\r\n");
-    assert_eq!(servers.ask(other, &["SET", "tide", "high", "NX"]), "+OK\r\n");
+    assert_eq!(servers.call(other, &["MGET", "tide", "moon"]), "*2\r\n$-1\r\n$4\r\nfull\r\n");
+    assert_eq!(servers.call(other, &["SET", "tide", "high", "NX"]), "+OK\r\n");
 }
 
 /// The previous leader's clock was a day ahead. Absolute expiry times are still interpreted by the
 /// current leader's system clock.
 #[test]
-fn a_deadline_is_by_the_clock_of_whoever_leads() {
+fn expiry_times_use_the_clock_of_the_current_leader() {
     let home = tempfile::tempdir().expect("a directory");
-    let mut servers = Servers { home, peer_ports: Vec::new(), running: Vec::new() };
+    let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
     let db = Db::open(servers.dir(1)).expect("a store");
     let now_ms = db.now_ms();
     let ahead = WriteBatch::new().set_time(now_ms + 86_400_000).clone();
@@ -227,12 +227,12 @@ fn a_deadline_is_by_the_clock_of_whoever_leads() {
     servers.join();
     let soon_s = now_ms / 1000 + 3600;
     let soon = soon_s.to_string();
-    assert_eq!(servers.ask(1, &["SET", "at", "v", "EXAT", &soon]), "+OK\r\n");
-    assert_eq!(servers.ask(1, &["SET", "plain", "v"]), "+OK\r\n");
-    assert_eq!(servers.ask(1, &["EXPIREAT", "plain", &soon]), ":1\r\n");
-    assert_eq!(servers.ask(1, &["MGET", "at", "plain"]), "*2\r\n$1\r\nv\r\n$1\r\nv\r\n");
+    assert_eq!(servers.call(1, &["SET", "at", "v", "EXAT", &soon]), "+OK\r\n");
+    assert_eq!(servers.call(1, &["SET", "plain", "v"]), "+OK\r\n");
+    assert_eq!(servers.call(1, &["EXPIREAT", "plain", &soon]), ":1\r\n");
+    assert_eq!(servers.call(1, &["MGET", "at", "plain"]), "*2\r\n$1\r\nv\r\n$1\r\nv\r\n");
     for key in ["at", "plain"] {
-        let told = servers.ask(1, &["EXPIRETIME", key]);
+        let told = servers.call(1, &["EXPIRETIME", key]);
         let told_s: u64 = told.trim().trim_start_matches(':').parse().expect("a time");
         assert!(told_s.abs_diff(soon_s) < 60, "{told_s}, not {soon_s}");
     }
@@ -240,9 +240,9 @@ fn a_deadline_is_by_the_clock_of_whoever_leads() {
 
 /// Each mistake that an administrator can make with a cluster's store is refused with advice.
 #[test]
-fn mistakes_are_told_and_change_nothing() {
-    let mut servers = Servers::begin(1);
-    assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
+fn administrator_mistakes_are_reported_and_change_nothing() {
+    let mut servers = TestCluster::new(1);
+    assert_eq!(servers.call(1, &["SET", "k", "v"]), "+OK\r\n");
     let own = format!("127.0.0.1:{}", free_port());
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
     // Joining fails for an empty store with a used node number, for a store that has keys, and
@@ -281,7 +281,7 @@ fn mistakes_are_told_and_change_nothing() {
 /// With TLS between servers, a server cannot join without a trusted certificate, or if it admits
 /// clients without a password.
 #[test]
-fn servers_know_each_other_by_certificates() {
+fn servers_authenticate_each_other_with_certificates() {
     let home = tempfile::tempdir().expect("a directory");
     let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
     for name in ["peers", "strangers"] {
@@ -293,7 +293,7 @@ fn servers_know_each_other_by_certificates() {
     let guarded = [&known[..], &["--password-file", &secret]].concat();
     let peer_ports = vec![free_port(), free_port()];
     let first = format!("127.0.0.1:{}", peer_ports[0]);
-    let mut servers = Servers { home, peer_ports, running: vec![None, None] };
+    let mut servers = TestCluster { home, peer_ports, running: vec![None, None] };
     servers.start(1, &[&guarded[..], &["--node", "1", "--bootstrap"]].concat());
     let own = format!("127.0.0.1:{}", servers.peer_ports[1]);
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
@@ -308,7 +308,7 @@ fn servers_know_each_other_by_certificates() {
         assert!(status == 2 && why.contains("cannot join the cluster"), "{words:?} {why}");
     }
     servers.start(2, &[&guarded[..], &["--node", "2", "--join", &first]].concat());
-    servers.wait_for_votes(2);
+    servers.wait_for_voters(2);
     assert_eq!(servers.beach(2, &["put", "k", "v"]).0, 0);
     assert_eq!(servers.beach(1, &["get", "k"]).1, "v\n");
 }
@@ -337,7 +337,7 @@ fn a_failed_handshake_between_servers_is_logged() {
 /// The certificates have only a host name, as those from a certificate authority do. After they are
 /// renewed, a restarted server must be accepted by a server that has only reloaded its certificate.
 #[test]
-fn certificates_with_names_are_renewed_between_servers() {
+fn peer_certificates_with_host_names_can_be_renewed() {
     let home = tempfile::tempdir().expect("a directory");
     let file = |name: &str| home.path().join(name).to_str().expect("a name").to_owned();
     for name in ["old", "new"] {
@@ -384,9 +384,9 @@ fn certificates_with_names_are_renewed_between_servers() {
 /// detect it.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_server_put_back_in_time_is_refused() {
-    let mut servers = Servers::begin(3);
-    assert_eq!(servers.ask(1, &["SET", "k", "old"]), "+OK\r\n");
+fn a_server_restored_to_an_earlier_state_is_refused() {
+    let mut servers = TestCluster::new(3);
+    assert_eq!(servers.call(1, &["SET", "k", "old"]), "+OK\r\n");
     let leader = servers.leader();
     let (back, away) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     servers.kill(back);
@@ -395,7 +395,7 @@ fn a_server_put_back_in_time_is_refused() {
     servers.start(back, &[]);
     until("it is up to date", || (servers.beach(back, &["scan"]).1 == "k\told\n").then_some(()));
     servers.kill(away);
-    assert_eq!(servers.ask(leader, &["SET", "k", "new"]), "+OK\r\n");
+    assert_eq!(servers.call(leader, &["SET", "k", "new"]), "+OK\r\n");
     until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnew\n").then_some(()));
     servers.kill(leader);
     servers.kill(back);
@@ -413,7 +413,7 @@ fn a_server_put_back_in_time_is_refused() {
     fs::rename(&kept, &dir).expect("back");
     servers.start(back, &[]);
     servers.start(leader, &[]);
-    assert_eq!(servers.ask(leader, &["GET", "k"]), "$3\r\nnew\r\n");
+    assert_eq!(servers.call(leader, &["GET", "k"]), "$3\r\nnew\r\n");
     // Now overwrite the files in place, on a follower that has replied to the current leader.
     let leader = servers.leader();
     let back = leader % 3 + 1;
@@ -421,21 +421,21 @@ fn a_server_put_back_in_time_is_refused() {
     servers.kill(back);
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
-    assert_eq!(servers.ask(leader, &["SET", "k", "newest"]), "+OK\r\n");
+    assert_eq!(servers.call(leader, &["SET", "k", "newest"]), "+OK\r\n");
     until("it has it", || (servers.beach(back, &["scan"]).1 == "k\tnewest\n").then_some(()));
     servers.kill(back);
-    put_back(&copy, &dir);
+    restore_in_place(&copy, &dir);
     let own = format!("127.0.0.1:{}", servers.peer_ports[back - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     for wanted in [5, 2] {
         let (status, _, why) = servers.beach(back, &again);
         assert!(status == wanted && why.contains("cluster remove"), "{status}: {why}");
     }
-    assert_eq!(servers.ask(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
+    assert_eq!(servers.call(leader, &["GET", "k"]), "$6\r\nnewest\r\n");
     // A server without a quorum returns an error instead of making its clients wait forever.
     (1..=3).for_each(|number| servers.kill(number));
     servers.start(leader, &[]);
-    let answer = servers.connect(leader).ask(&["GET", "k"]);
+    let answer = servers.connect(leader).call(&["GET", "k"]);
     assert!(answer.starts_with("-CLUSTERDOWN there is no leader"), "{answer}");
 }
 
@@ -444,8 +444,8 @@ fn a_server_put_back_in_time_is_refused() {
 /// new leader.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_server_with_writes_that_the_others_lost_ends() {
-    let mut servers = Servers::begin(3);
+fn a_server_with_writes_that_the_others_lost_stops() {
+    let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let (back, away) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let (dir, copy) = (servers.dir(back), servers.home.path().join("copy"));
@@ -453,16 +453,16 @@ fn a_server_with_writes_that_the_others_lost_ends() {
     copy_dir(&dir, &copy);
     servers.start(back, &[]);
     servers.kill(away);
-    let set = |servers: &Servers, number, key| {
+    let set = |servers: &TestCluster, number, key| {
         until("it is written", || {
-            (servers.ask(number, &["SET", key, "1"]) == "+OK\r\n").then_some(())
+            (servers.call(number, &["SET", key, "1"]) == "+OK\r\n").then_some(())
         });
     };
     set(&servers, leader, "lost");
     until("it has it", || (servers.beach(leader, &["scan"]).1 == "lost\t1\n").then_some(()));
     servers.kill(leader);
     servers.kill(back);
-    put_back(&copy, &dir);
+    restore_in_place(&copy, &dir);
     servers.start(back, &[]);
     servers.start(away, &[]);
     set(&servers, away, "later");
@@ -477,13 +477,13 @@ fn a_server_with_writes_that_the_others_lost_ends() {
 /// detects its removal and stops.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn servers_that_move_or_leave_say_so() {
-    let mut servers = Servers::begin(2);
-    assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
+fn a_server_can_change_its_address_and_stops_when_removed() {
+    let mut servers = TestCluster::new(2);
+    assert_eq!(servers.call(1, &["SET", "k", "v"]), "+OK\r\n");
     servers.kill(1);
     servers.peer_ports[0] = free_port();
     servers.start(1, &[]);
-    assert_eq!(servers.ask(2, &["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(servers.call(2, &["GET", "k"]), "$1\r\nv\r\n");
     let leader = servers.leader();
     let (status, _, why) = servers.beach(3 - leader, &["cluster", "remove", &leader.to_string()]);
     assert_eq!(status, 0, "{why}");
@@ -491,7 +491,7 @@ fn servers_that_move_or_leave_say_so() {
         let (_, _, why) = servers.beach(leader, &["cluster", "status"]);
         why.contains("no server has").then_some(())
     });
-    assert_eq!(servers.ask(3 - leader, &["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(servers.call(3 - leader, &["GET", "k"]), "$1\r\nv\r\n");
     // The Raft log is protected from command-line writes even when its server is not running.
     let log = servers.dir(leader).join("raft");
     let (status, _, why) = beach(&log, &["del", "node"]);
@@ -500,16 +500,16 @@ fn servers_that_move_or_leave_say_so() {
 
 /// A copy of a store must not pose as the original server, and a store from another cluster cannot join.
 #[test]
-fn a_store_is_at_work_once_and_in_its_own_cluster() {
-    let servers = Servers::begin(2);
+fn a_copied_store_or_one_from_another_cluster_is_refused() {
+    let servers = TestCluster::new(2);
     let copy = servers.home.path().join("copy");
     copy_dir(&servers.dir(2), &copy);
     let own = format!("127.0.0.1:{}", free_port());
     let serve = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let (status, _, why) = beach(&copy, &serve);
     assert!(status == 2 && why.contains("was put back or copied"), "{status} {why}");
-    assert_eq!(servers.ask(2, &["SET", "k", "v"]), "+OK\r\n");
-    let mut others = Servers::begin(1);
+    assert_eq!(servers.call(2, &["SET", "k", "v"]), "+OK\r\n");
+    let mut others = TestCluster::new(1);
     others.kill(1);
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
     let (status, _, why) = others.beach(1, &[&serve[..], &["--join", &first]].concat());
@@ -519,12 +519,12 @@ fn a_store_is_at_work_once_and_in_its_own_cluster() {
 /// A Raft follower serves its own change feed, which continues across a change of leader. It
 /// refuses a position from another server's feed.
 #[test]
-fn each_server_tells_its_own_changes() {
+fn each_server_has_its_own_change_feed() {
     use crate::server::changes::{follow, position};
-    let mut servers = Servers::begin(3);
+    let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let number = leader % 3 + 1;
-    servers.ask(leader, &["SET", "a", "1"]);
+    servers.call(leader, &["SET", "a", "1"]);
     let (_, of_leader, _) = servers.beach(leader, &["changes"]);
     assert!(
         of_leader.starts_with(r#"{"op":"put","key":"a","#) && !of_leader.contains("raft"),
@@ -534,19 +534,19 @@ fn each_server_tells_its_own_changes() {
     let mut puts = lines.filter(|it| !it.contains("commit"));
     assert_eq!(puts.next().as_deref(), of_leader.lines().next());
     servers.kill(leader);
-    servers.ask(servers.leader(), &["SET", "b", "2"]);
+    servers.call(servers.leader(), &["SET", "b", "2"]);
     assert_eq!(puts.next().as_deref(), Some(r#"{"op":"put","key":"b","value":"2"}"#));
     assert_eq!(servers.beach(number, &["changes", "--since", &position(&of_leader)]).0, 4);
 }
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn http_statuses_are_true_when_the_leader_fails() {
-    let mut servers = Servers::begin(3);
+fn http_statuses_are_accurate_when_the_leader_fails() {
+    let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let follower = servers.running[number - 1].as_ref().expect("it runs");
-    assert!(follower.connect().ask(&["INFO", "replication"]).contains("role:master"));
+    assert!(follower.connect().call(&["INFO", "replication"]).contains("role:master"));
     // Reuse one connection, as a proxy does. The metrics are the follower's own, even after a read
     // was forwarded to the leader.
     let mut proxy =
@@ -558,7 +558,7 @@ fn http_statuses_are_true_when_the_leader_fails() {
     let (count, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
     let put = || {
         let key = count.fetch_add(1, Ordering::Relaxed).to_string();
-        (ask(follower, &format!("PUT /v1/keys/{key}"), "1").status, key)
+        (http_call(follower, &format!("PUT /v1/keys/{key}"), "1").status, key)
     };
     let write =
         || std::iter::from_fn(|| (!is_over.load(Ordering::Relaxed)).then(put)).collect::<Vec<_>>();
@@ -570,7 +570,7 @@ fn http_statuses_are_true_when_the_leader_fails() {
         writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
     });
     let keys = until("another leads", || {
-        Some(servers.ask(number, &["KEYS", "*"])).filter(|it| it.starts_with('*'))
+        Some(servers.call(number, &["KEYS", "*"])).filter(|it| it.starts_with('*'))
     });
     for (status, key) in written {
         let is_there = keys.lines().any(|line| line == key);
@@ -581,15 +581,15 @@ fn http_statuses_are_true_when_the_leader_fails() {
     }
     servers.kill(number % 3 + 1);
     let alone = servers.running[number - 1].as_ref().expect("it runs");
-    assert_eq!(ask(alone, "GET /v1/keys/0", "").status, 503);
+    assert_eq!(http_call(alone, "GET /v1/keys/0", "").status, 503);
 }
 
 /// All requests go through a follower, and the leader is killed. A consumer of the append log keeps
 /// waiting throughout, a repeated conditional batch is refused, and the key of a deleted entry is
 /// not reused.
 #[test]
-fn conditions_and_logs_outlive_their_leader() {
-    let mut servers = Servers::begin(3);
+fn conditional_batches_and_append_logs_survive_a_failover() {
+    let mut servers = TestCluster::new(3);
     let leader = servers.leader();
     let (number, doomed) = (leader % 3 + 1, servers.running[leader - 1].take());
     let server = servers.running[number - 1].as_ref().expect("it runs");
@@ -605,7 +605,7 @@ fn conditions_and_logs_outlive_their_leader() {
         let follower = scope.spawn(|| follow(server, 2));
         // This batch is too large for one Raft proposal, so none of it may be written.
         let large = format!(r#"{{"op":"put","key":"done","value":"{}"}}"#, "v".repeat(11 << 20));
-        assert_eq!(ask(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
+        assert_eq!(http_call(server, "POST /v1/batch", &format!("{large}\n{large}")).status, 400);
         assert_eq!(apply().1, format!("{}\n{}\n", entry(1), entry(2)));
         drop(doomed);
         until("the batch is refused", || (apply().0 == 1).then_some(()));
@@ -621,7 +621,7 @@ fn conditions_and_logs_outlive_their_leader() {
 
 /// Replaces the files of a store and its Raft log with those in `copy`, but keeps the directories
 /// themselves.
-fn put_back(copy: &Path, dir: &Path) {
+fn restore_in_place(copy: &Path, dir: &Path) {
     for place in ["", "raft"] {
         let files = |dir: &Path| fs::read_dir(dir.join(place)).expect("files").flatten();
         let is_file = |it: &fs::DirEntry| it.path().is_file();
@@ -648,9 +648,9 @@ fn copy_dir(from: &Path, to: &Path) {
 /// Follows the procedures in `docs/cluster.md`, "When something is lost".
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_recipes_help() {
-    let mut servers = Servers::begin(3);
-    assert_eq!(servers.ask(1, &["SET", "k", "v"]), "+OK\r\n");
+fn the_documented_recovery_procedures_work() {
+    let mut servers = TestCluster::new(3);
+    assert_eq!(servers.call(1, &["SET", "k", "v"]), "+OK\r\n");
     // A disk is lost: the others remove that server, and a new one joins.
     servers.lose(1);
     let leader = servers.leader();
@@ -663,7 +663,7 @@ fn the_recipes_help() {
     let join = format!("--join 127.0.0.1:{}\n", servers.peer_ports[0]);
     assert!(status == 0 && said.contains("--node 4 ") && said.ends_with(&join), "{said}");
     servers.join();
-    assert_eq!(servers.ask(4, &["GET", "k"]), "$1\r\nv\r\n");
+    assert_eq!(servers.call(4, &["GET", "k"]), "$1\r\nv\r\n");
     until("it has a vote", || {
         let (_, out, _) = servers.beach(4, &["cluster", "status", "--json"]);
         (!out.contains("catches up")).then_some(())
@@ -676,16 +676,16 @@ fn the_recipes_help() {
     assert!(status == 0 && said.contains("--bootstrap"), "{said}");
     assert_eq!(servers.beach(4, &["get", "k"]).1, "v\n");
     servers.start(4, &["--node", "1", "--bootstrap"]);
-    assert_eq!(servers.ask(4, &["SET", "k", "w"]), "+OK\r\n");
+    assert_eq!(servers.call(4, &["SET", "k", "w"]), "+OK\r\n");
     servers.peer_ports[0] = servers.peer_ports[3];
     servers.join();
-    assert_eq!(servers.ask(5, &["GET", "k"]), "$1\r\nw\r\n");
+    assert_eq!(servers.call(5, &["GET", "k"]), "$1\r\nw\r\n");
 }
 
 /// A short campaign; `beach-crash cluster` can run for any length of time.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn whatever_is_done_to_servers_clients_see_one_store() {
+fn clients_see_one_consistent_store_under_random_faults() {
     let home = tempfile::tempdir().expect("a directory");
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let words = ["cluster", "--duration", "10", "--json", "--dir"];

@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// Runs all pending jobs, and returns the numbers of the SSTable files that are not live.
-    fn left_over(&self) -> BTreeSet<u64> {
+    fn obsolete_files(&self) -> BTreeSet<u64> {
         self.runtime.run_until_idle();
         table_files(&self.sim).difference(&live_tables(&self.db)).copied().collect()
     }
@@ -123,7 +123,7 @@ fn a_snapshot_reads_its_state_through_compactions_of_everything() {
 /// An iterator, a snapshot's iterator and a read-only handle keep using SSTables that a compaction
 /// has replaced. The files stay until the last iterator is dropped, and are then deleted.
 #[test]
-fn files_stay_while_they_are_read_and_then_go() {
+fn obsolete_tables_are_deleted_after_their_last_reader() {
     for tree in trees() {
         let store = Store::new(tree);
         let db = &store.db;
@@ -143,12 +143,12 @@ fn files_stay_while_they_are_read_and_then_go() {
         write(db, 0..75, None);
         compact_all(db);
         assert!(db.stats().compactions > 0 && content_of(db).is_empty());
-        assert_eq!(store.left_over(), inputs, "{tree:?}");
+        assert_eq!(store.obsolete_files(), inputs, "{tree:?}");
         let pairs = std::iter::once(first).chain(iter.map(|item| item.expect("a pair")));
         assert_eq!(pairs.map(|(key, value)| (key, value.to_vec())).collect::<Content>(), content);
-        assert_eq!(store.left_over(), inputs, "the other iterator still reads: {tree:?}");
+        assert_eq!(store.obsolete_files(), inputs, "the other iterator still reads: {tree:?}");
         assert_eq!(later.rev().count(), content.len());
-        assert_eq!(store.left_over(), BTreeSet::new(), "{tree:?}");
+        assert_eq!(store.obsolete_files(), BTreeSet::new(), "{tree:?}");
         // A read-only handle acts like another process: it keeps the files open, but does not
         // prevent their deletion.
         assert_eq!(content_of(&reader), content);
@@ -159,7 +159,7 @@ fn files_stay_while_they_are_read_and_then_go() {
 
 /// After everything is deleted and compacted, no entry and no file is left, in any order of the workers.
 #[test]
-fn what_is_deleted_and_merged_leaves_nothing() {
+fn deleting_and_compacting_everything_leaves_no_tables() {
     for tree in trees() {
         let store = Store::new(tree);
         for round in 0..3 {
@@ -169,14 +169,14 @@ fn what_is_deleted_and_merged_leaves_nothing() {
         write(&store.db, 0..50, None);
         compact_all(&store.db);
         assert_eq!((entries(&store.db), live_tables(&store.db).len()), (0, 0), "{tree:?}");
-        assert_eq!(store.left_over(), BTreeSet::new());
+        assert_eq!(store.obsolete_files(), BTreeSet::new());
     }
 }
 
 /// An SSTable that overlaps nothing below it moves down by a trivial move, and keeps its file and
 /// number.
 #[test]
-fn what_overlaps_nothing_is_moved() {
+fn a_table_without_overlap_is_moved_not_rewritten() {
     let tree = Thresholds { memtable_size: 1 << 20, ..TINY };
     let store = Store::new(tree);
     // This value compresses so well that rewriting the SSTable would gain nothing.
@@ -191,13 +191,13 @@ fn what_overlaps_nothing_is_moved() {
     assert_eq!((stats.moves, stats.compactions), (3, 0), "{stats:?}");
     assert_eq!(live_tables(&store.db), before);
     assert!(stats.levels[0].tables == 0 && stats.levels[6].tables == 3);
-    assert_eq!(store.left_over(), BTreeSet::new());
+    assert_eq!(store.obsolete_files(), BTreeSet::new());
     assert_eq!(content_of(&store.db).len(), 150);
 }
 
 /// Above its size limit, a FIFO store drops its oldest SSTables completely and keeps the newest.
 #[test]
-fn the_oldest_tables_are_forgotten_first() {
+fn fifo_drops_the_oldest_tables_first() {
     let strategy = Strategy::Fifo { size_max: 20_000 };
     let shape = Thresholds { memtable_size: 1, ..TINY };
     let store = Store::with(shape, |options| options.strategy(strategy));
@@ -214,7 +214,7 @@ fn the_oldest_tables_are_forgotten_first() {
     assert!((10..60).contains(&kept), "{kept} kept");
     let newest: Vec<_> = (100 - kept..100).map(|n| format!("key{n:03}").into_bytes()).collect();
     assert_eq!(keys, newest);
-    assert_eq!(store.left_over(), BTreeSet::new());
+    assert_eq!(store.obsolete_files(), BTreeSet::new());
 }
 
 /// A compaction moves a tombstone to the bottom level while a newer SSTable with the same key stays
@@ -242,7 +242,7 @@ fn a_newer_table_above_keeps_no_tombstone_alive() {
 /// Interleaves flushes with the steps of a compaction, in every order of the two workers over
 /// twelve steps. No order loses a write.
 #[test]
-fn flushes_between_the_steps_of_a_merge_stay_above_it() {
+fn tables_flushed_during_a_compaction_stay_above_its_output() {
     for order in (0..1u32 << 12).step_by(by_tier(173, 1)) {
         let tree = Thresholds { memtable_size: 1, table_size: 1, ..TINY };
         let store = Store::new(tree);
@@ -268,7 +268,7 @@ fn flushes_between_the_steps_of_a_merge_stay_above_it() {
 /// disk it could not grow.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_marks_of_many_jobs_stay_within_the_log() {
+fn the_marks_of_many_jobs_fit_in_the_preallocated_wal() {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let open = |strategy| {
         let shape = Thresholds { table_size: 1, memtable_size: 1 << 20, ..TINY };
@@ -300,7 +300,7 @@ fn the_marks_of_many_jobs_stay_within_the_log() {
 /// after the last flush, they may hold only a tenth.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_store_at_rest_becomes_smaller() {
+fn an_idle_store_becomes_smaller() {
     use beachdb::runtime::Runtime;
     let store = Store::with(TINY, |it| it.memtable_size(16 << 10).table_size(32 << 10));
     let (mut dice, db) = (beachdb::runtime::inline::SplitMix64::new(1), &store.db);

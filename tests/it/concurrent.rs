@@ -74,7 +74,7 @@ fn writers_that_wait_share_a_sync() {
 
 /// Returns the number that a snapshot shows under all keys, and asserts that `multi_get` and both
 /// scan directions agree.
-fn one_number(snapshot: &Snapshot) -> u64 {
+fn read_number(snapshot: &Snapshot) -> u64 {
     let number =
         |value: &[u8]| -> u64 { String::from_utf8_lossy(value).trim().parse().expect("a number") };
     let values = snapshot.multi_get(KEYS).expect("reads");
@@ -104,7 +104,7 @@ fn write_number(db: &Db, number: u64, durability: Durability) -> u64 {
 /// through snapshots, iterators and `multi_get`. A writer sees its own write, and never an older
 /// state afterwards.
 #[test]
-fn batches_are_whole_to_every_reader() {
+fn batches_are_atomic_for_every_reader() {
     let count: u64 = by_tier(80, 400);
     let dir = tempfile::tempdir().expect("a directory");
     let db = Options::new()
@@ -147,13 +147,13 @@ fn batches_are_whole_to_every_reader() {
                     let snapshot = db.snapshot();
                     assert!(snapshot.seqno().0 >= last, "the store went back");
                     last = snapshot.seqno().0;
-                    let number = one_number(&snapshot);
-                    assert_eq!(one_number(&snapshot), number, "a snapshot moved");
+                    let number = read_number(&snapshot);
+                    assert_eq!(read_number(&snapshot), number, "a snapshot moved");
                     looks.fetch_add(1, Ordering::Relaxed);
                     held.push((snapshot, number));
                     if held.len() > 8 {
                         let (oldest, number) = held.remove(0);
-                        assert_eq!(one_number(&oldest), number, "a held snapshot moved");
+                        assert_eq!(read_number(&oldest), number, "a held snapshot moved");
                     }
                 }
             });
@@ -168,13 +168,13 @@ fn batches_are_whole_to_every_reader() {
     assert_eq!(stats.last_seqno.0, 5 + 4 * count * 6);
     db.close().expect("close");
     let db = Db::open(dir.path().join("sand")).expect("open");
-    one_number(&db.snapshot());
+    read_number(&db.snapshot());
 }
 
 /// Threads make synced and buffered writes at once, and then power fails. The surviving writes are
 /// a prefix by sequence number, and include every write acknowledged as durable.
 #[test]
-fn a_power_loss_leaves_a_prefix_of_what_many_wrote() {
+fn a_power_loss_leaves_a_prefix_of_concurrent_writes() {
     for round in 0..by_tier(1, 8) {
         let sim = slow_syncs();
         let options =
@@ -316,7 +316,7 @@ fn a_failed_sync_fails_its_whole_group() {
 /// reader mistakes a write in progress for corruption.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_reader_never_takes_a_busy_writer_for_damage() {
+fn a_reader_never_mistakes_a_write_in_progress_for_corruption() {
     let dir = tempfile::tempdir().expect("a directory");
     let sand = dir.path().join("sand");
     let options = || Options::new().memtable_size(5000).log_size(4096).manifest_size(1500);
@@ -332,7 +332,7 @@ fn a_reader_never_takes_a_busy_writer_for_damage() {
                     while !done.load(Ordering::Acquire) {
                         match options().open_read_only(&sand) {
                             Ok(reader) => {
-                                let number = one_number(&reader.snapshot());
+                                let number = read_number(&reader.snapshot());
                                 assert!(number >= last, "it went back from {last} to {number}");
                                 last = number;
                                 opened.fetch_add(1, Ordering::Relaxed);

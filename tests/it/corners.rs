@@ -26,7 +26,7 @@ use crate::history::{DIR, content_of, tiny};
 use crate::support::by_tier;
 
 /// How long to wait for a thread before it counts as hanging.
-const PATIENCE: Duration = Duration::from_secs(5);
+const HANG_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn put(db: &Db, key: &str, size: usize, durability: Durability) -> Result<SeqNo> {
     let mut batch = WriteBatch::new();
@@ -75,7 +75,7 @@ fn a_flush_that_did_not_happen_is_not_reported_as_done() {
 /// Many memtables are flushed without a sync. A later sync covers only the remaining WALs, and the
 /// handles of obsolete WALs are closed.
 #[test]
-fn logs_that_were_flushed_are_not_kept_to_be_synced() {
+fn a_sync_skips_wals_that_were_flushed() {
     let sim = SimVfs::new();
     let db = tiny(sim.clone(), &InlineRuntime::new(1)).open(DIR).expect("a store");
     for n in 0..300 {
@@ -125,7 +125,7 @@ fn a_wiped_log_is_noticed_after_a_rollover_too() {
 /// or is the only one left, the result is one bit away from an intact frame or from all zeros. This
 /// resembles a bit flip, but is a legal result of a crash.
 #[test]
-fn a_torn_value_with_a_lone_bit_is_not_called_damage() {
+fn a_torn_value_with_a_lone_bit_is_not_reported_as_corruption() {
     for size in [600, 1500, 3000] {
         let sim = SimVfs::new();
         let runtime = InlineRuntime::new(1);
@@ -174,7 +174,7 @@ fn writers_get_an_error(db: Db) {
         std::mem::forget(db);
     });
     assert!(worked.is_ok());
-    match receive.recv_timeout(PATIENCE) {
+    match receive.recv_timeout(HANG_TIMEOUT) {
         Ok(failed) => assert!(failed.is_some()),
         Err(_) => panic!("writers hang"),
     }
@@ -182,7 +182,7 @@ fn writers_get_an_error(db: Db) {
 
 /// A background step panics, which only a bug in the engine can cause. Writers get an error.
 #[test]
-fn a_worker_that_panicked_hangs_nobody() {
+fn a_panic_in_a_worker_does_not_hang_writers() {
     let vfs = FaultVfs::watched(Arc::new(SimVfs::new()), |what, path, _| {
         assert!(!(what == OpKind::Create && path.to_string_lossy().contains(".sst")), "on purpose");
         Ok(())
@@ -193,9 +193,9 @@ fn a_worker_that_panicked_hangs_nobody() {
 
 /// A listener that panics on a `JobFailed` event.
 #[derive(Debug)]
-struct Outraged;
+struct PanickingListener;
 
-impl Listener for Outraged {
+impl Listener for PanickingListener {
     fn event(&self, event: &Event) {
         assert!(!matches!(event, Event::JobFailed { .. }), "on purpose");
     }
@@ -204,11 +204,11 @@ impl Listener for Outraged {
 /// A flush fails, and the listener that gets the event panics, which is a bug in the program and
 /// ends the worker. Writers get an error instead of waiting for a dead worker.
 #[test]
-fn a_listener_that_panicked_hangs_nobody() {
+fn a_panic_in_a_listener_does_not_hang_writers() {
     let vfs = FaultVfs::over_sim(SimVfs::new());
     vfs.add(always(OpKind::Create, ".sst", FaultError::Eio));
     let options =
-        Options::new().memtable_size(1000).vfs(Arc::new(vfs)).listener(Arc::new(Outraged));
+        Options::new().memtable_size(1000).vfs(Arc::new(vfs)).listener(Arc::new(PanickingListener));
     let db = options.open(DIR).expect("a store");
     writers_get_an_error(db);
 }
@@ -242,7 +242,7 @@ fn a_store_without_limits_flushes_and_compacts() {
 /// written before the panic is readable, also after reopening.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
-fn a_commit_that_panicked_hangs_nobody() {
+fn a_panic_in_a_commit_does_not_hang_writers() {
     let sim = SimVfs::new();
     let (reach, reached) = mpsc::channel::<()>();
     let (release, released) = mpsc::channel::<()>();
@@ -267,7 +267,7 @@ fn a_commit_that_panicked_hangs_nobody() {
             thread::Builder::new().spawn(move || send.send(std::panic::catch_unwind(work)));
         assert!(spawned.is_ok());
     };
-    let arrived = || assert!(reached.recv_timeout(PATIENCE).is_ok(), "no write came");
+    let arrived = || assert!(reached.recv_timeout(HANG_TIMEOUT).is_ok(), "no write came");
     let go_on = || {
         // Give the started threads time to queue up behind the blocked write.
         thread::sleep(Duration::from_millis(100));
@@ -282,7 +282,7 @@ fn a_commit_that_panicked_hangs_nobody() {
     go_on();
     let (mut done, mut failed, mut panicked) = (Vec::new(), 0, 0);
     for _ in 0..6 {
-        match receive.recv_timeout(PATIENCE) {
+        match receive.recv_timeout(HANG_TIMEOUT) {
             Ok(Ok(Ok(name))) => done.push(name),
             Ok(Ok(Err(error))) => {
                 assert!(matches!(error, Error::Poisoned(_)), "{error}");
@@ -302,17 +302,17 @@ fn a_commit_that_panicked_hangs_nobody() {
 
 /// A writer that the test drives step by step.
 #[derive(Clone)]
-struct Busy {
+struct SteppedWriter {
     db: Arc<Db>,
     runtime: InlineRuntime,
     written: Arc<AtomicU64>,
 }
 
-impl Busy {
-    fn new(sim: &SimVfs) -> Busy {
+impl SteppedWriter {
+    fn new(sim: &SimVfs) -> SteppedWriter {
         let runtime = InlineRuntime::new(1);
         let db = Arc::new(tiny(sim.clone(), &runtime).open(DIR).expect("a store"));
-        Busy { db, runtime, written: Arc::default() }
+        SteppedWriter { db, runtime, written: Arc::default() }
     }
 
     fn write(&self, count: u64) {
@@ -331,9 +331,9 @@ impl Busy {
 /// Opens the store read-only. At the reader's file system call number `at`, the writer writes
 /// `burst` pairs. Unless `once` is set, it does so at the following calls too. Returns whether the
 /// reader made that call.
-fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
+fn open_during_write_burst(at: u64, burst: u64, once: bool) -> bool {
     let sim = SimVfs::new();
-    let busy = Busy::new(&sim);
+    let busy = SteppedWriter::new(&sim);
     busy.write(13);
     let before = busy.written.load(Ordering::Relaxed) as usize;
     let calls = Arc::new(AtomicU64::new(0));
@@ -366,7 +366,7 @@ fn read_beside_a_burst(at: u64, burst: u64, once: bool) -> bool {
 fn a_reader_opens_whatever_the_writer_does_meanwhile() {
     for burst in by_tier(&[1][..], &[1, 3, 8, 25]).iter().copied() {
         for once in [true, false] {
-            let calls = (0..).take_while(|&at| read_beside_a_burst(at, burst, once)).count();
+            let calls = (0..).take_while(|&at| open_during_write_burst(at, burst, once)).count();
             assert!(calls > 10, "{calls} calls");
         }
     }
@@ -375,7 +375,7 @@ fn a_reader_opens_whatever_the_writer_does_meanwhile() {
 /// A reader reaches a record that is being written. When the reader retries, the record is
 /// complete, so it is not reported as a torn tail.
 #[test]
-fn a_record_that_is_being_written_is_no_torn_tail() {
+fn a_record_that_is_being_written_is_not_a_torn_tail() {
     let sim = SimVfs::new();
     let db = tiny(sim.clone(), &InlineRuntime::new(1)).open(DIR).expect("a store");
     put(&db, "a", 10, Durability::Sync).expect("put");
@@ -400,7 +400,7 @@ fn a_record_that_is_being_written_is_no_torn_tail() {
 /// A WAL that the manifest does not list cannot be read. It might indicate corruption, so it is not
 /// skipped.
 #[test]
-fn an_unnamed_log_that_cannot_be_read_is_an_error() {
+fn an_unreadable_wal_outside_the_manifest_is_an_error() {
     let (sim, runtime) = empty_store();
     sim.install(Path::new(DIR).join("000099.wal"), &[0; 4096]).expect("a file");
     let vfs = FaultVfs::over_sim(sim);
@@ -412,7 +412,7 @@ fn an_unnamed_log_that_cannot_be_read_is_an_error() {
 
 /// Opens a store in an empty directory. Just before file system call number `at`, a second process
 /// creates a store there, and closes it if `close` is set. Returns whether that call was made.
-fn create_beside_another(at: u64, close: bool) -> bool {
+fn race_to_create(at: u64, close: bool) -> bool {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     sim.create_dir_all(Path::new(DIR)).expect("a directory");
     let (calls, other) = (Arc::new(AtomicU64::new(0)), Mutex::new(None));
@@ -441,16 +441,16 @@ fn create_beside_another(at: u64, close: bool) -> bool {
 /// Two processes create the same store. Wherever one interrupts the other, the store is found
 /// locked or complete, never half-created.
 #[test]
-fn a_store_that_is_being_created_is_not_called_damaged() {
+fn a_store_that_is_being_created_is_not_reported_as_corrupt() {
     for close in [true, false] {
-        let calls = (0..).take_while(|&at| create_beside_another(at, close)).count();
+        let calls = (0..).take_while(|&at| race_to_create(at, close)).count();
         assert!(calls > 10, "{calls} calls");
     }
 }
 
 /// Returns a disk on which, once `armed` is set, the flush worker's directory sync fails after it
 /// renames `CURRENT`. A message is sent on `failing` 300 ms before the failure.
-fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, say: mpsc::Sender<()>) -> FaultVfs {
+fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, failing: mpsc::Sender<()>) -> FaultVfs {
     let renamed = AtomicBool::new(false);
     FaultVfs::watched(Arc::new(SimVfs::new()), move |what, path, _| {
         let by_worker = thread::current().name() == Some("beachdb-flush");
@@ -461,7 +461,7 @@ fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, say: mpsc::Sender<()>) -> F
         if what != OpKind::SyncDir || !renamed.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let _ = say.send(());
+        let _ = failing.send(());
         thread::park_timeout(Duration::from_millis(300));
         Err(Error::io("sync", path, std::io::Error::other("on purpose")))
     })
@@ -471,7 +471,7 @@ fn rename_of_unknown_outcome(armed: Arc<AtomicBool>, say: mpsc::Sender<()>) -> F
 /// current. A writer that is waiting for the manifest must not append its edit to the old manifest
 /// and be acknowledged.
 #[test]
-fn nothing_is_appended_to_a_manifest_whose_successor_may_count() {
+fn nothing_is_appended_to_a_manifest_whose_successor_may_be_current() {
     let (say, said) = mpsc::channel();
     let armed = Arc::new(AtomicBool::new(false));
     let vfs = rename_of_unknown_outcome(Arc::clone(&armed), say);
@@ -494,7 +494,7 @@ fn nothing_is_appended_to_a_manifest_whose_successor_may_count() {
 }
 
 /// Adds an edit to the manifest of a closed store.
-fn forge(sim: &SimVfs, edit: Edit) {
+fn append_edit(sim: &SimVfs, edit: Edit) {
     let path = sim.dump().into_keys().find(|path| path.to_string_lossy().contains("MANIFEST"));
     let path = path.expect("a manifest");
     let file = sim.open(&path, Access::ReadWrite).expect("a file");
@@ -516,7 +516,7 @@ fn empty_store() -> (SimVfs, InlineRuntime) {
 fn a_write_past_the_last_sequence_number_is_refused() {
     let (sim, runtime) = empty_store();
     let last = SeqNo(SeqNo::MAX.0 - 1);
-    forge(&sim, Edit { reason: Reason::Flush, last_seqno: Some(last), ..Edit::default() });
+    append_edit(&sim, Edit { reason: Reason::Flush, last_seqno: Some(last), ..Edit::default() });
     let open = || tiny(sim.clone(), &runtime).open(DIR);
     let db = open().expect("open");
     assert_eq!(put(&db, "a", 1, Durability::Sync).expect("the last"), SeqNo::MAX);
@@ -551,7 +551,7 @@ fn open_with_totals(edits: u64) {
         compacted_bytes_out: max,
         user_bytes: max,
     };
-    forge(&sim, Edit { lineage: Some(lineage), counters: Some(counters), ..Edit::default() });
+    append_edit(&sim, Edit { lineage: Some(lineage), counters: Some(counters), ..Edit::default() });
     let db = tiny(sim, &runtime).open(DIR).expect("open");
     put(&db, "a", 100, Durability::Sync).expect("put");
     db.flush().expect("flush");
@@ -579,7 +579,7 @@ fn a_large_foreign_file_is_not_read_at_once() {
 
 /// Neither end of an iterator returns a key that the other end has passed, not even after a seek.
 #[test]
-fn the_back_stops_where_the_front_was_moved() {
+fn reverse_iteration_stops_at_the_seek_position() {
     let sim = SimVfs::new();
     let db = tiny(sim, &InlineRuntime::new(1)).open(DIR).expect("a store");
     for key in ["a", "b", "c", "d", "e"] {

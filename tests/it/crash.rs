@@ -12,7 +12,7 @@ use crate::history::{DIR, HistoryStep, KeyChange, TINY, TestCase, Thresholds, ti
 
 /// Crashes the history at each operation, under every crash plan, and returns the campaign's
 /// counts.
-pub(crate) fn crashed(shape: Thresholds, steps: &[HistoryStep]) -> PowerCounts {
+pub(crate) fn crash_at_every_operation(shape: Thresholds, steps: &[HistoryStep]) -> PowerCounts {
     let setup = TestCase { seed: 1, shape, steps: steps.to_vec() };
     let counts = crash_everywhere(&setup, 0, &Arc::default());
     let counts = counts.unwrap_or_else(|broken| panic!("{broken:#?}\n{}", broken.to_json()));
@@ -30,7 +30,7 @@ fn a_crash_in_each_kind_of_step_leaves_a_prefix() {
         HistoryStep::Ingest { changes: ingested, meanwhile: Vec::new() },
         HistoryStep::COMPACT_ALL,
     ];
-    let seen = crashed(TINY, &steps);
+    let seen = crash_at_every_operation(TINY, &steps);
     assert!(seen.happened.flushes > 0 && seen.happened.merges > 0 && seen.orphans > 0);
     assert!(seen.torn_tails > 0 && seen.lost_batches > 0 && seen.recoveries_crashed > 0);
 }
@@ -44,7 +44,7 @@ fn a_crash_in_each_kind_of_step_leaves_a_prefix() {
 fn a_crash_anywhere_leaves_a_prefix_with_everything_durable() {
     let put = HistoryStep::put;
     let batch = vec![KeyChange::new("a", None), KeyChange::new("c", Some(900))];
-    let seen = crashed(
+    let seen = crash_at_every_operation(
         TINY,
         &[
             put("a", 20, true),
@@ -113,8 +113,8 @@ fn a_crash_in_a_compaction_leaves_the_old_tree_or_the_new() {
         HistoryStep::put("a", 50, true),
         HistoryStep::COMPACT_ALL,
     ];
-    let mut seen = crashed(Thresholds { table_size: 500, ..TINY }, &steps);
-    seen += crashed(Thresholds { strategy: 1, table_size: 1, ..TINY }, &steps);
+    let mut seen = crash_at_every_operation(Thresholds { table_size: 500, ..TINY }, &steps);
+    seen += crash_at_every_operation(Thresholds { strategy: 1, table_size: 1, ..TINY }, &steps);
     let happened = seen.happened;
     assert!(happened.merges >= 6 && happened.rollovers > 0 && happened.late_iterators > 0);
     assert!(happened.dropped_shadowed > 0 && happened.dropped_tombstones > 0);

@@ -93,7 +93,7 @@ fn is_log(path: &Path) -> bool {
 
 /// Where corruption was detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Found {
+enum Detected {
     AtOpen,
     OnRead,
     /// Recovery dropped the corrupt bytes as a torn tail and reported that. All data was correct.
@@ -103,15 +103,15 @@ enum Found {
 }
 
 /// How often each outcome occurred, by file name.
-type Tally = BTreeMap<(String, Found), u64>;
+type Tally = BTreeMap<(String, Detected), u64>;
 
-fn count(tally: &Tally, found: Found, of: impl Fn(&str) -> bool) -> u64 {
+fn count(tally: &Tally, found: Detected, of: impl Fn(&str) -> bool) -> u64 {
     let matching = tally.iter().filter(|((name, how), _)| *how == found && of(name));
     matching.map(|(_, count)| count).sum()
 }
 
 /// Returns the file that an error names. Panics if the error is not about corruption.
-fn culprit(error: &Error, what: &str) -> PathBuf {
+fn corrupt_file(error: &Error, what: &str) -> PathBuf {
     match error {
         Error::Corruption(found) => found.path.clone(),
         Error::NotOurs { path, .. } | Error::Unsupported { path, .. } => path.clone(),
@@ -127,9 +127,9 @@ fn read_errors(db: &Db, expected: &Content, what: &str) -> Vec<Error> {
 
 /// Opens a corrupt store, for writing and read-only, and reads everything. Every error must name
 /// one of the `culprits`, unless that list is empty.
-fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -> Found {
+fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -> Detected {
     let check = |error: &Error| {
-        let path = culprit(error, what);
+        let path = corrupt_file(error, what);
         assert!(culprits.is_empty() || culprits.contains(&path.as_path()), "{what}: {error}");
     };
     let reader = options(image, 7).open_read_only(DIR);
@@ -138,7 +138,7 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
         (Err(read), Err(written)) => {
             check(&read);
             check(&written);
-            Found::AtOpen
+            Detected::AtOpen
         }
         (Ok(reader), Ok(writer)) => {
             let errors = read_errors(&writer, expected, what);
@@ -146,9 +146,9 @@ fn examine(image: &SimVfs, culprits: &[&Path], expected: &Content, what: &str) -
             let by_reader = read_errors(&reader, expected, what);
             assert_eq!(by_reader.is_empty(), errors.is_empty(), "{what}");
             match (errors.is_empty(), writer.recovery().dropped.is_empty()) {
-                (false, _) => Found::OnRead,
-                (true, false) => Found::AsTail,
-                (true, true) => Found::Nowhere,
+                (false, _) => Detected::OnRead,
+                (true, false) => Detected::AsTail,
+                (true, true) => Detected::Nowhere,
             }
         }
         (reader, writer) => panic!("{what}: a reader finds {reader:?}, a writer {writer:?}"),
@@ -161,14 +161,14 @@ fn damage(
     path: &Path,
     what: &str,
     change: impl FnOnce(&mut Vec<u8>),
-) -> Found {
+) -> Detected {
     let image = vfs.crash(&CrashPlan::KEEP_ALL);
     image.corrupt(path, change).expect("a file");
     let what = format!("{} {what}", path.display());
     examine(&image, &[path], expected, &what)
 }
 
-fn note(tally: &mut Tally, path: &Path, found: Found) {
+fn add_to_tally(tally: &mut Tally, path: &Path, found: Detected) {
     let name = path.file_name().expect("a name").to_string_lossy().into_owned();
     *tally.entry((name, found)).or_default() += 1;
 }
@@ -193,7 +193,7 @@ fn flip_every_bit(store: &(SimVfs, Content), which: impl Fn(&Path) -> bool) -> T
         for index in (0..bytes.len()).step_by(STRIDE) {
             for bit in (0..8).filter(|bit| index < used || index % 8 == *bit) {
                 let what = format!("bit {bit} of byte {index:#x}");
-                note(
+                add_to_tally(
                     &mut tally,
                     &path,
                     damage(store, &path, &what, |bytes| bytes[index] ^= 1 << bit),
@@ -213,13 +213,13 @@ fn every_flipped_bit_of_a_closed_store_is_found() {
     println!("{tally:#?}");
     let is_table = |name: &str| name.ends_with(".sst");
     assert!(
-        count(&tally, Found::AtOpen, |name| !is_table(name))
+        count(&tally, Detected::AtOpen, |name| !is_table(name))
             > (8 * (500 + 31) + 3000) / STRIDE as u64
     );
-    assert_eq!(count(&tally, Found::OnRead, |name| !is_table(name)), 0);
-    assert_eq!(count(&tally, Found::Nowhere, |name| !is_table(name)), 0);
+    assert_eq!(count(&tally, Detected::OnRead, |name| !is_table(name)), 0);
+    assert_eq!(count(&tally, Detected::Nowhere, |name| !is_table(name)), 0);
     let (read, nowhere) =
-        (count(&tally, Found::OnRead, is_table), count(&tally, Found::Nowhere, is_table));
+        (count(&tally, Detected::OnRead, is_table), count(&tally, Detected::Nowhere, is_table));
     assert!(
         read > 8 * 500 / STRIDE as u64 && read > nowhere,
         "{read} on reading, {nowhere} nowhere"
@@ -233,10 +233,12 @@ fn every_flipped_bit_of_a_closed_store_is_found() {
 fn every_flipped_bit_of_an_unclosed_store_is_found() {
     let tally = flip_every_bit(&killed_store(2), |path| !is_table(path));
     println!("{tally:#?}");
-    assert_eq!(count(&tally, Found::OnRead, |_| true), 0);
-    assert_eq!(count(&tally, Found::Nowhere, |_| true), 0);
-    assert_eq!(count(&tally, Found::AsTail, |name| !is_log(Path::new(name))), 0);
-    assert!(count(&tally, Found::AtOpen, |name| is_log(Path::new(name))) > 8 * 500 / STRIDE as u64);
+    assert_eq!(count(&tally, Detected::OnRead, |_| true), 0);
+    assert_eq!(count(&tally, Detected::Nowhere, |_| true), 0);
+    assert_eq!(count(&tally, Detected::AsTail, |name| !is_log(Path::new(name))), 0);
+    assert!(
+        count(&tally, Detected::AtOpen, |name| is_log(Path::new(name))) > 8 * 500 / STRIDE as u64
+    );
 }
 
 /// Flips every bit of a store that was recovered once. In the older WAL, the last sync mark and the
@@ -250,10 +252,10 @@ fn every_flipped_bit_of_a_recovered_store_is_found() {
     let tally = flip_every_bit(&store, |path| !is_table(path));
     println!("{tally:#?}");
     let unused = (4096 - 1 - used as u64) * 8;
-    let nowhere = count(&tally, Found::Nowhere, |_| true);
+    let nowhere = count(&tally, Detected::Nowhere, |_| true);
     assert!(nowhere <= unused + 8 * 64, "{nowhere} without effect, {unused} bits are unused");
     let older = logs[0].to_string_lossy().into_owned();
-    assert_eq!(count(&tally, Found::Nowhere, |name| !older.ends_with(name)), 0);
+    assert_eq!(count(&tally, Detected::Nowhere, |name| !older.ends_with(name)), 0);
 }
 
 /// A killed process leaves a mark after its last sync. So a promise covers the last durable record,
@@ -272,7 +274,7 @@ fn the_last_durable_write_is_promised() {
                 damage(&(store.clone(), Content::new()), &path, "its last record", |bytes| {
                     bytes[hurt].fill(0x33);
                 });
-            assert_eq!(found, Found::AtOpen);
+            assert_eq!(found, Detected::AtOpen);
         }
     }
 }
@@ -280,7 +282,7 @@ fn the_last_durable_write_is_promised() {
 /// Overwrites up to 64 bytes with zeros, ones or a bit pattern. If this touches `CURRENT` or data
 /// that a promise covers, the store refuses to open, whether it was closed or killed.
 #[test]
-fn every_patch_on_synced_bytes_is_found() {
+fn every_overwrite_of_synced_bytes_is_found() {
     for store in [closed_store(4), killed_store(5), recovered_store(6)] {
         let mut refused = 0;
         for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| !is_table(path)) {
@@ -298,7 +300,7 @@ fn every_patch_on_synced_bytes_is_found() {
                         let what = format!("{start:#x}..{end:#x} filled with {fill:02x}");
                         let found =
                             damage(&store, &path, &what, |bytes| bytes[start..end].fill(fill));
-                        assert_eq!(found, Found::AtOpen, "{} {what}", path.display());
+                        assert_eq!(found, Detected::AtOpen, "{} {what}", path.display());
                         refused += 1;
                     }
                 }
@@ -312,7 +314,7 @@ fn every_patch_on_synced_bytes_is_found() {
 /// Overwrites runs of bytes in SSTables. Each overwrite is detected by a read or lies outside the
 /// data. It never causes wrong data.
 #[test]
-fn every_patch_on_a_table_is_found_or_harmless() {
+fn every_overwrite_in_a_table_is_found_or_harmless() {
     let store = closed_store(7);
     let mut tally = Tally::new();
     for (path, bytes) in store_files(&store.0).into_iter().filter(|(path, _)| is_table(path)) {
@@ -320,7 +322,7 @@ fn every_patch_on_a_table_is_found_or_harmless() {
             for (size, fill) in [(2, 0x00), (9, 0xff), (64, 0x00), (200, 0x5a)] {
                 let end = (start + size).min(bytes.len());
                 let what = format!("{start:#x}..{end:#x} filled with {fill:02x}");
-                note(
+                add_to_tally(
                     &mut tally,
                     &path,
                     damage(&store, &path, &what, |bytes| bytes[start..end].fill(fill)),
@@ -329,5 +331,5 @@ fn every_patch_on_a_table_is_found_or_harmless() {
         }
     }
     println!("{tally:?}");
-    assert!(count(&tally, Found::OnRead, |_| true) > 500 / STRIDE as u64);
+    assert!(count(&tally, Detected::OnRead, |_| true) > 500 / STRIDE as u64);
 }

@@ -24,13 +24,13 @@ const SST: &str = "beach-sstDump";
 const MANIFEST: &str = "beach-manifest";
 
 /// The result of running a tool.
-struct Ran {
+struct ToolOutput {
     code: i32,
     out: String,
     err: String,
 }
 
-impl Ran {
+impl ToolOutput {
     /// Parses the output as NDJSON, and asserts that the last line is the summary.
     fn objects(&self) -> Vec<Value> {
         let objects: Vec<Value> = self.out.lines().map(parsed).collect();
@@ -51,22 +51,22 @@ fn parsed(line: &str) -> Value {
 }
 
 /// Runs a tool in `dir`.
-fn ran(tool: &str, dir: &Path, words: &[&str]) -> Ran {
+fn run_tool(tool: &str, dir: &Path, words: &[&str]) -> ToolOutput {
     let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     let code = output.status.code().expect("an exit");
-    Ran { code, out: text(&output.stdout), err: text(&output.stderr) }
+    ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
 }
 
 /// A store named `sand` in its own directory.
-struct Beach {
+struct StoreDir {
     home: tempfile::TempDir,
 }
 
-impl Beach {
-    fn new() -> Beach {
-        Beach { home: tempfile::tempdir().expect("a directory") }
+impl StoreDir {
+    fn new() -> StoreDir {
+        StoreDir { home: tempfile::tempdir().expect("a directory") }
     }
 
     fn dir(&self) -> &Path {
@@ -92,14 +92,14 @@ impl Beach {
         fs::write(self.path(name), bytes).expect("the file");
     }
 
-    fn run(&self, tool: &str, words: &[&str]) -> Ran {
-        ran(tool, self.dir(), words)
+    fn run(&self, tool: &str, words: &[&str]) -> ToolOutput {
+        run_tool(tool, self.dir(), words)
     }
 }
 
 /// Creates a closed store whose WAL has `count` records of one operation each.
-fn log_of(count: u32) -> Beach {
-    let beach = Beach::new();
+fn log_of(count: u32) -> StoreDir {
+    let beach = StoreDir::new();
     let db = Options::new().open(beach.path("")).expect("open");
     for n in 0..count {
         let mut batch = WriteBatch::new();
@@ -112,7 +112,7 @@ fn log_of(count: u32) -> Beach {
 
 /// Creates a store on the simulated disk that has the same bytes in every run. It has SSTables, a
 /// tombstone, a batch and a live WAL.
-fn fixed() -> SimVfs {
+fn deterministic_store() -> SimVfs {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(42));
     let options = Options::new().log_size(4096).vfs(Arc::new(vfs.clone()));
     let db = options.runtime(Arc::new(runtime)).open(DIR).expect("open");
@@ -131,8 +131,8 @@ fn fixed() -> SimVfs {
 }
 
 /// Copies the contents of a simulated disk to real files.
-fn on_disk(vfs: &SimVfs) -> Beach {
-    let beach = Beach::new();
+fn on_disk(vfs: &SimVfs) -> StoreDir {
+    let beach = StoreDir::new();
     fs::create_dir(beach.path("")).expect("the directory");
     for (path, bytes) in vfs.dump() {
         let name = path.file_name().expect("a name");
@@ -154,8 +154,8 @@ fn golden(name: &str, text: &str) {
 /// Golden files hold everything that the tools print about a fixed store, as text and as NDJSON, so
 /// that a change of the output shows in review.
 #[test]
-fn the_dumps_of_a_fixed_store_are_written_down() {
-    let beach = on_disk(&fixed());
+fn the_dumps_of_a_fixed_store_match_the_golden_files() {
+    let beach = on_disk(&deterministic_store());
     for (tool, words, name) in [
         (WAL, &["--ops", "sand"][..], "wal_dump"),
         (SST, &["--entries", "sand"], "sst_dump"),
@@ -205,7 +205,7 @@ fn a_dump_shows_every_record_entry_and_edit() {
 }
 
 /// Returns the offset, size and kind of each frame in the dump of a WAL.
-fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
+fn frames(beach: &StoreDir, log: &str) -> Vec<(u64, u64, String)> {
     let dump = beach.run(WAL, &["--json", &format!("sand/{log}")]);
     let part = |frame: &Value| {
         let number = |name: &str| frame[name].as_u64().expect("a number");
@@ -218,7 +218,7 @@ fn frames(beach: &Beach, log: &str) -> Vec<(u64, u64, String)> {
 /// other records, reports a hole at that byte, and gives the number of missing operations.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn one_bad_byte_costs_one_record_and_is_told() {
+fn one_corrupt_byte_loses_one_record_and_is_reported() {
     let beach = log_of(3000);
     let log = beach.names(".wal").remove(0);
     let batches: Vec<_> =
@@ -248,7 +248,7 @@ fn one_bad_byte_costs_one_record_and_is_told() {
 
 /// Creates each class of hole, and checks its name.
 #[test]
-fn holes_are_classed() {
+fn holes_are_classified() {
     /// The offset and size of a frame.
     type Place = (usize, usize);
     let class = |damage: &dyn Fn(&mut Vec<u8>, Place, Place)| {
@@ -282,8 +282,8 @@ fn holes_are_classed() {
 /// The WAL of a killed writer ends inside a record. The dump shows the torn tail, but does not
 /// count it as corruption.
 #[test]
-fn a_torn_tail_is_shown_and_is_no_damage() {
-    let beach = Beach::new();
+fn a_torn_tail_is_shown_and_is_not_corruption() {
+    let beach = StoreDir::new();
     let db = Options::new().open(beach.path("")).expect("open");
     for n in 0..20 {
         let mut batch = WriteBatch::new();
@@ -291,7 +291,7 @@ fn a_torn_tail_is_shown_and_is_no_damage() {
         db.write(batch, Durability::Buffered).expect("write");
     }
     let log = beach.names(".wal").remove(0);
-    let copy = Beach::new();
+    let copy = StoreDir::new();
     fs::create_dir(copy.path("")).expect("the directory");
     fs::copy(beach.path(&log), copy.path(&log)).expect("a copy");
     drop(db);
@@ -310,7 +310,7 @@ fn a_torn_tail_is_shown_and_is_no_damage() {
 
 /// The dump shows every record of a WAL whose header is wiped.
 #[test]
-fn a_log_without_its_header_is_read_all_the_same() {
+fn a_wal_without_its_header_is_still_dumped() {
     let beach = log_of(30);
     let log = beach.names(".wal").remove(0);
     for fill in [0, 0x5a] {
@@ -325,7 +325,7 @@ fn a_log_without_its_header_is_read_all_the_same() {
 /// Corrupts a block, the index and the footer in turn. Each time, the dump shows every readable
 /// entry and exits with status 3.
 #[test]
-fn a_damaged_table_is_read_as_far_as_it_goes() {
+fn a_corrupt_table_is_dumped_as_far_as_possible() {
     let beach = log_of(3000);
     Db::open(beach.path("")).expect("open").flush().expect("flush");
     let name = beach.names(".sst").remove(0);
@@ -364,7 +364,7 @@ fn a_damaged_table_is_read_as_far_as_it_goes() {
 /// Runs each tool on the other tools' kinds of files, and on a foreign file.
 #[test]
 fn the_wrong_kind_of_file_names_the_tool_for_it() {
-    let beach = on_disk(&fixed());
+    let beach = on_disk(&deterministic_store());
     let path = |end: &str| format!("sand/{}", beach.names(end)[0]);
     let (log, table, manifest) = (path(".wal"), path(".sst"), path("MANIFEST-"));
     fs::write(beach.path("photo.jpg"), [&b"\xff\xd8\xff\xe0"[..], &[7; 300]].concat())
@@ -395,7 +395,7 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
 /// the corruption.
 #[test]
 fn a_store_without_its_manifest_is_still_dumped() {
-    let beach = on_disk(&fixed());
+    let beach = on_disk(&deterministic_store());
     let whole = beach.run(WAL, &["sand"]).out;
     beach.damage("CURRENT", |bytes| bytes[3] ^= 1);
     let dump = beach.run(WAL, &["sand"]);
@@ -403,7 +403,7 @@ fn a_store_without_its_manifest_is_still_dumped() {
     assert!(dump.err.contains("CURRENT") && dump.err.contains("by name"), "{}", dump.err);
     assert_eq!(beach.run(MANIFEST, &["sand"]).code, 3);
 
-    let beach = on_disk(&fixed());
+    let beach = on_disk(&deterministic_store());
     let name = beach.names("MANIFEST-").remove(0);
     beach.damage(&name, |bytes| bytes[100] ^= 1);
     assert_eq!(beach.run(SST, &["sand"]).code, 3);
@@ -434,7 +434,7 @@ fn a_closed_pipe_ends_a_dump_quietly() {
 }
 
 /// Returns the number of corrupt places in the live files of a store on a simulated disk.
-fn damaged(vfs: &SimVfs) -> Result<u64, Error> {
+fn count_corruptions(vfs: &SimVfs) -> Result<u64, Error> {
     let LiveFiles { manifest: path, manifest_expect, logs, tables, findings, .. } =
         store::live(vfs, Path::new(DIR))?;
     let mut count = findings.iter().filter(|found| found.is_damage()).count() as u64;
@@ -456,7 +456,7 @@ fn damaged(vfs: &SimVfs) -> Result<u64, Error> {
 /// Crashes a store after every write, under every crash plan. The tools must report no corruption
 /// in any image that the engine opens. Some of the images must have torn tails.
 #[test]
-fn what_a_crash_leaves_is_not_called_damage() {
+fn the_state_after_a_crash_is_not_reported_as_corruption() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(3));
     let db = tiny(vfs.clone(), &runtime).open(Path::new(DIR)).expect("open");
     let (mut images, mut torn) = (0, 0);
@@ -467,7 +467,7 @@ fn what_a_crash_leaves_is_not_called_damage() {
         db.write(batch, durability).expect("write");
         for plan in CrashPlan::all(u64::from(n)).step_by(by_tier(5, 1)) {
             let image = vfs.crash(&plan);
-            assert_eq!(damaged(&image).expect("a reading"), 0, "after {n}: {plan:?}");
+            assert_eq!(count_corruptions(&image).expect("a reading"), 0, "after {n}: {plan:?}");
             torn += torn_tails(&image);
             images += 1;
         }
@@ -491,8 +491,8 @@ fn torn_tails(vfs: &SimVfs) -> u64 {
 /// Flips bits all over every live file of a closed store: each flip is noticed.
 #[test]
 fn no_flipped_bit_of_any_file_goes_unnoticed() {
-    let vfs = fixed();
-    assert_eq!(damaged(&vfs).expect("a reading"), 0);
+    let vfs = deterministic_store();
+    assert_eq!(count_corruptions(&vfs).expect("a reading"), 0);
     let mut flips = 0;
     for (path, bytes) in beachdb::crash::player::store_files(&vfs) {
         for bit in (0..bytes.len() * 8)
@@ -501,7 +501,7 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
         {
             let image = vfs.kill();
             image.corrupt(&path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8)).expect("a file");
-            let found = damaged(&image);
+            let found = count_corruptions(&image);
             let noticed = !matches!(found, Ok(0));
             assert!(noticed, "{}: bit {bit} of {}", path.display(), bytes.len() * 8);
             flips += 1;
@@ -512,13 +512,13 @@ fn no_flipped_bit_of_any_file_goes_unnoticed() {
 
 /// Truncates every live file in many places, and the manifest also where an edit ends.
 #[test]
-fn no_cut_of_any_file_goes_unnoticed() {
-    let vfs = fixed();
+fn no_truncation_of_any_file_goes_unnoticed() {
+    let vfs = deterministic_store();
     for (path, bytes) in beachdb::crash::player::store_files(&vfs) {
         for size in (0..bytes.len()).step_by(8) {
             let image = vfs.kill();
             image.corrupt(&path, |bytes| bytes.truncate(size)).expect("a file");
-            let noticed = !matches!(damaged(&image), Ok(0));
+            let noticed = !matches!(count_corruptions(&image), Ok(0));
             assert!(noticed, "{} of {} bytes of {}", size, bytes.len(), path.display());
         }
     }

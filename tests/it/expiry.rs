@@ -19,7 +19,7 @@ fn open(sim: &SimVfs, clock: Clock) -> Db {
     options.open(Path::new(DIR)).expect("a store")
 }
 
-fn pass(db: &Db, now_ms: u64) -> Result<()> {
+fn set_store_time(db: &Db, now_ms: u64) -> Result<()> {
     db.write(WriteBatch::new().set_time(now_ms).clone(), Durability::Sync).map(drop)
 }
 
@@ -31,7 +31,7 @@ fn keys(pairs: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Strin
 /// neither the value nor the older version below it. An earlier snapshot still sees the value.
 /// Checked in the memtable, after a flush, after a compaction and after reopening.
 #[test]
-fn what_has_expired_is_absent_and_hides_what_is_older() -> Result<()> {
+fn an_expired_value_is_absent_and_hides_older_versions() -> Result<()> {
     for steps in 0..4 {
         let sim = SimVfs::new();
         let mut db = open(&sim, Clock::Written);
@@ -40,10 +40,10 @@ fn what_has_expired_is_absent_and_hides_what_is_older() -> Result<()> {
         }
         db.flush()?;
         db.put_with("b", "newer", Attributes::expiring(100))?;
-        pass(&db, 99)?;
+        set_store_time(&db, 99)?;
         assert_eq!((db.get("b")?.as_deref(), db.now_ms()), (Some(&b"newer"[..]), 99));
         let before = db.snapshot();
-        pass(&db, 100)?;
+        set_store_time(&db, 100)?;
         if steps > 0 {
             db.flush()?;
         }
@@ -71,7 +71,7 @@ fn what_has_expired_is_absent_and_hides_what_is_older() -> Result<()> {
 /// The expiry time and the tag stay with the value in the memtable, and through a flush, a
 /// compaction, a checkpoint and an ingest.
 #[test]
-fn attributes_go_where_their_value_goes() -> Result<()> {
+fn attributes_stay_with_their_value() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(&sim, Clock::Written);
     let all = [
@@ -117,7 +117,7 @@ fn wait(runtime: &InlineRuntime, us: u64) {
 /// power fails and the system clock is set back. This holds from the next write that survives, from
 /// closing or dropping the store, or after one second.
 #[test]
-fn nothing_revives_when_the_clock_is_set_back() -> Result<()> {
+fn expired_values_stay_expired_when_the_clock_is_set_back() -> Result<()> {
     let finders: [fn(&Db) -> bool; 6] = [
         |db| db.get("lease").expect("a read").is_none(),
         |db| db.get_in_memory("lease").expect("a read").is_none(),
@@ -168,7 +168,7 @@ fn nothing_revives_when_the_clock_is_set_back() -> Result<()> {
 /// A read finds a lease expired, and a buffered write then takes it over. If that write survives a
 /// crash, so does the store's time, and the old lease stays expired.
 #[test]
-fn a_write_that_survives_was_made_after_the_time() -> Result<()> {
+fn an_expiry_survives_a_crash_if_a_later_write_does() -> Result<()> {
     let mut survived = 0;
     for plan in (0..3).flat_map(CrashPlan::all) {
         let sim = SimVfs::new();
@@ -189,7 +189,7 @@ fn a_write_that_survives_was_made_after_the_time() -> Result<()> {
 /// An unsynced update of the store's time is synced one second after a read has relied on it, even
 /// if the store was reopened in between.
 #[test]
-fn a_buffered_time_does_not_stay_buffered() -> Result<()> {
+fn a_buffered_time_is_synced_after_a_read_relies_on_it() -> Result<()> {
     for is_reopened in [false, true] {
         let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
         let open_here = || tiny(sim.clone(), &runtime).clock(Clock::System).open(Path::new(DIR));
@@ -251,7 +251,7 @@ fn reads_do_not_write() -> Result<()> {
 /// automatically as soon as no snapshot sees the values, even if the store was closed in the
 /// meantime.
 #[test]
-fn the_space_of_what_has_expired_comes_back() -> Result<()> {
+fn the_space_of_expired_values_is_reclaimed() -> Result<()> {
     let runtime = InlineRuntime::new(1);
     let options = Options::new().vfs(Arc::new(SimVfs::new()));
     let options = options.runtime(Arc::new(runtime.clone()));
@@ -289,7 +289,7 @@ fn the_space_of_what_has_expired_comes_back() -> Result<()> {
 /// A program takes each snapshot before it drops the previous one, so a snapshot is always held.
 /// Values that expired during a snapshot are compacted away once that snapshot is dropped.
 #[test]
-fn the_space_of_what_has_expired_comes_back_while_snapshots_overlap() -> Result<()> {
+fn the_space_of_expired_values_is_reclaimed_while_snapshots_overlap() -> Result<()> {
     let runtime = InlineRuntime::new(1);
     let db = tiny(SimVfs::new(), &runtime).clock(Clock::System).open(DIR)?;
     let expires = Attributes::expiring(db.now_ms() + 10_000);
@@ -314,21 +314,21 @@ fn the_space_of_what_has_expired_comes_back_while_snapshots_overlap() -> Result<
 /// A runtime whose clock can be set ahead. Once it is armed, the next read of the clock first
 /// renews the lease, and then advances the time past the old expiry time.
 #[derive(Debug)]
-struct OddClock {
+struct RiggedClock {
     inner: InlineRuntime,
     ahead_ms: AtomicU64,
     db: OnceLock<Weak<Db>>,
     is_armed: AtomicBool,
 }
 
-impl OddClock {
-    fn new() -> OddClock {
+impl RiggedClock {
+    fn new() -> RiggedClock {
         let (inner, ahead_ms) = (InlineRuntime::new(1), AtomicU64::new(0));
-        OddClock { inner, ahead_ms, db: OnceLock::new(), is_armed: AtomicBool::new(false) }
+        RiggedClock { inner, ahead_ms, db: OnceLock::new(), is_armed: AtomicBool::new(false) }
     }
 }
 
-impl Runtime for OddClock {
+impl Runtime for RiggedClock {
     fn now_ms(&self) -> u64 {
         if self.is_armed.swap(false, Ordering::Relaxed) {
             let db = self.db.get().and_then(Weak::upgrade).expect("an open store");
@@ -358,7 +358,7 @@ impl Runtime for OddClock {
 /// Persisting the time fails on a full disk. Space is available again before the next write, which
 /// gets no error.
 #[test]
-fn a_time_that_found_the_disk_full_fails_no_later_write() -> Result<()> {
+fn failing_to_persist_the_time_on_a_full_disk_fails_no_later_write() -> Result<()> {
     let (vfs, runtime) = (FaultVfs::over_sim(SimVfs::new()), InlineRuntime::new(1));
     let db = tiny(vfs.clone(), &runtime).clock(Clock::System).open(Path::new(DIR))?;
     db.put_with("lease", "ada", db.expiring_in(Duration::from_secs(1)))?;
@@ -373,7 +373,7 @@ fn a_time_that_found_the_disk_full_fails_no_later_write() -> Result<()> {
 
 /// A read during the renewal of a lease finds the old value or the new one, never nothing.
 #[test]
-fn what_is_renewed_in_time_is_never_absent() -> Result<()> {
+fn a_value_renewed_before_it_expires_is_never_absent() -> Result<()> {
     let readers: [fn(&Db) -> bool; 5] = [
         |db| db.get("lease").expect("a read").is_some(),
         |db| db.iter().next().is_some(),
@@ -386,7 +386,7 @@ fn what_is_renewed_in_time_is_never_absent() -> Result<()> {
         },
     ];
     for (n, is_there) in readers.iter().enumerate() {
-        let runtime = Arc::new(OddClock::new());
+        let runtime = Arc::new(RiggedClock::new());
         let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(runtime.clone());
         let db = Arc::new(options.open(DIR)?);
         runtime.db.set(Arc::downgrade(&db)).expect("once");
@@ -402,8 +402,8 @@ fn what_is_renewed_in_time_is_never_absent() -> Result<()> {
 /// time. The store's time continues from the later value, so a TTL of one minute still lasts one
 /// minute, also after reopening.
 #[test]
-fn a_minute_is_a_minute_after_the_clock_was_set_right() -> Result<()> {
-    let runtime = Arc::new(OddClock::new());
+fn a_ttl_keeps_its_length_after_the_system_clock_is_corrected() -> Result<()> {
+    let runtime = Arc::new(RiggedClock::new());
     let options = Options::new().vfs(Arc::new(SimVfs::new())).runtime(runtime.clone());
     runtime.ahead_ms.store(86_400_000, Ordering::Relaxed);
     let db = options.clone().open(DIR)?;
@@ -423,7 +423,7 @@ fn a_minute_is_a_minute_after_the_clock_was_set_right() -> Result<()> {
 
 /// A manual compaction terminates, although more values keep expiring.
 #[test]
-fn a_merge_ends_while_values_expire() -> Result<()> {
+fn a_manual_compaction_ends_while_values_expire() -> Result<()> {
     let db = open(&SimVfs::new(), Clock::System);
     let began = db.now_ms();
     for n in 0..2000u64 {
@@ -445,7 +445,7 @@ fn a_merge_ends_while_values_expire() -> Result<()> {
 /// With `Clock::Written`, a compaction uses only a time that has been flushed to SSTables. So it
 /// never drops a value that would be unexpired after a power failure.
 #[test]
-fn a_merge_relies_on_no_time_that_can_be_lost() -> Result<()> {
+fn a_compaction_relies_only_on_a_durable_time() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(&sim, Clock::Written);
     for n in 0..100u32 {
@@ -492,7 +492,7 @@ fn a_transaction_writes_the_time_of_its_own_store() -> Result<()> {
 /// Reads still succeed if the time cannot be persisted. The next write reports the failure, and the
 /// write after that persists the time.
 #[test]
-fn a_full_disk_keeps_nobody_from_reading() -> Result<()> {
+fn expired_keys_can_be_read_on_a_full_disk() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let vfs = FaultVfs::over_sim(sim.clone());
     let options = tiny(vfs.clone(), &runtime).clock(Clock::System).memtable_size(1 << 20);
@@ -543,17 +543,17 @@ fn a_snapshot_of_a_closed_store_writes_no_time() -> Result<()> {
 
 /// A clock that was wrong once does not spoil the store forever: its owner can correct the time.
 #[test]
-fn a_wrong_clock_can_be_put_right() -> Result<()> {
+fn a_wrong_store_time_can_be_corrected() -> Result<()> {
     let sim = SimVfs::new();
     let db = open(&sim, Clock::System);
     let now = db.now_ms();
-    pass(&db, now + (1 << 40))?;
+    set_store_time(&db, now + (1 << 40))?;
     let lease = Attributes::expiring(now + 1_000_000);
     db.put_with("lease", "ada", lease)?;
     assert_eq!(db.get("lease")?, None);
     db.flush()?;
     db.wait_for_compactions()?;
-    pass(&db, now)?;
+    set_store_time(&db, now)?;
     db.put_with("lease", "ada", lease)?;
     assert!(db.get("lease")?.is_some());
     assert!(db.now_ms() < now + 1_000_000);

@@ -26,20 +26,20 @@ fn fault(op: OpKind, path: &str, times: Times, error: FaultError) -> Fault {
 }
 
 /// A store on a simulated disk that fails on demand.
-struct Faulty {
+struct FaultyStore {
     sim: SimVfs,
     vfs: FaultVfs,
     runtime: InlineRuntime,
     db: Db,
 }
 
-impl Faulty {
-    fn new() -> Faulty {
+impl FaultyStore {
+    fn new() -> FaultyStore {
         let sim = SimVfs::new();
         let vfs = FaultVfs::over_sim(sim.clone());
         let runtime = InlineRuntime::new(1);
         let db = tiny(vfs.clone(), &runtime).open(DIR).expect("a store");
-        Faulty { sim, vfs, runtime, db }
+        FaultyStore { sim, vfs, runtime, db }
     }
 
     fn put(&self, key: &str, size: usize, durability: Durability) -> Result<SeqNo> {
@@ -82,7 +82,7 @@ fn a_failed_append_or_sync_poisons_the_store() {
                 // This fault writes nothing and does not poison the store. The next test covers it.
                 continue;
             }
-            let store = Faulty::new();
+            let store = FaultyStore::new();
             store.put("a", 10, Durability::Sync).expect("put");
             store.put("b", 10, Durability::Buffered).expect("put");
             store.vfs.add(fault(op, ".wal", Times::Once, error));
@@ -120,7 +120,7 @@ fn a_failed_append_or_sync_poisons_the_store() {
 /// cannot be written. Once there is space, the same handle accepts writes again.
 #[test]
 fn a_log_that_cannot_be_overwritten_refuses_the_write() {
-    let store = Faulty::new();
+    let store = FaultyStore::new();
     store.put("a", 10, Durability::Sync).expect("put");
     store.put("b", 10, Durability::Buffered).expect("put");
     store.vfs.add(fault(OpKind::Write, ".wal", Times::Always, FaultError::Enospc));
@@ -142,7 +142,7 @@ fn a_log_that_cannot_be_overwritten_refuses_the_write() {
 /// neither does reopening a closed store.
 #[test]
 fn a_durable_write_costs_one_sync() {
-    let store = Faulty::new();
+    let store = FaultyStore::new();
     let syncs = || {
         let calls = store.vfs.op_log();
         [OpKind::Sync, OpKind::SyncDir].map(|op| calls.get(&op).copied().unwrap_or_default())
@@ -166,7 +166,7 @@ fn a_durable_write_costs_one_sync() {
 #[test]
 fn a_poisoned_store_is_never_marked_clean() {
     for close in [true, false] {
-        let store = Faulty::new();
+        let store = FaultyStore::new();
         store.put("a", 10, Durability::Sync).expect("put");
         store.vfs.add(fault(OpKind::Sync, ".wal", Times::Once, FaultError::Eio));
         store.put("b", 10, Durability::Sync).expect_err("the fault");
@@ -182,13 +182,13 @@ fn a_poisoned_store_is_never_marked_clean() {
 /// An fsync failure is reported by `sync` and by `close`, as it is by a write.
 #[test]
 fn a_failed_sync_is_never_acknowledged() {
-    let store = Faulty::new();
+    let store = FaultyStore::new();
     store.put("a", 10, Durability::Buffered).expect("put");
     store.vfs.add(fault(OpKind::Sync, ".wal", Times::Once, FaultError::Eio));
     assert!(matches!(store.db.sync(), Err(Error::Io { .. })));
     assert_poisoned(store.db.sync());
 
-    let store = Faulty::new();
+    let store = FaultyStore::new();
     store.put("a", 10, Durability::Buffered).expect("put");
     store.vfs.add(fault(OpKind::Sync, ".wal", Times::Once, FaultError::Eio));
     let lost = store.sim.clone();
@@ -203,7 +203,7 @@ fn a_failed_sync_is_never_acknowledged() {
 #[test]
 fn a_full_disk_refuses_the_write_that_does_not_fit() {
     for error in [FaultError::Enospc, FaultError::Short] {
-        let store = Faulty::new();
+        let store = FaultyStore::new();
         store.put("a", 10, Durability::Sync).expect("put");
         store.vfs.add(fault(OpKind::Allocate, ".wal", Times::Always, error));
         for _ in 0..3 {
@@ -242,7 +242,7 @@ fn a_nearly_full_disk_takes_the_write_that_fits() {
 /// write fails with that error. Reads continue, and the WAL is kept. Once the fault is gone, the
 /// same memtable is flushed. The store is not marked as cleanly closed afterwards.
 #[test]
-fn a_failed_flush_is_reported_and_made_up_for() {
+fn a_failed_flush_is_reported_and_retried() {
     let places = [
         (OpKind::Create, ".sst"),
         (OpKind::Write, ".sst"),
@@ -253,7 +253,7 @@ fn a_failed_flush_is_reported_and_made_up_for() {
     ];
     for (op, path) in places {
         for error in [FaultError::Eio, FaultError::Enospc, FaultError::Short] {
-            let store = Faulty::new();
+            let store = FaultyStore::new();
             let mut n = 0;
             while store.db.stats().immutable_memtables == 0 {
                 store.put(&format!("key{n}"), 300, Durability::Sync).expect("put");
@@ -294,8 +294,8 @@ fn a_failed_flush_is_reported_and_made_up_for() {
 /// The disk is full during a flush, and later there is space. With no writes and no waiting
 /// callers, the store retries by itself, infrequently, and still reports the failure.
 #[test]
-fn a_failed_flush_is_tried_again_though_nobody_writes() {
-    let store = Faulty::new();
+fn a_failed_flush_is_retried_without_further_writes() {
+    let store = FaultyStore::new();
     while store.db.stats().immutable_memtables == 0 {
         store.put("key", 300, Durability::Sync).expect("put");
     }
@@ -323,9 +323,9 @@ fn a_failed_flush_is_tried_again_though_nobody_writes() {
 /// them. So a store that is reopened without a reboot has data that is readable but may never
 /// become durable. Writes that it acknowledges from then on must still survive a power failure.
 #[test]
-fn what_a_failed_sync_dropped_is_not_relied_on() {
+fn data_that_a_failed_sync_dropped_is_not_relied_on() {
     for path in [".wal", "MANIFEST"] {
-        let store = Faulty::new();
+        let store = FaultyStore::new();
         store.put("a", 10, Durability::Sync).expect("put");
         store.vfs.add(fault(OpKind::Sync, path, Times::Once, FaultError::Eio));
         let failed = store.put("b", 300, Durability::Sync).is_err();
@@ -350,7 +350,7 @@ fn what_a_failed_sync_dropped_is_not_relied_on() {
 /// sync must still make these records durable.
 #[test]
 fn buffered_records_that_a_failed_sync_dropped_are_not_relied_on() {
-    let store = Faulty::new();
+    let store = FaultyStore::new();
     store.put("a", 10, Durability::Buffered).expect("put");
     drop(store.db);
     let open = || tiny(store.vfs.clone(), &store.runtime).open(DIR).expect("open");
@@ -368,8 +368,8 @@ fn buffered_records_that_a_failed_sync_dropped_are_not_relied_on() {
 /// A failed read is reported as an error, during opening and afterwards. It is never treated as an
 /// absent key, the end of a scan or the end of a WAL. Once reads work again, so does the store.
 #[test]
-fn a_failed_read_is_never_an_end() {
-    let store = Faulty::new();
+fn a_failed_read_is_never_treated_as_the_end_of_the_data() {
+    let store = FaultyStore::new();
     for n in 0..30 {
         store.put(&format!("key{n:02}"), 200, Durability::Sync).expect("put");
         store.runtime.run_until_idle();

@@ -75,7 +75,7 @@ const TABLES_MAX: u64 = 100_000;
 /// Opens a store and monitors its SSTables. Whenever an SSTable is deleted or renamed, the monitor
 /// simulates a power failure and asserts that the surviving manifest does not list it. Also returns
 /// a counter of these removals.
-pub(crate) fn watched(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>) {
+pub(crate) fn open_monitored(setup: &TestCase) -> (HistoryRunner, Arc<AtomicU64>) {
     let mut player = HistoryRunner::new(setup);
     let removals = Arc::<AtomicU64>::default();
     let (counted, made) = (Arc::clone(&removals), Arc::<AtomicU64>::default());
@@ -110,7 +110,7 @@ fn named_tables(disk: &SimVfs) -> BTreeSet<u64> {
 }
 
 /// Runs a step; panics if the store differs from the expected content.
-pub(crate) fn play(player: &mut HistoryRunner, step: &HistoryStep) {
+pub(crate) fn run_step(player: &mut HistoryRunner, step: &HistoryStep) {
     player.step(step).unwrap_or_else(|broken| panic!("{step:?}: {broken:?}"));
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn play(player: &mut HistoryRunner, step: &HistoryStep) {
 /// Asserts that the directory holds exactly the live SSTables.
 pub(crate) fn finish(mut player: HistoryRunner) -> Happened {
     while player.held_count() > 0 {
-        play(&mut player, &HistoryStep::Release);
+        run_step(&mut player, &HistoryStep::Release);
     }
     player.runtime.run_until_idle();
     assert_eq!(table_files(&player.vfs), live_tables(player.db().expect("open")), "files and tree");

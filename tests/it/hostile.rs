@@ -48,8 +48,8 @@ fn examples(target: &str) -> Vec<Vec<u8>> {
 fn cases_of(target: &str) -> usize {
     let slow = ["log", "manifest", "table", "store", "archive", "foreign_file", "foreign_store"]
         .contains(&target);
-    let told = std::env::var("BEACH_HOSTILE_CASES").ok().and_then(|cases| cases.parse().ok());
-    told.unwrap_or(if slow { CASES.1 } else { CASES.0 })
+    let requested = std::env::var("BEACH_HOSTILE_CASES").ok().and_then(|cases| cases.parse().ok());
+    requested.unwrap_or(if slow { CASES.1 } else { CASES.0 })
 }
 
 /// Runs one case. The error describes the failure and has the path of the saved input.
@@ -91,7 +91,7 @@ fn campaign(target: FuzzTarget) -> Result<(), String> {
 /// large allocation. Accepted input must survive a round trip through the encoder. An inspection or
 /// a failed open must change no file.
 #[test]
-fn no_bytes_break_a_reader() {
+fn no_input_makes_a_reader_panic_hang_or_overallocate() {
     let failed: Vec<String> = TARGETS.iter().filter_map(|target| campaign(*target).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }

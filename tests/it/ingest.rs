@@ -59,7 +59,7 @@ fn assert_no_orphans(vfs: &dyn Vfs, db: &Db, what: &str) {
 /// The store has keys in SSTables and in the memtable. The ingest's entries replace them, its
 /// tombstones hide them, and later writes replace both. This also holds after reopening.
 #[test]
-fn an_ingest_wins_over_what_was_there_and_loses_to_what_comes() -> Result<()> {
+fn an_ingest_overrides_earlier_writes_and_later_writes_override_it() -> Result<()> {
     let vfs = SimVfs::new();
     let db = open(vfs.clone());
     for keys in [["deep1", "deep2"], ["table1", "table2"]] {
@@ -140,7 +140,7 @@ fn a_snapshot_from_before_an_ingest_does_not_see_it() -> Result<()> {
 /// write before its commit and older than every later write, also after a crash. The sequence
 /// numbers that it skipped stay unused.
 #[test]
-fn an_ingest_that_others_overtook_is_newer_than_what_they_wrote() -> Result<()> {
+fn an_ingest_is_newer_than_writes_made_before_its_commit() -> Result<()> {
     let vfs = SimVfs::new();
     let db = open(vfs.clone());
     db.put("k0", "before")?;
@@ -170,7 +170,7 @@ fn an_ingest_that_others_overtook_is_newer_than_what_they_wrote() -> Result<()> 
 /// ingest that overlaps nothing goes there too. An ingest that overlaps only the bottom level goes
 /// one level above it. An ingest that overlaps the memtable, which is flushed to L0, goes into L0.
 #[test]
-fn a_table_goes_as_deep_as_it_may() -> Result<()> {
+fn an_ingested_table_goes_to_the_lowest_possible_level() -> Result<()> {
     let open = |strategy| {
         let runtime = InlineRuntime::new(4);
         let options = tiny(SimVfs::new(), &runtime).strategy(strategy);
@@ -211,7 +211,7 @@ fn a_table_goes_as_deep_as_it_may() -> Result<()> {
 /// in the level where the job's single output will span that gap. Afterwards both SSTables are
 /// live.
 #[test]
-fn an_ingest_stays_out_of_a_running_jobs_way() -> Result<()> {
+fn an_ingest_avoids_the_output_range_of_a_running_compaction() -> Result<()> {
     let waiting: Arc<Mutex<Option<Weak<Db>>>> = Arc::default();
     let hook = Arc::clone(&waiting);
     let vfs = FaultVfs::watched(Arc::new(SimVfs::new()), move |call, path, _| {
@@ -284,7 +284,7 @@ fn a_refused_key_is_left_out_and_a_dropped_writer_leaves_nothing() -> Result<()>
 /// never sees a later write without the ingest.
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
-fn ingests_among_writers_and_readers_are_whole() {
+fn ingests_are_atomic_among_writers_and_readers() {
     let place = tempfile::tempdir().expect("a directory");
     let options = Options::new().memtable_size(50_000).table_size(3000);
     let db = Arc::new(options.open(place.path().join("db")).expect("a store"));
@@ -346,7 +346,7 @@ fn ingests_among_writers_and_readers_are_whole() {
 /// With twenty flushed SSTables waiting for compaction, an ingest is throttled like a write, and
 /// the statistics show it. Without compaction debt, it is not throttled.
 #[test]
-fn an_ingest_is_slowed_down_by_the_debt_of_compaction() {
+fn compaction_debt_throttles_an_ingest() {
     let delays = |db: &Db| {
         let before = db.stats().stalls.debt.0;
         let mut writer = db.ingest_writer().expect("a writer");

@@ -19,14 +19,16 @@ use crate::support::by_tier;
 use crate::support::skips::{Need, skip};
 
 /// The names of the fixture stores for each format version.
-const KEPT: [(&str, &[&str]); 3] = [
+const FIXTURE_STORES: [(&str, &[&str]); 3] = [
     ("v1", &["fresh", "levels", "crashed", "checkpoint", "reserved", "keyspaces"]),
     ("v2", &["fresh", "levels", "crashed", "checkpoint", "keyspaces"]),
     ("v3", &["fresh", "crashed", "checkpoint"]),
 ];
 
 fn stores() -> impl Iterator<Item = (&'static str, &'static str)> {
-    KEPT.into_iter().flat_map(|(version, names)| names.iter().map(move |name| (version, *name)))
+    FIXTURE_STORES
+        .into_iter()
+        .flat_map(|(version, names)| names.iter().map(move |name| (version, *name)))
 }
 
 fn fixtures(version: &str) -> PathBuf {
@@ -181,9 +183,9 @@ fn dump(dir: &Path) -> Vec<u8> {
 /// Guards the fixtures with a checksum. If they changed, they would no longer represent old stores,
 /// and the other tests here would prove nothing.
 #[test]
-fn the_kept_stores_are_never_changed() {
+fn the_fixture_stores_are_never_changed() {
     let expected = [(37, 774_373_876), (33, 2_244_391_265)];
-    for ((version, names), expected) in KEPT.into_iter().zip(expected) {
+    for ((version, names), expected) in FIXTURE_STORES.into_iter().zip(expected) {
         let mut files: Vec<PathBuf> = names
             .iter()
             .flat_map(|name| fs::read_dir(fixtures(version).join(name)).expect("a store"))
@@ -200,7 +202,7 @@ fn the_kept_stores_are_never_changed() {
 /// Reads each fixture in place, without changing it. Then opens a copy for writing, writes to it,
 /// compacts it fully and closes it.
 #[test]
-fn stores_of_all_formats_are_read_and_continued() {
+fn stores_of_all_formats_can_be_read_and_written() {
     for (version, name) in stores() {
         make_if_absent(version, name);
         let kept = fixtures(version).join(name);
@@ -241,7 +243,7 @@ fn stores_of_all_formats_are_read_and_continued() {
         }
         // The Python reader is slow, and another test covers it in the quick tier.
         if cfg!(feature = "full-tests") {
-            read_by_program(&copy, &dump(&copy));
+            check_python_reader(&copy, &dump(&copy));
         }
         let reopened = Db::open_read_only(&copy).expect("it opens again");
         let keyspaces = reopened.keyspaces().expect("keyspaces").into_iter();
@@ -255,13 +257,13 @@ fn stores_of_all_formats_are_read_and_continued() {
 /// The fixtures contain everything that a format can express, since an empty fixture would prove
 /// nothing.
 #[test]
-fn the_kept_stores_have_everything_in_them() {
+fn the_fixture_stores_cover_the_format() {
     for version in ["v1", "v2"] {
-        has_everything(&fixtures(version));
+        assert_covers_format(&fixtures(version));
     }
 }
 
-fn has_everything(fixtures: &Path) {
+fn assert_covers_format(fixtures: &Path) {
     let db = Db::open_read_only(fixtures.join("levels")).expect("open");
     let stats = db.stats();
     assert!(stats.levels.iter().filter(|level| level.tables > 0).count() >= 2, "levels");
@@ -277,18 +279,18 @@ fn has_everything(fixtures: &Path) {
 
 /// `docs/formats/read_store.py` is based only on the format documentation next to it, not on this library.
 #[test]
-fn a_reader_written_from_the_pages_reads_them() {
+fn a_reader_written_from_the_format_docs_reads_the_fixtures() {
     for (version, name) in stores().step_by(by_tier(6, 1)) {
         let dump = fixtures(version).join(format!("{name}.ndjson"));
-        read_by_program(&fixtures(version).join(name), &fs::read(dump).expect("a dump"));
+        check_python_reader(&fixtures(version).join(name), &fs::read(dump).expect("a dump"));
     }
     let home = tempfile::tempdir().expect("a directory");
     write("leaves", home.path());
-    read_by_program(home.path(), &dump(home.path()));
+    check_python_reader(home.path(), &dump(home.path()));
 }
 
 /// Checks that `read_store.py` finds the same pairs in `store` as `dump` lists.
-fn read_by_program(store: &Path, dump: &[u8]) {
+fn check_python_reader(store: &Path, dump: &[u8]) {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/formats/read_store.py");
     let mut command = std::process::Command::new("python3");
     command.arg("-B").arg(&program).arg(store);

@@ -26,7 +26,7 @@ fn texts(pairs: impl Iterator<Item = Result<(Vec<u8>, Value)>>) -> String {
 /// Three keyspaces hold the same keys. Each get, scan, prefix and open-ended range stays within its
 /// own keyspace. Checked in the memtable, after a flush, after a compaction and after reopening.
 #[test]
-fn the_same_key_is_another_in_each_keyspace() -> Result<()> {
+fn the_same_key_is_independent_in_each_keyspace() -> Result<()> {
     let (options, mut db) = simulated();
     let (users, orders) = (db.keyspace("users")?, db.keyspace("orders")?);
     let mut batch = WriteBatch::new();
@@ -84,7 +84,7 @@ fn keyspaces_are_written_and_read_together() -> Result<()> {
 /// One operation empties a keyspace, which is then no longer listed. An existing `Keyspace` handle
 /// still refers to the same keyspace as a new lookup by name.
 #[test]
-fn a_keyspace_is_there_as_long_as_it_has_a_key() -> Result<()> {
+fn a_keyspace_is_listed_as_long_as_it_has_a_key() -> Result<()> {
     let (_, db) = simulated();
     let users = db.keyspace("users")?;
     assert_eq!(db.keyspaces()?, []);
@@ -107,7 +107,7 @@ fn a_keyspace_is_there_as_long_as_it_has_a_key() -> Result<()> {
 /// Tries valid and invalid names. A read-only handle finds nothing in a keyspace that does not
 /// exist, and does not create it.
 #[test]
-fn a_name_is_checked_and_kept() -> Result<()> {
+fn keyspace_names_are_validated_and_persisted() -> Result<()> {
     let (options, db) = simulated();
     let users = db.keyspace("ü s/ers")?;
     db.put(users.key("ada"), "1")?;
@@ -216,7 +216,7 @@ fn a_number_belongs_to_one_name() -> Result<()> {
 /// Keys outside all keyspaces can only come from a foreign program, and must not block anything. An
 /// ingest rejects keys that are reserved for the store's internal use.
 #[test]
-fn strange_keys_hold_nobody_up() -> Result<()> {
+fn keys_outside_all_keyspaces_block_nothing() -> Result<()> {
     let (_, db) = simulated();
     let users = db.keyspace("users")?;
     db.put(users.key("ada"), "1")?;

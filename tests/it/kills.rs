@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::inspect::schema::assert_valid;
 
 /// Runs `beach-crash`, and returns its exit status, standard output and standard error.
-fn ran(dir: &Path, words: &[&str]) -> (i32, String, String) {
+fn run_beach_crash(dir: &Path, words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
@@ -33,7 +33,7 @@ fn each_kind_of_kill_run_ends_without_a_violation() {
             continue;
         }
         let line = format!("{command} --dir sand{number} --cycles 5 --seed 7 --json");
-        let (code, out, err) = ran(home.path(), &line.split(' ').collect::<Vec<_>>());
+        let (code, out, err) = run_beach_crash(home.path(), &line.split(' ').collect::<Vec<_>>());
         assert_eq!((code, err.as_str()), (0, ""), "{out}");
         assert_valid("crash-run", &out);
         let summary = summary(&out);
@@ -46,12 +46,12 @@ fn each_kind_of_kill_run_ends_without_a_violation() {
 /// that there was data to lose.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_few_kills_break_no_promise() {
+fn a_few_kills_violate_no_guarantee() {
     let home = tempfile::tempdir().expect("a directory");
     for (verb, cycles) in [("run", 40), ("bank", 25)] {
         let count = cycles.to_string();
         let words = [verb, "--dir", "sand", "--cycles", &count, "--seed", "7", "--json"];
-        let (code, out, err) = ran(home.path(), &words);
+        let (code, out, err) = run_beach_crash(home.path(), &words);
         assert_eq!((code, err.as_str()), (0, ""), "{out}");
         assert_valid("crash-run", &out);
         let summary = summary(&out);
@@ -100,7 +100,7 @@ fn violation_with(dir: &Path, script: &str) -> (String, Value) {
 /// acknowledging, one exits by itself, and one reports a failed check. Each causes a violation with
 /// its own message. The artifact reproduces the violation as long as the store is unchanged.
 #[test]
-fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
+fn a_violation_is_detected_and_can_be_replayed() {
     let home = tempfile::tempdir().expect("a directory");
     let script = r#"echo '{"t":"ack","stream":1,"n":9999,"seqno":1}'; exec sleep 60"#;
     let dir = home.path().join("claims");
@@ -124,12 +124,12 @@ fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
     // cannot minimize it.
     let moved = home.path().join("moved");
     fs::rename(&dir, &moved).expect("moved");
-    let (code, out, _) = ran(&moved, &["list", "--json"]);
+    let (code, out, _) = run_beach_crash(&moved, &["list", "--json"]);
     assert_valid("crash-list", &out);
     assert!(code == 0 && out.contains(r#""kind":"run""#) && out.contains("9999"), "{out}");
-    let (code, out, err) = ran(&moved, &["replay", "artifact.json"]);
+    let (code, out, err) = run_beach_crash(&moved, &["replay", "artifact.json"]);
     assert!(code == 7 && out.contains("9999 operations of writer 1"), "{out}{err}");
-    let (code, _, err) = ran(&moved, &["minimize", "artifact.json"]);
+    let (code, _, err) = run_beach_crash(&moved, &["minimize", "artifact.json"]);
     assert!(code == 2 && err.contains("beach-crash replay"), "{err}");
 
     let late = r#"(sleep 0.4; echo '{"t":"ack","stream":4,"n":1,"seqno":0}') &"#;
@@ -147,7 +147,7 @@ fn a_broken_promise_is_noticed_and_can_be_looked_at_again() {
 /// not false alarms.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_same_worker_without_a_lie_passes() {
+fn a_correct_worker_passes_in_the_same_harness() {
     let home = tempfile::tempdir().expect("a directory");
     let (report, ended) = cycles_with(&home.path().join("sand"), "exec WORKER");
     assert!(ended.is_ok() && report.cycles == 30, "{report:?} {ended:?}");
@@ -157,10 +157,10 @@ fn the_same_worker_without_a_lie_passes() {
 /// explains how to enable them.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn failpoints_are_armed_or_the_build_says_how() {
+fn failpoints_fire_or_the_error_explains_how_to_enable_them() {
     let home = tempfile::tempdir().expect("a directory");
     let words = ["run", "--dir", "sand", "--cycles", "40", "--seed", "3", "--failpoints", "--json"];
-    let (code, out, err) = ran(home.path(), &words);
+    let (code, out, err) = run_beach_crash(home.path(), &words);
     if !cfg!(any(feature = "failpoints", debug_assertions)) {
         assert_eq!((code, out.as_str()), (2, ""));
         assert!(err.contains("cargo build --release --features failpoints"), "{err}");
@@ -174,10 +174,10 @@ fn failpoints_are_armed_or_the_build_says_how() {
 
 /// A directory that contains unrelated files is left untouched.
 #[test]
-fn a_directory_with_other_things_is_refused() {
+fn a_directory_with_unrelated_files_is_refused() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("letter"), "dear").expect("a file");
-    let (code, _, err) = ran(home.path(), &["run", "--dir", ".", "--cycles", "1"]);
+    let (code, _, err) = run_beach_crash(home.path(), &["run", "--dir", ".", "--cycles", "1"]);
     assert!(code == 2 && err.contains("holds other things"), "{code} {err}");
     assert_eq!(fs::read_dir(home.path()).expect("the directory").count(), 1);
 }

@@ -9,7 +9,7 @@ use crate::inspect::schema::assert_valid;
 
 /// Runs `beach-crash` in a directory, and returns its exit status, standard output and standard
 /// error.
-fn ran(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
+fn run_beach_crash(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
@@ -26,7 +26,7 @@ fn summary(out: &str) -> Value {
 /// except for the rate.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_campaigns_end_well_and_count() {
+fn the_campaigns_pass_and_are_deterministic() {
     let home = tempfile::tempdir().expect("a directory");
     for (words, name, count, floor) in [
         (&["power", "--length", "1", "--cycles", "4"][..], "crash-power", "states", 20_000),
@@ -37,13 +37,13 @@ fn the_campaigns_end_well_and_count() {
         (&["damage", "--cycles", "1", "--every-bit"], "crash-damage", "refused", 20_000),
     ] {
         let words = [words, &["--json"]].concat();
-        let (code, out, err) = ran(home.path(), &words);
+        let (code, out, err) = run_beach_crash(home.path(), &words);
         assert_eq!((code, err.as_str()), (0, ""), "{words:?}");
         assert_valid(name, &out);
         let mut first = summary(&out);
         assert!(first[count].as_u64().expect("a count") > floor, "{first}");
         assert_eq!(first["violations"], 0);
-        let mut second = summary(&ran(home.path(), &words).1);
+        let mut second = summary(&run_beach_crash(home.path(), &words).1);
         for summary in [&mut first, &mut second] {
             summary.as_object_mut().expect("an object").remove("states_per_minute");
         }
@@ -53,9 +53,9 @@ fn the_campaigns_end_well_and_count() {
 
 /// A few cycles of `beach-crash crowd` succeed. Its threads behave differently in each run.
 #[test]
-fn a_crowd_ends_well() {
+fn the_crowd_campaign_passes() {
     let home = tempfile::tempdir().expect("a directory");
-    let (code, out, err) = ran(home.path(), &["crowd", "--cycles", "8", "--json"]);
+    let (code, out, err) = run_beach_crash(home.path(), &["crowd", "--cycles", "8", "--json"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert_valid("crash-crowd", &out);
     let summary = summary(&out);
@@ -64,10 +64,10 @@ fn a_crowd_ends_well() {
 
 /// One cycle of `beach-crash mixed` succeeds.
 #[test]
-fn a_mixed_history_ends_well() {
+fn the_mixed_campaign_passes() {
     let home = tempfile::tempdir().expect("a directory");
     let words = ["mixed", "--seed", "2", "--cycles", "1", "--json"];
-    let (code, out, err) = ran(home.path(), &words);
+    let (code, out, err) = run_beach_crash(home.path(), &words);
     assert_eq!((code, err.as_str()), (0, ""), "{out}");
     assert_valid("crash-mixed", &out);
     assert!(summary(&out)["steps"].as_u64() > Some(30), "{out}");
@@ -78,7 +78,7 @@ fn a_mixed_history_ends_well() {
 #[test]
 fn artifacts_are_listed_and_replayed() {
     let home = tempfile::tempdir().expect("a directory");
-    let (code, out, _) = ran(home.path(), &["list"]);
+    let (code, out, _) = run_beach_crash(home.path(), &["list"]);
     assert_eq!((code, out.as_str()), (1, ""));
     let artifact = r#"{"t":"artifact","version":1,"kind":"power","setup":{"seed":1,"strategy":0,
         "memtable_size":1500,"table_size":600,"manifest_size":700,"log_size":4096,
@@ -87,20 +87,20 @@ fn artifacts_are_listed_and_replayed() {
         "expected":"the first 1 batches at least","found":"0 batches"}"#;
     let name = "beach-crash-power-0123abcd.json";
     fs::write(home.path().join(name), artifact).expect("an artifact");
-    let (code, out, _) = ran(home.path(), &["list"]);
+    let (code, out, _) = run_beach_crash(home.path(), &["list"]);
     assert!(code == 0 && out.contains("power lost at operation 14"), "{out}");
     for (words, status, schema) in [
         (&["list", "--json"][..], 0, "crash-list"),
         (&["replay", name, "--json"], 0, "crash-replay"),
     ] {
-        let (code, out, err) = ran(home.path(), words);
+        let (code, out, err) = run_beach_crash(home.path(), words);
         assert_eq!((code, err.as_str()), (status, ""), "{out}");
         assert_valid(schema, &out);
     }
-    assert_eq!(ran(home.path(), &["minimize", name]).0, 1);
+    assert_eq!(run_beach_crash(home.path(), &["minimize", name]).0, 1);
     fs::write(home.path().join("other"), "{}").expect("a file");
     for verb in ["replay", "minimize"] {
-        let (code, out, err) = ran(home.path(), &[verb, "other"]);
+        let (code, out, err) = run_beach_crash(home.path(), &[verb, "other"]);
         assert_eq!((code, out.as_str()), (2, ""), "{err}");
         assert!(err.contains("is not an artifact"), "{err}");
     }
@@ -126,14 +126,17 @@ fn the_page_of_evidence_shows_every_run() {
         // The row must show the count that measures the size of the run.
         for field in ["states", "runs", "damages", "answers", "kills", "mutants", "lines"] {
             if let Some(count) = run["summary"][field].as_u64() {
-                assert!(row.contains(&separated(count)), "{name}: {field} is not {count} in {row}");
+                assert!(
+                    row.contains(&with_separators(count)),
+                    "{name}: {field} is not {count} in {row}"
+                );
             }
         }
     }
 }
 
 /// Formats a number with thousands separators, as in `1,234,567`.
-fn separated(count: u64) -> String {
+fn with_separators(count: u64) -> String {
     let digits = count.to_string();
     let groups: Vec<&str> = digits
         .as_bytes()
@@ -148,7 +151,7 @@ fn separated(count: u64) -> String {
 /// promise covered the manifest edit of an ingest, and the edit was then corrupted. The ingested
 /// SSTable had its final name, yet the repair claimed that nothing was lost.
 #[test]
-fn a_table_that_no_edit_names_is_reported() {
+fn repair_reports_a_table_that_the_manifest_does_not_list() {
     let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":492,"strategy":0,
         "memtable_size":1500,"table_size":600,"manifest_size":700,"log_size":4096,"compressed":true,"steps":[
         {"do":"ingest","changes":[{"put":"k7","size":40},{"del":"k4"},{"put":"k1","size":3},{"put":"k6","size":3}],"meanwhile":[]},
@@ -164,7 +167,7 @@ fn a_table_that_no_edit_names_is_reported() {
 /// The edit and the store id in the WAL's header were then corrupted, and the repair silently left
 /// out the WAL's records.
 #[test]
-fn a_log_that_no_edit_names_counts_without_its_header() {
+fn repair_does_not_ignore_an_unlisted_wal_with_a_corrupt_header() {
     let artifact = r##"{"t":"artifact","version":1,"kind":"repair","setup":{"seed":19317,"strategy":2,
         "memtable_size":700,"table_size":600,"manifest_size":500,"log_size":4096,"compressed":false,"steps":[
         {"do":"write","changes":[{"put":"Āk1","size":1}],"sync":true},{"do":"flush"},
@@ -196,6 +199,6 @@ fn a_block_does_not_vouch_for_itself() {
 #[test]
 fn servers_are_killed_only_in_an_empty_directory() {
     let home = tempfile::tempdir().expect("a directory");
-    let status = || ran(home.path(), &["server", "--dir", "store", "--cycles", "2"]).0;
+    let status = || run_beach_crash(home.path(), &["server", "--dir", "store", "--cycles", "2"]).0;
     assert_eq!([status(), status()], [0, 2]);
 }

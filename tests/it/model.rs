@@ -6,8 +6,8 @@ use beachdb::Keyspace;
 use proptest::prelude::*;
 
 use crate::history::{
-    Dice, Happened, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish, key_bytes, play,
-    watched,
+    Dice, Happened, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish, key_bytes,
+    open_monitored, run_step,
 };
 use crate::support::by_tier;
 use crate::walk::{Walk, walk};
@@ -86,10 +86,10 @@ fn shape() -> impl Strategy<Value = Thresholds> {
 
 /// Runs the history, and compares all readable data with the model after each step. If `walks` has
 /// an entry for a step, that walk runs after the step too.
-fn played(setup: &TestCase, walks: &[Option<Walk>]) {
-    let (mut player, _) = watched(setup);
+fn check_history(setup: &TestCase, walks: &[Option<Walk>]) {
+    let (mut player, _) = open_monitored(setup);
     for (index, step) in setup.steps.iter().enumerate() {
-        play(&mut player, step);
+        run_step(&mut player, step);
         let walk = walks.get(index).and_then(Option::as_ref);
         let checked = player.check(&mut |shown, content| {
             if let Some(walk) = walk {
@@ -118,13 +118,13 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let (steps, walks): (Vec<_>, Vec<_>) = steps.into_iter().unzip();
-        played(&TestCase { seed, shape, steps }, &walks);
+        check_history(&TestCase { seed, shape, steps }, &walks);
     }
 }
 
 /// Regression cases that `a_store_is_a_sorted_map` has found.
 #[test]
-fn what_differed_from_a_map_once_does_not_any_more() {
+fn histories_that_once_failed_match_the_model() {
     let delete = |key: &str| HistoryStep::delete(key, true);
     let write = |changes: &[(&str, Option<u64>)]| {
         let changes = changes.iter().map(|(key, size)| KeyChange::new(*key, *size)).collect();
@@ -153,7 +153,7 @@ fn what_differed_from_a_map_once_does_not_any_more() {
             ],
         ),
     ] {
-        played(
+        check_history(
             &TestCase {
                 seed: 0,
                 shape: Thresholds { memtable_size, table_size: 500, ..TINY },
@@ -213,9 +213,9 @@ fn long_histories_compact_in_every_way() {
         {
             let shape = Thresholds { strategy, table_size, ..TINY };
             let setup = TestCase { seed, shape, steps: long_history(seed * 31 + table_size) };
-            let (mut player, removed) = watched(&setup);
+            let (mut player, removed) = open_monitored(&setup);
             for (index, step) in setup.steps.iter().enumerate() {
-                play(&mut player, step);
+                run_step(&mut player, step);
                 if index % 20 == 0 {
                     player.check(&mut |_, _| ()).expect("what the model says");
                 }

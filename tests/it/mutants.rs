@@ -28,7 +28,7 @@ fn every_mutant_finds_its_code() {
     }
 }
 
-fn ran(words: &[&str]) -> (i32, String, String) {
+fn run_beach_crash(words: &[&str]) -> (i32, String, String) {
     let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
     let output = command.args(words).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
@@ -38,7 +38,7 @@ fn ran(words: &[&str]) -> (i32, String, String) {
 /// The name is checked before anything is built.
 #[test]
 fn an_unknown_mutant_is_refused() {
-    let (code, _, err) = ran(&["mutants", "--only", "no_such_bug"]);
+    let (code, _, err) = run_beach_crash(&["mutants", "--only", "no_such_bug"]);
     assert_eq!(code, 2);
     assert!(err.contains("no_such_bug"), "{err}");
 }
@@ -46,11 +46,11 @@ fn an_unknown_mutant_is_refused() {
 /// Every build can list the mutants.
 #[test]
 fn the_mutants_are_listed() {
-    let (code, out, err) = ran(&["mutants", "--list", "--json"]);
+    let (code, out, err) = run_beach_crash(&["mutants", "--list", "--json"]);
     assert_eq!((code, err.as_str()), (0, ""));
     assert_valid("crash-mutants", &out);
     assert_eq!(out.lines().count(), MUTANTS.len() + 1);
-    let (code, out, _) = ran(&["mutants", "--list", "--only", "no_mix"]);
+    let (code, out, _) = run_beach_crash(&["mutants", "--list", "--only", "no_mix"]);
     assert_eq!(code, 0);
     assert!(out.contains("no_mix") && !out.contains("no_poison"), "{out}");
 }

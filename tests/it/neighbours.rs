@@ -10,14 +10,14 @@ use beachdb::{Db, Durability, Options, WriteBatch};
 
 use crate::history::Dice;
 
-const US: u64 = 4_000_000;
+const DURATION_US: u64 = 4_000_000;
 
 /// Writes half a megabyte per second, which is a hundredth of the compaction throughput of one
 /// thread.
 fn write_slowly(db: &Db) {
     let clock = ThreadRuntime::default();
     let (started, mut dice, mut written) = (clock.monotonic_us(), Dice::new(5, 0), 0);
-    while clock.monotonic_us() - started < US {
+    while clock.monotonic_us() - started < DURATION_US {
         if written * 2 > clock.monotonic_us() - started {
             clock.sleep_us(1_000);
             continue;
@@ -58,5 +58,5 @@ fn busy_neighbours_do_not_starve_compaction() {
     println!("{stalls:?}, {} flushes, {} compactions", stats.flushes, stats.compactions);
     assert!(stats.flushes > 8 && stats.compactions > 0, "nothing was merged");
     let slept = stalls.debt.1 + stalls.memory.1 + stalls.stop.1;
-    assert!(slept < US / 3, "the writer slept {slept} us: {stalls:?}");
+    assert!(slept < DURATION_US / 3, "the writer slept {slept} us: {stalls:?}");
 }

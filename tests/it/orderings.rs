@@ -67,7 +67,7 @@ fn leaf_model(publish: Ordering, show: Ordering) -> bool {
 /// With the engine's orderings, a reader finds every visible entry completely written. With relaxed
 /// stores to the permutation and to the visible sequence number, the model fails.
 #[test]
-fn a_leaf_shows_what_is_visible() {
+fn a_reader_finds_every_visible_entry_of_a_leaf() {
     assert!(leaf_model(Ordering::Release, Ordering::Release));
     assert!(!leaf_model(Ordering::Relaxed, Ordering::Relaxed));
 }
@@ -121,17 +121,17 @@ fn rotation_model(first: bool) -> bool {
         let writer = {
             let store = Arc::clone(&store);
             thread::spawn(move || {
-                let [one, two, view, visible, told] = &*store;
+                let [one, two, view, visible, acknowledged] = &*store;
                 one.store(1, Ordering::Release);
                 visible.store(1, Ordering::Release);
                 view.store(1, Ordering::Release);
                 two.store(1, Ordering::Release);
                 visible.store(2, Ordering::Release);
-                told.store(2, Ordering::Release);
+                acknowledged.store(2, Ordering::Release);
             })
         };
-        let [one, two, view, visible, told] = &*store;
-        let told = told.load(Ordering::Acquire);
+        let [one, two, view, visible, acknowledged] = &*store;
+        let acknowledged = acknowledged.load(Ordering::Acquire);
         let (view, seqno) = match first {
             true => (view.load(Ordering::Acquire), visible.load(Ordering::Acquire)),
             false => {
@@ -141,7 +141,7 @@ fn rotation_model(first: bool) -> bool {
         };
         let second = view == 1 && seqno >= 2 && two.load(Ordering::Acquire) == 1;
         let found = u64::from(seqno >= 1 && one.load(Ordering::Acquire) == 1) + u64::from(second);
-        assert!(found >= told, "a write that had returned is not seen");
+        assert!(found >= acknowledged, "a write that had returned is not seen");
         // The state is consistent: a reader that sees the newer write also sees the older one.
         assert!(!second || found == 2);
         if view == 1 {
@@ -154,7 +154,7 @@ fn rotation_model(first: bool) -> bool {
 /// However a rotation interleaves with a read, the reader sees every acknowledged write and a
 /// consistent state.
 #[test]
-fn a_view_and_a_number_are_one_moment() {
+fn a_superversion_and_a_sequence_number_are_consistent() {
     assert!(rotation_model(true));
 }
 
@@ -192,7 +192,7 @@ fn snapshot_model(inside: bool) -> bool {
 /// A snapshot taken during a compaction never loses its version; it could, if the sequence number
 /// were read before the list is locked.
 #[test]
-fn a_snapshot_is_registered_before_it_has_a_number() {
+fn a_snapshot_reads_its_sequence_number_under_the_list_lock() {
     assert!(snapshot_model(true));
     assert!(!snapshot_model(false));
 }

@@ -60,7 +60,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-fn names(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+fn file_contents(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let entries =
         fs::read_dir(dir).expect("a listing").map(|entry| entry.expect("an entry").path());
     let mut files: Vec<_> =
@@ -73,7 +73,7 @@ fn names(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// changes to the other directory as a daemon does, and then creates, reads and deletes files. All
 /// of this happens in the first store, and the other store stays unchanged.
 #[test]
-fn a_store_stays_where_it_was_opened_when_the_process_moves() {
+fn changing_the_working_directory_does_not_affect_an_open_store() {
     child::run_ok(|top| {
         let (home, other) = (top.join("home"), top.join("other"));
         for dir in [&home, &other] {
@@ -82,7 +82,7 @@ fn a_store_stays_where_it_was_opened_when_the_process_moves() {
             db.flush().expect("flushed");
             db.close().expect("closed");
         }
-        let before = names(&other.join("data"));
+        let before = file_contents(&other.join("data"));
         std::env::set_current_dir(&home).expect("moved");
         let db = Options::new().memtable_size(10_000).open("data").expect("opened");
         let reader = Db::open_read_only("data").expect("opened");
@@ -95,7 +95,7 @@ fn a_store_stays_where_it_was_opened_when_the_process_moves() {
         reader.refresh().expect("the same store");
         assert_eq!(reader.iter().count(), 2001);
         db.close().expect("closed");
-        assert_eq!(names(&other.join("data")), before);
+        assert_eq!(file_contents(&other.join("data")), before);
         assert_eq!((count(&home.join("data")), count(&other.join("copy"))), (2001, 2001));
     });
 }
@@ -136,7 +136,7 @@ fn in_a_forked_child_a_handle_does_nothing() {
         let mut ingest = db.ingest_writer().expect("a writer");
         ingest.put("k", "v").expect("put");
         let mut ingest = Some(ingest);
-        let before = names(&sand);
+        let before = file_contents(&sand);
         let refused = in_child(|| {
             let refused = |result: Result<()>| matches!(result, Err(Error::Poisoned(_)));
             refused(db.get("before").map(drop))
@@ -147,13 +147,13 @@ fn in_a_forked_child_a_handle_does_nothing() {
         });
         assert!(refused, "the child could do something");
         assert!(in_child(|| ingest.take().map(drop).is_some()));
-        assert_eq!(names(&sand), before, "the child took an ingest back");
+        assert_eq!(file_contents(&sand), before, "the child took an ingest back");
         drop(ingest);
-        let before = names(&sand);
+        let before = file_contents(&sand);
         let mut db = Some(db);
         assert!(in_child(|| db.take().is_some_and(|db| db.close().is_err())));
         assert!(in_child(|| db.take().map(drop).is_some()));
-        assert_eq!(names(&sand), before, "the child changed something");
+        assert_eq!(file_contents(&sand), before, "the child changed something");
         assert!(matches!(Db::open(&sand), Err(Error::Locked { .. })), "the lock is gone");
         let db = db.expect("the parent's");
         for n in 0..100 {
@@ -170,7 +170,7 @@ fn in_a_forked_child_a_handle_does_nothing() {
 /// lock, whatever it calls or drops.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_forked_child_waits_for_nobody() {
+fn a_forked_child_never_waits_for_an_inherited_lock() {
     child::run_ok(|top| {
         let db = Arc::new(Db::open(top.join("sand")).expect("opened"));
         db.delete_prefix("gone").expect("deleted");
@@ -260,7 +260,7 @@ fn removing_the_lock_file_admits_no_second_writer() -> Result<()> {
 /// by a backup. The next durable write or flush fails with the reason, and all later writes fail
 /// too. The restored files stay unchanged.
 #[test]
-fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
+fn no_write_is_acknowledged_after_its_file_was_replaced() -> Result<()> {
     let replaced = |path: &Path| {
         let bytes = fs::read(path).expect("read");
         fs::remove_file(path).expect("removed");
@@ -284,13 +284,13 @@ fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
             let sand = dir.path().join("sand");
             let db = Db::open(&sand)?;
             db.put("before", "1")?;
-            let file = names(&sand).into_iter().map(|(path, _)| path);
+            let file = file_contents(&sand).into_iter().map(|(path, _)| path);
             let file = file
                 .into_iter()
                 .find(|path| path.to_string_lossy().contains(harmed))
                 .expect("a file");
             harm(&file);
-            let after = names(&sand);
+            let after = file_contents(&sand);
             let write = if harmed == "wal" { db.put("after", "1").map(drop) } else { db.flush() };
             let error = write.expect_err(what).to_string();
             assert!(error.contains("removed or replaced") || what == "restored", "{what}: {error}");
@@ -299,7 +299,7 @@ fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
             assert_eq!(&*db.get("before")?.expect("reads go on"), b"1");
             drop(db);
             if what == "restored" {
-                assert_eq!(names(&sand), after);
+                assert_eq!(file_contents(&sand), after);
                 assert_eq!(count(&sand), 1);
             }
         }
@@ -311,7 +311,7 @@ fn nothing_is_acknowledged_that_is_no_longer_in_the_store() -> Result<()> {
 /// live WAL was overwritten, the next durable write fails. If only the manifest was, the next flush
 /// fails.
 #[test]
-fn a_store_overwritten_in_place_takes_no_more() -> Result<()> {
+fn a_store_overwritten_in_place_stops_accepting_writes() -> Result<()> {
     for with_flushes in [false, true] {
         let dir = scratch();
         let sand = dir.path().join("sand");
@@ -319,7 +319,7 @@ fn a_store_overwritten_in_place_takes_no_more() -> Result<()> {
         // A compaction might detect the overwrite before the write does.
         db.stop_compactions();
         db.put("before", "1")?;
-        let backup = names(&sand);
+        let backup = file_contents(&sand);
         for n in 0..5 {
             db.put(format!("later{n}"), "1")?;
             if with_flushes {
@@ -346,7 +346,7 @@ fn a_removed_log_is_noticed_without_syncs_too() -> Result<()> {
     let sand = dir.path().join("sand");
     let db = Db::open(&sand)?;
     buffered(&db, "a".to_owned(), b"1")?;
-    for (path, _) in names(&sand) {
+    for (path, _) in file_contents(&sand) {
         if path.extension().is_some_and(|end| end == "wal") {
             fs::remove_file(path).expect("removed");
         }
@@ -500,7 +500,7 @@ fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {
     }
     let sand = at("merged/sand");
     let worked = (|| {
-        let before = names(&at("lower/sand"));
+        let before = file_contents(&at("lower/sand"));
         let reader = Db::open_read_only(&sand)?;
         let db = Db::open(&sand)?;
         assert!(matches!(Db::open(&sand), Err(Error::Locked { .. })));
@@ -512,7 +512,7 @@ fn a_store_on_an_overlay_works_as_elsewhere() -> Result<()> {
         assert_eq!(reader.iter().count(), 502);
         db.close()?;
         assert_eq!(count(&sand), 502);
-        assert_eq!(names(&at("lower/sand")), before);
+        assert_eq!(file_contents(&at("lower/sand")), before);
         Ok(())
     })();
     let unmounted = Command::new("umount").arg("-l").arg(at("merged")).status();

@@ -16,7 +16,7 @@ use beachdb::{Db, Durability, Error, Result, SeqNo, WriteBatch};
 use crate::history::{DIR, tiny};
 use crate::support::by_tier;
 
-fn past(sim: &SimVfs, dir: &str) -> Result<LogHistory> {
+fn log_history(sim: &SimVfs, dir: &str) -> Result<LogHistory> {
     LogHistory::of(sim, &StoreView::take(sim, Path::new(dir))?)
 }
 
@@ -66,7 +66,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
         }
         db.checkpoint("/copy")?;
         for dir in [DIR, "/copy"] {
-            let timeline = past(&sim, dir)?.timeline;
+            let timeline = log_history(&sim, dir)?.timeline;
             for (seqno, before, after) in &writes {
                 let period =
                     timeline.period_of(*seqno).unwrap_or_else(|| panic!("{seed}: {seqno}"));
@@ -74,7 +74,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
                 assert!(fits && period.to_ms - period.from_ms < 1000, "{seed}: {seqno} {period:?}");
             }
         }
-        for log in past(&sim, DIR)?.logs {
+        for log in log_history(&sim, DIR)?.logs {
             let Some(seqnos) = log.seqnos else { continue };
             read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
                 let LogItem::Frame(frame) = item else { return Ok(()) };
@@ -93,7 +93,7 @@ fn the_time_of_each_write_is_known_whatever_happened_since() -> Result<()> {
 /// The limit also holds across processes that write once each. Opening the store without writing
 /// adds no time mark.
 #[test]
-fn a_log_has_one_mark_a_second_at_most_and_none_without_writes() -> Result<()> {
+fn a_wal_has_at_most_one_time_mark_per_second_and_none_without_writes() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let open = || tiny(sim.clone(), &runtime).memtable_size(1 << 20).open(DIR);
     let begun = runtime.now_ms();
@@ -107,7 +107,7 @@ fn a_log_has_one_mark_a_second_at_most_and_none_without_writes() -> Result<()> {
     runtime.run_until_idle();
     db.close()?;
     let mut marks = Vec::new();
-    for log in past(&sim, DIR)?.logs {
+    for log in log_history(&sim, DIR)?.logs {
         read_log::<Error>(&*log.log.file, &log.log.expect, &mut |item| {
             if let LogItem::Frame(frame) = item
                 && let LogRecord::Time(mark) = frame.content
@@ -129,13 +129,13 @@ fn flushes(db: &Db, count: usize) -> Result<()> {
 /// The newest WALs are retained, without a gap. The very newest is retained even if it exceeds the
 /// limit. None is retained if the limit is 0, or after a full compaction.
 #[test]
-fn old_logs_stay_within_their_limit() -> Result<()> {
+fn retained_wals_stay_within_their_limit() -> Result<()> {
     for (limit, kept) in [(0, 0), (1, 1), (3 * 8192 + 1, 3), (1 << 30, 32)] {
         let sim = SimVfs::new();
         let options = tiny(sim.clone(), &InlineRuntime::new(1)).log_size(8192);
         let db = options.old_logs_size(limit).open(DIR)?;
         flushes(&db, 40)?;
-        let held = past(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
+        let held = log_history(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
         let held: Vec<u64> = held.map(|seqnos| seqnos.start().0).collect();
         assert_eq!(held, (41 - kept..=40).collect::<Vec<_>>());
         db.compact("a".."z")?;
@@ -149,7 +149,7 @@ fn old_logs_stay_within_their_limit() -> Result<()> {
 /// The process is killed after a flush's manifest edit, but before the WAL is renamed to
 /// `.wal.old`. The next open renames it.
 #[test]
-fn a_log_that_was_dropped_right_before_a_crash_is_kept_too() -> Result<()> {
+fn a_wal_flushed_right_before_a_crash_is_retained_too() -> Result<()> {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let vfs = FaultVfs::over_sim(sim.clone());
     let db = tiny(vfs.clone(), &runtime).open(DIR)?;
@@ -169,7 +169,7 @@ fn once(op: OpKind, path: &str, error: FaultError) -> Fault {
 /// Whichever operation hits a full disk, the caller gets no error if deleting the retained WALs
 /// frees enough space.
 #[test]
-fn old_logs_go_first_when_the_disk_is_full() -> Result<()> {
+fn retained_wals_are_deleted_first_when_the_disk_is_full() -> Result<()> {
     type Work = fn(&Db) -> Result<()>;
     let cases: [(OpKind, &str, Work); 5] = [
         (OpKind::Allocate, ".wal", |db| db.put("large", vec![0; 100_000]).map(drop)),

@@ -16,11 +16,11 @@ use crate::support::skips::{Need, has};
 const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
 
 /// A directory in which shell commands run.
-struct Yard(TempDir);
+struct ShellDir(TempDir);
 
-impl Yard {
-    fn new() -> Yard {
-        Yard(tempfile::tempdir().expect("a directory"))
+impl ShellDir {
+    fn new() -> ShellDir {
+        ShellDir(tempfile::tempdir().expect("a directory"))
     }
 
     fn shell(&self, text: &str) -> Command {
@@ -59,7 +59,7 @@ impl Yard {
     }
 
     /// Asserts that none of the processes listed in the file `pids` is still running.
-    fn assert_deserted(&self) {
+    fn assert_no_process_left(&self) {
         self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
     }
 }
@@ -73,8 +73,8 @@ const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s
 /// where that page says it does.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_page_can_be_carried_out() {
-    let (page, yard) = (include_str!("../../docs/your-program.md"), Yard::new());
+fn the_examples_for_testing_your_program_work() {
+    let (page, yard) = (include_str!("../../docs/your-program.md"), ShellDir::new());
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
@@ -95,7 +95,7 @@ fn the_page_can_be_carried_out() {
     }
     if has(Need::Redis, "redis-server --version && redis-cli -e --version") {
         yard.run(redis, 0);
-        Yard::new().run(&redis.replace("--appendonly yes", ""), 7);
+        ShellDir::new().run(&redis.replace("--appendonly yes", ""), 7);
     }
 }
 
@@ -104,8 +104,8 @@ fn the_page_can_be_carried_out() {
 #[cfg(feature = "server")]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn writers_beside_a_server_lose_nothing() {
-    let yard = Yard::new();
+fn writers_that_use_a_server_lose_nothing() {
+    let yard = ShellDir::new();
     yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);
     let script = r#"
         batch='{"op":"del_range","keyspace":"users","from":"p"}
@@ -124,21 +124,21 @@ fn writers_beside_a_server_lose_nothing() {
     let summary = objects.last().expect("a summary");
     assert!(summary["kills"] == 10 && summary["operations"].as_u64() >= Some(10), "{summary}");
     assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
-    yard.assert_deserted();
+    yard.assert_no_process_left();
 }
 
 /// The script truncates its file before it rewrites it. Only a kill between these two system calls
 /// reveals the bug.
 #[cfg(target_os = "linux")]
 #[test]
-fn the_call_at_which_something_is_lost_is_named() {
+fn the_system_call_at_which_data_is_lost_is_reported() {
     let script = r#"while n=$((n+1)); say k $n.$BEACH_SEED; do printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
-    let (objects, _) = Yard::new().test(FILE, script, 7);
+    let (objects, _) = ShellDir::new().test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
-    let (objects, err) = Yard::new().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
+    let (objects, err) = ShellDir::new().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
     assert!(err.contains("killed at the system call write (db), after ok number 3"), "{err}");
     assert_eq!((&objects[1]["line"], &objects[2]["file"]), (&5.into(), &"db".into()));
-    Yard::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
+    ShellDir::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
 }
 
 /// The script acknowledges one write too early. Once a run gets past that point, the value is
@@ -147,14 +147,14 @@ fn the_call_at_which_something_is_lost_is_named() {
 #[test]
 fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
     let script = r#"for n in $(seq 20); do say k$n v; [ $n = 13 ] && echo ok; printf 'k%s\tv\n' $n >> db; echo ok; done"#;
-    let (objects, _) = Yard::new().test(FILE, script, 7);
+    let (objects, _) = ShellDir::new().test(FILE, script, 7);
     assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
 }
 
 /// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
 #[test]
 fn without_ptrace_kills_come_at_random_moments() {
-    let yard = Yard::new();
+    let yard = ShellDir::new();
     yard.script(&format!("{HONEST}; sleep 60"));
     let inner = format!("beach-crash run {FILE} --cycles 6 -- sh w.sh > out 2>&1");
     fs::write(yard.0.path().join("inner.sh"), inner).expect("a file");
@@ -187,7 +187,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
         ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
         ("--cycles 2", "echo nonsense > db", 2, "the output of --dump"),
     ] {
-        let yard = Yard::new();
+        let yard = ShellDir::new();
         yard.run(r"printf 'a\t0\n' > db", 0);
         let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
         assert!(
@@ -195,7 +195,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             "{script}: {err}"
         );
     }
-    let yard = Yard::new();
+    let yard = ShellDir::new();
     assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
     assert!(
         yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
@@ -208,18 +208,18 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
 /// tracing, and whether `beach-crash` exits normally or by a signal.
 #[cfg(target_os = "linux")]
 #[test]
-fn no_process_survives_the_lab() {
+fn no_child_process_outlives_beach_crash() {
     let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
     for options in ["", "--no-trace"] {
-        let yard = Yard::new();
+        let yard = ShellDir::new();
         yard.test(
             &format!("{FILE} {options} --cycles 3"),
             &format!("{daemon}; {HONEST}; sleep 60"),
             0,
         );
-        yard.assert_deserted();
+        yard.assert_no_process_left();
         yard.script(&format!("{daemon}; echo $$ >> pids; kill -TERM $PPID; sleep 600"));
         yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
-        yard.assert_deserted();
+        yard.assert_no_process_left();
     }
 }

@@ -40,7 +40,7 @@ fn keys(pairs: impl Iterator<Item = Result<(Vec<u8>, beachdb::Value)>>) -> Resul
 /// once, but an earlier snapshot does not. Later writes to the range are visible. Checked in the
 /// memtable, after a flush and after a compaction.
 #[test]
-fn a_range_is_deleted_for_all_who_come_later() -> Result<()> {
+fn a_range_delete_hides_keys_from_all_later_reads() -> Result<()> {
     let (inline, db) = store(Options::new());
     for key in ["a", "b", "ba", "bb", "c", "d"] {
         db.put(key, key)?;
@@ -98,7 +98,7 @@ fn a_range_may_end_after_every_key() -> Result<()> {
 /// The store has an immutable memtable, and a later range delete that covers its keys. These keys
 /// are deleted in the checkpoint too.
 #[test]
-fn a_checkpoint_takes_range_deletes_along() -> Result<()> {
+fn a_checkpoint_includes_range_deletes() -> Result<()> {
     let inline = InlineRuntime::new(1);
     let options = Options::new().memtable_size(1000).vfs(Arc::new(SimVfs::new()));
     let options = options.runtime(Arc::new(inline));
@@ -117,7 +117,7 @@ fn a_checkpoint_takes_range_deletes_along() -> Result<()> {
 /// too.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_scan_passes_a_million_deleted_keys_at_once() -> Result<()> {
+fn a_scan_skips_a_million_deleted_keys_at_once() -> Result<()> {
     let (inline, db) = store(Options::new().memtable_size(8 << 20).table_size(1 << 20));
     fill(&db, 0..1_000_002)?;
     db.compact::<&str, _>(..)?;

@@ -101,7 +101,7 @@ fn can_run(page: &str) -> bool {
 }
 
 /// The text with its variable parts masked.
-fn steady(text: &str) -> String {
+fn mask_varying(text: &str) -> String {
     let mut text = VARYING.iter().fold(text.to_owned(), |text, shape| masked(&text, shape));
     if text.contains("µs") {
         text = text.lines().map(|line| without_time(line).to_owned() + "\n").collect();
@@ -143,7 +143,7 @@ fn compare(name: &str, page: &str) -> (Vec<String>, String) {
     let mut wrong = Vec::new();
     let mut anew = String::new();
     for (Exchange { command, page, shown }, printed) in exchanges.iter().zip(&printed) {
-        let same = steady(shown) == steady(printed);
+        let same = mask_varying(shown) == mask_varying(printed);
         if !same {
             wrong.push(format!("{name}: $ {command}{printed}--- but the page shows\n{shown}"));
         }
@@ -177,7 +177,7 @@ fn every_page_shows_what_its_commands_print() {
 
 /// A wrong letter and a missing line are found; times, ids and durations may differ.
 #[test]
-fn a_page_that_shows_something_else_is_found() {
+fn a_page_with_wrong_output_is_detected() {
     let page = "```console\n$ x=1; printf 'a\\nb\\n'\na\nB\n$ echo $x\n1\n```\n$ prose\n\
                 ```console\n$ echo 2026-01-02T03:04:05.678Z\n1999-12-31T23:59:59.999Z\n\
                 $ printf '  µs\\n 17.5\\n'\n µs\n2.5\n$ echo 2 >&2\n```\nend\n";

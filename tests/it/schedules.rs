@@ -12,14 +12,14 @@
 use std::sync::atomic::Ordering;
 
 use crate::history::{
-    Happened, HistoryRunner, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish, play,
-    watched,
+    Happened, HistoryRunner, HistoryStep, KeyChange, TINY, TestCase, Thresholds, finish,
+    open_monitored, run_step,
 };
 use crate::support::by_tier;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Do {
+enum Action {
     /// Put the key, or delete it.
     Put,
     Delete,
@@ -37,20 +37,20 @@ enum Do {
     DropSnapshot,
 }
 
-const ALL: [Do; 10] = [
-    Do::Put,
-    Do::Delete,
-    Do::Around,
-    Do::First,
-    Do::Last,
-    Do::From,
-    Do::Before,
-    Do::Settle,
-    Do::Snapshot,
-    Do::DropSnapshot,
+const ALL: [Action; 10] = [
+    Action::Put,
+    Action::Delete,
+    Action::Around,
+    Action::First,
+    Action::Last,
+    Action::From,
+    Action::Before,
+    Action::Settle,
+    Action::Snapshot,
+    Action::DropSnapshot,
 ];
 
-impl Do {
+impl Action {
     fn step(self) -> HistoryStep {
         let key = || Some("k".to_owned());
         // Every value records which batch wrote it.
@@ -59,44 +59,47 @@ impl Do {
             HistoryStep::Write { changes, sync: false }
         };
         match self {
-            Do::Put => write(&[("k", Some(10))]),
-            Do::Delete => write(&[("k", None)]),
-            Do::Around => write(&[("a", Some(10)), ("z", Some(10))]),
-            Do::First => HistoryStep::BackgroundStep { worker: 0 },
-            Do::Last => HistoryStep::BackgroundStep { worker: 1 },
-            Do::From => HistoryStep::Compact { from: key(), to: None },
-            Do::Before => HistoryStep::Compact { from: None, to: key() },
-            Do::Settle => HistoryStep::WaitForCompactions,
-            Do::Snapshot => HistoryStep::Snapshot,
-            Do::DropSnapshot => HistoryStep::Release,
+            Action::Put => write(&[("k", Some(10))]),
+            Action::Delete => write(&[("k", None)]),
+            Action::Around => write(&[("a", Some(10)), ("z", Some(10))]),
+            Action::First => HistoryStep::BackgroundStep { worker: 0 },
+            Action::Last => HistoryStep::BackgroundStep { worker: 1 },
+            Action::From => HistoryStep::Compact { from: key(), to: None },
+            Action::Before => HistoryStep::Compact { from: None, to: key() },
+            Action::Settle => HistoryStep::WaitForCompactions,
+            Action::Snapshot => HistoryStep::Snapshot,
+            Action::DropSnapshot => HistoryStep::Release,
         }
     }
 
     fn is_write(self) -> bool {
-        matches!(self, Do::Put | Do::Delete | Do::Around)
+        matches!(self, Action::Put | Action::Delete | Action::Around)
     }
 
     fn is_work(self) -> bool {
-        matches!(self, Do::First | Do::Last | Do::From | Do::Before | Do::Settle)
+        matches!(
+            self,
+            Action::First | Action::Last | Action::From | Action::Before | Action::Settle
+        )
     }
 }
 
 /// The next steps that are worth trying.
-fn next_steps(player: &HistoryRunner, path: &[Do], writes_max: usize) -> Vec<Do> {
+fn next_steps(player: &HistoryRunner, path: &[Action], writes_max: usize) -> Vec<Action> {
     let writes = path.iter().filter(|step| step.is_write()).count();
     let last = path.last().copied();
     let woken = player.runtime.woken_count();
     let held = player.held_count();
-    let is_worthwhile = |step: &Do| match step {
+    let is_worthwhile = |step: &Action| match step {
         // Nothing can go wrong with the key before it exists.
-        Do::Put => writes < writes_max,
-        Do::Delete | Do::Around => writes > 0 && writes < writes_max,
-        Do::First => woken > 0,
-        Do::Last => woken > 1,
-        Do::From | Do::Before | Do::Settle => writes > 1,
+        Action::Put => writes < writes_max,
+        Action::Delete | Action::Around => writes > 0 && writes < writes_max,
+        Action::First => woken > 0,
+        Action::Last => woken > 1,
+        Action::From | Action::Before | Action::Settle => writes > 1,
         // Two snapshots in a row are the same.
-        Do::Snapshot => writes > 0 && held < 2 && last != Some(Do::Snapshot),
-        Do::DropSnapshot => held > 0 && last != Some(Do::Snapshot),
+        Action::Snapshot => writes > 0 && held < 2 && last != Some(Action::Snapshot),
+        Action::DropSnapshot => held > 0 && last != Some(Action::Snapshot),
     };
     ALL.into_iter().filter(is_worthwhile).collect()
 }
@@ -119,7 +122,7 @@ struct Search {
 
 /// The totals of a search.
 #[derive(Debug, Default)]
-struct Found {
+struct SearchTotals {
     histories: u64,
     steps: u64,
     removals: u64,
@@ -127,10 +130,10 @@ struct Found {
 }
 
 impl Search {
-    fn run(&self) -> Found {
-        let mut found = Found::default();
+    fn run(&self) -> SearchTotals {
+        let mut found = SearchTotals::default();
         // The untried steps at each position, with the current one last.
-        let mut open: Vec<Vec<Do>> = vec![vec![Do::Put]];
+        let mut open: Vec<Vec<Action>> = vec![vec![Action::Put]];
         while let Some(choices) = open.last_mut() {
             if !choices.is_empty() {
                 self.play(&mut open, &mut found);
@@ -143,12 +146,12 @@ impl Search {
     }
 
     /// Runs the next untried history, and removes its last step from `open`.
-    fn play(&self, open: &mut Vec<Vec<Do>>, found: &mut Found) {
+    fn play(&self, open: &mut Vec<Vec<Action>>, found: &mut SearchTotals) {
         // Only the last step is new.
         let known = open.len() - 1;
         let setup = TestCase { seed: 1, shape: self.shape, steps: Vec::new() };
-        let (mut player, removals) = watched(&setup);
-        let mut path: Vec<Do> = Vec::new();
+        let (mut player, removals) = open_monitored(&setup);
+        let mut path: Vec<Action> = Vec::new();
         found.histories += 1;
         for place in 0..self.length {
             if place == open.len() {
@@ -178,19 +181,19 @@ impl Search {
         found.removals += removals.load(Ordering::Relaxed);
     }
 
-    fn check(&self, player: &HistoryRunner, path: &[Do]) {
+    fn check(&self, player: &HistoryRunner, path: &[Action]) {
         let checked = player.check(&mut |_, _| ());
         checked.unwrap_or_else(|broken| panic!("{path:?} with {:?}: {broken:?}", self.shape));
     }
 
     /// Compacts everything, with the snapshots and then without them. The content must not change,
     /// and only live SSTables may remain on disk.
-    fn finish(&self, mut player: HistoryRunner, path: &[Do], found: &mut Found) {
+    fn finish(&self, mut player: HistoryRunner, path: &[Action], found: &mut SearchTotals) {
         for step in [HistoryStep::COMPACT_ALL, HistoryStep::Release, HistoryStep::Release] {
-            play(&mut player, &step);
+            run_step(&mut player, &step);
             self.check(&player, path);
         }
-        play(&mut player, &HistoryStep::COMPACT_ALL);
+        run_step(&mut player, &HistoryStep::COMPACT_ALL);
         self.check(&player, path);
         found.happened += finish(player);
     }
@@ -202,7 +205,7 @@ fn length(short: usize) -> usize {
     short + longer.unwrap_or(0usize)
 }
 
-fn search(strategy: u8, table_size: u64, short: usize) -> Found {
+fn search(strategy: u8, table_size: u64, short: usize) -> SearchTotals {
     let shape = Thresholds { strategy, memtable_size: 1, table_size, ..TINY };
     let found = Search { shape, length: length(by_tier(4, short)), writes_max: 5 }.run();
     println!("{found:?} of {shape:?}");
@@ -241,7 +244,7 @@ fn every_short_history_is_right_when_tiered() {
 /// FIFO compaction drops old SSTables with their content. Deleted or shadowed versions never
 /// reappear.
 #[test]
-fn every_short_history_forgets_and_never_brings_back() {
+fn no_short_history_resurrects_data_under_fifo() {
     let found = search(3, 1, 6);
     assert!(found.removals > by_tier(0, 500), "{found:?}");
 }

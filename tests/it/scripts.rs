@@ -58,7 +58,7 @@ const VARIANTS: [Variant; 9] = [
 ];
 
 /// The state of a running script.
-struct Talk {
+struct ScriptRunner {
     variant: Variant,
     vfs: SimVfs,
     runtime: InlineRuntime,
@@ -67,11 +67,11 @@ struct Talk {
     answers: String,
 }
 
-impl Talk {
-    fn new(variant: Variant) -> Talk {
+impl ScriptRunner {
+    fn new(variant: Variant) -> ScriptRunner {
         let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
         let (snapshots, answers) = (BTreeMap::new(), String::new());
-        let mut talk = Talk { variant, vfs, runtime, db: None, snapshots, answers };
+        let mut talk = ScriptRunner { variant, vfs, runtime, db: None, snapshots, answers };
         talk.open();
         talk
     }
@@ -95,7 +95,7 @@ impl Talk {
     }
 
     /// Runs one command. Snapshots belong to a handle, so a variant reopens the store only while there are none.
-    fn say(&mut self, line: &str) {
+    fn run_command(&mut self, line: &str) {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let (rest, snapshot) = rest.split_once('@').unwrap_or((rest, ""));
         let rest = rest.trim();
@@ -223,9 +223,11 @@ fn unescape(word: &str) -> Vec<u8> {
 }
 
 fn answers(commands: &str, variant: Variant) -> String {
-    let mut talk = Talk::new(variant);
+    let mut talk = ScriptRunner::new(variant);
     let lines = commands.lines().map(str::trim);
-    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).for_each(|line| talk.say(line));
+    lines
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .for_each(|line| talk.run_command(line));
     talk.answers
 }
 
@@ -240,7 +242,7 @@ fn scripts() -> Vec<PathBuf> {
 
 /// Each script gets the expected replies, whatever happens between its commands.
 #[test]
-fn conversations_go_as_written() {
+fn golden_scripts_get_the_expected_replies() {
     let scripts = scripts();
     assert!(scripts.len() >= 8, "{} scripts", scripts.len());
     for path in scripts {

@@ -104,10 +104,10 @@ pub(crate) fn free_port() -> u16 {
 
 /// Polls until the closure returns `Some`, and panics after a minute, which is long enough for a
 /// slow machine.
-pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(began.elapsed() < Duration::from_secs(60), "{what}");
@@ -116,20 +116,20 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Another program's process, which is killed when the test ends.
-struct Companion(Child);
+struct ExternalProcess(Child);
 
-impl Companion {
+impl ExternalProcess {
     /// Starts the program and waits until it listens on `port`. Returns `None` if the program is
     /// not installed.
-    fn start(need: Need, command: &mut Command, port: u16) -> Option<Companion> {
+    fn start(need: Need, command: &mut Command, port: u16) -> Option<ExternalProcess> {
         let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let process = started.inspect_err(|_| skip(need)).ok().map(Companion)?;
+        let process = started.inspect_err(|_| skip(need)).ok().map(ExternalProcess)?;
         until("it listens", || TcpStream::connect(("127.0.0.1", port)).ok());
         Some(process)
     }
 }
 
-impl Drop for Companion {
+impl Drop for ExternalProcess {
     fn drop(&mut self) {
         // It may have exited already.
         let _ = self.0.kill();
@@ -142,7 +142,7 @@ const NOBODY: u32 = 65534;
 
 /// Recursively changes a directory's owner to `nobody`. This needs root; without it, returns false
 /// so that the test is skipped.
-fn give_away(path: &Path) -> bool {
+fn chown_to_nobody(path: &Path) -> bool {
     let mut command = Command::new("chown");
     command.args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(path);
     probe(Need::Root, &mut command)
@@ -175,27 +175,27 @@ impl Connection {
 
     /// Sends a command and returns its reply, or an empty string if the server has closed the
     /// connection.
-    pub(crate) fn try_ask(&mut self, words: &[&str]) -> String {
+    pub(crate) fn try_call(&mut self, words: &[&str]) -> String {
         match self.stream.get_mut().write_all(&request(words)) {
-            Ok(()) => String::from_utf8_lossy(&self.answer()).into_owned(),
+            Ok(()) => String::from_utf8_lossy(&self.read_reply()).into_owned(),
             Err(_) => String::new(),
         }
     }
 
     /// Reads the next raw reply. It is empty if the connection is closed.
-    pub(crate) fn answer(&mut self) -> Vec<u8> {
-        read_answer(&mut self.stream)
+    pub(crate) fn read_reply(&mut self) -> Vec<u8> {
+        read_reply(&mut self.stream)
     }
 
     /// Sends a command and returns its reply as text.
-    pub(crate) fn ask(&mut self, words: &[&str]) -> String {
+    pub(crate) fn call(&mut self, words: &[&str]) -> String {
         self.send(&request(words));
-        String::from_utf8_lossy(&self.answer()).into_owned()
+        String::from_utf8_lossy(&self.read_reply()).into_owned()
     }
 }
 
 /// Reads one complete RESP reply. It is empty at the end of the stream.
-fn read_answer(stream: &mut impl BufRead) -> Vec<u8> {
+fn read_reply(stream: &mut impl BufRead) -> Vec<u8> {
     let (mut answer, mut left) = (Vec::new(), 1);
     while left > 0 {
         left -= 1;

@@ -88,7 +88,7 @@ fn modules_use_only_what_the_table_allows() {
 }
 
 #[test]
-fn the_table_of_who_may_use_whom_is_the_documented_one() {
+fn the_module_dependency_table_matches_the_documentation() {
     assert_none(&layers::undocumented_rows(&Tree::repository()));
 }
 
@@ -108,30 +108,30 @@ fn every_source_file_is_part_of_the_crate() {
 }
 
 #[test]
-fn no_file_names_the_place_where_it_was_written() {
+fn no_file_contains_a_private_path() {
     assert_none(&papers::private_words(&Tree::repository()));
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn no_link_is_dead() {
     assert_none(&papers::dead_links(&Tree::repository()));
 }
 
 #[test]
-fn every_page_is_within_reach() {
+fn every_page_is_reachable() {
     assert_none(&papers::unreachable_pages(&Tree::repository()));
 }
 
 #[test]
-fn every_promise_has_its_row_and_every_row_its_tests() {
-    assert_none(&papers::unproven_promises(&Tree::repository()));
+fn every_documented_guarantee_has_a_test() {
+    assert_none(&papers::untested_guarantees(&Tree::repository()));
 }
 
 #[test]
-fn the_commands_checked_are_those_of_the_front_page() {
+fn ci_runs_the_commands_of_the_readme() {
     let tree = Tree::repository();
     // A published package has no `.ci` directory.
     let Some(run) = tree.files.get(".ci/run") else { return skip(Need::Checkout) };
     assert!(run.contains("\nfrom_readme cargo test\n"), "`.ci/run` must run the quick tier");
-    assert_none(&papers::commands_missing_from_the_front_page(&tree));
+    assert_none(&papers::commands_missing_from_the_readme(&tree));
 }

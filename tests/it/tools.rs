@@ -55,19 +55,19 @@ const MINUTE: Duration = Duration::from_secs(60);
 const BEACH: &str = env!("CARGO_BIN_EXE_beach");
 
 /// A test's temporary directory. The store is its subdirectory `db`.
-pub(crate) struct Place(TempDir);
+pub(crate) struct TestDir(TempDir);
 
 /// The exit status and output of a finished process.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct RunResult {
     code: i32,
     out: Vec<u8>,
     err: String,
 }
 
-impl Place {
-    fn new() -> Place {
-        Place(tempfile::tempdir().expect("a temporary directory"))
+impl TestDir {
+    fn new() -> TestDir {
+        TestDir(tempfile::tempdir().expect("a temporary directory"))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -93,25 +93,25 @@ impl Place {
     }
 
     /// Runs `beach --db db` with these arguments and empty standard input.
-    fn run<W: AsRef<OsStr>>(&self, words: impl IntoIterator<Item = W>) -> Ran {
-        Ran::of(self.beach().args(words))
+    fn run<W: AsRef<OsStr>>(&self, words: impl IntoIterator<Item = W>) -> RunResult {
+        RunResult::of(self.beach().args(words))
     }
 
     /// Runs `beach --db db` with these arguments and this standard input.
-    fn feed(&self, words: &[&str], input: impl AsRef<[u8]>) -> Ran {
-        Ran::of(self.beach().args(words).write_stdin(input.as_ref()))
+    fn feed(&self, words: &[&str], input: impl AsRef<[u8]>) -> RunResult {
+        RunResult::of(self.beach().args(words).write_stdin(input.as_ref()))
     }
 
     /// Starts a process that runs while the test continues; all its streams are pipes.
-    fn start(&self, words: &[&str]) -> Running {
+    fn start(&self, words: &[&str]) -> RunningProcess {
         let mut command = std::process::Command::new(BEACH);
         command.arg("--db").arg(self.db()).args(words).env_remove("BEACH_DB");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Running(Some(command.spawn().expect("the program")))
+        RunningProcess(Some(command.spawn().expect("the program")))
     }
 
     /// Starts a process that holds the store's lock until its input ends.
-    fn hold_lock(&self) -> Running {
+    fn hold_lock(&self) -> RunningProcess {
         let mut running = self.start(&["load", "--sorted", "--format", "tsv", "-"]);
         running.write("held\t1\n");
         let is_open =
@@ -124,27 +124,27 @@ impl Place {
     }
 
     /// Creates a store with these pairs, written as one batch.
-    fn with(pairs: &[(&str, &str)]) -> Place {
-        let place = Place::new();
+    fn with(pairs: &[(&str, &str)]) -> TestDir {
+        let place = TestDir::new();
         let lines = pairs.iter().map(|(key, value)| operation(key, value)).collect::<String>();
         place.feed(&["apply", "--batch", "0"], lines).expect(0);
         place
     }
 
     /// Returns the path, content and modification time of every file in the store.
-    fn picture(&self) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
-        picture(&self.db())
+    fn file_states(&self) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
+        file_states(&self.db())
     }
 }
 
-fn picture(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
+fn file_states(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
     let entries = std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("entry"));
-    let look = |entry: std::fs::DirEntry| {
+    let state_of = |entry: std::fs::DirEntry| {
         let meta = entry.metadata().expect("metadata");
         let bytes = std::fs::read(entry.path()).unwrap_or_default();
         (entry.path(), (bytes, meta.mtime(), meta.mtime_nsec()))
     };
-    entries.map(look).collect()
+    entries.map(state_of).collect()
 }
 
 /// The command `beach`, without `--db`.
@@ -160,31 +160,31 @@ fn operation(key: &str, value: &str) -> String {
     format!("{}\n", serde_json::json!({"op": "put", "key": key, "value": value}))
 }
 
-impl Ran {
-    fn of(command: &mut Command) -> Ran {
+impl RunResult {
+    fn of(command: &mut Command) -> RunResult {
         let output = command.output().expect("the program runs");
-        Ran::from(output)
+        RunResult::from(output)
     }
 
     /// Converts a process's output. If a signal ended the process, the status is 128 + the signal,
     /// as in a shell.
-    fn from(output: std::process::Output) -> Ran {
+    fn from(output: std::process::Output) -> RunResult {
         let signal = output.status.signal().map(|signal| 128 + signal);
         let code = output.status.code().or(signal).unwrap_or(-1);
         let err = String::from_utf8(output.stderr).expect("messages are text");
-        Ran { code, out: output.stdout, err }
+        RunResult { code, out: output.stdout, err }
     }
 
     /// Requires this exit status.
     #[track_caller]
-    fn expect(self, code: i32) -> Ran {
+    fn expect(self, code: i32) -> RunResult {
         assert_eq!(self.code, code, "{}", self.err);
         self
     }
 
     /// Requires exactly this standard output.
     #[track_caller]
-    fn prints(self, out: impl AsRef<[u8]>) -> Ran {
+    fn prints(self, out: impl AsRef<[u8]>) -> RunResult {
         let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         assert!(self.out == out.as_ref(), "{:?}, {}", shown(&self.out), self.err);
         self
@@ -192,14 +192,14 @@ impl Ran {
 
     /// Requires this text in standard error.
     #[track_caller]
-    fn says(self, text: &str) -> Ran {
+    fn stderr_has(self, text: &str) -> RunResult {
         assert!(self.err.contains(text), "{:?} is not in {:?}", text, self.err);
         self
     }
 
     /// Requires empty standard error.
     #[track_caller]
-    fn quietly(self) -> Ran {
+    fn quietly(self) -> RunResult {
         assert_eq!(self.err, "");
         self
     }
@@ -224,9 +224,9 @@ impl Ran {
 }
 
 /// A running process, killed if the test ends first.
-struct Running(Option<Child>);
+struct RunningProcess(Option<Child>);
 
-impl Running {
+impl RunningProcess {
     fn child(&mut self) -> &mut Child {
         self.0.as_mut().expect("it was not waited for yet")
     }
@@ -261,13 +261,13 @@ impl Running {
     }
 
     /// Closes the process's standard input, and waits until it exits.
-    fn wait(mut self) -> Ran {
+    fn wait(mut self) -> RunResult {
         let child = self.0.take().expect("it was not waited for yet");
-        Ran::from(child.wait_with_output().expect("its end"))
+        RunResult::from(child.wait_with_output().expect("its end"))
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningProcess {
     fn drop(&mut self) {
         if let Some(mut child) = self.0.take() {
             let _ = child.kill();

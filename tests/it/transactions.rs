@@ -91,7 +91,7 @@ fn a_transaction_that_fails_changes_nothing() -> Result<()> {
 
 /// A direct write to the store from inside a transaction would deadlock, so it is rejected.
 #[test]
-fn a_write_past_the_transaction_is_refused() -> Result<()> {
+fn a_write_that_bypasses_the_transaction_is_refused() -> Result<()> {
     let home = tempfile::tempdir().expect("a directory");
     let db = Arc::new(Db::open(home.path())?);
     for call in [
@@ -183,7 +183,7 @@ proptest! {
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it measures")]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_transaction_takes_time_for_each_range_once() -> Result<()> {
+fn range_deletes_in_a_transaction_do_not_take_quadratic_time() -> Result<()> {
     let (_, db) = simulated();
     let began = Instant::now();
     db.transact(|tx| -> Result<()> {
@@ -306,7 +306,7 @@ fn nothing_comes_between_the_reads_and_writes_of_a_transaction() -> Result<()> {
 /// All data that a transaction has read is durable when it returns, even if the transaction writes
 /// nothing.
 #[test]
-fn an_answer_is_as_durable_as_what_it_says() -> Result<()> {
+fn data_read_by_a_transaction_is_durable_when_it_returns() -> Result<()> {
     let (sim, db) = simulated();
     db.write(beachdb::WriteBatch::new().put("lock", "ada").clone(), Durability::Buffered)?;
     assert!(!db.put_if_absent("lock", "bob")?);
@@ -318,7 +318,7 @@ fn an_answer_is_as_durable_as_what_it_says() -> Result<()> {
 
 /// Tries `put_if_absent`, `compare_and_set` and `increment` with each possible result.
 #[test]
-fn the_short_forms_answer_what_was_there() -> Result<()> {
+fn the_convenience_methods_return_the_right_results() -> Result<()> {
     let (_, db) = simulated();
     assert!(db.put_if_absent("a", "1")? && !db.put_if_absent("a", "2")?);
     assert!(!db.compare_and_set("a", Some(b"2"), Some(b"3"))?);
@@ -338,7 +338,7 @@ fn the_short_forms_answer_what_was_there() -> Result<()> {
 /// A transaction reads no file while it holds the commit queue, neither for a get nor for a range.
 /// Data that is not in memory is loaded outside the queue, and the transaction then runs again.
 #[test]
-fn no_disk_is_read_in_a_turn() -> Result<()> {
+fn a_transaction_reads_no_file_while_it_holds_the_commit_queue() -> Result<()> {
     let (sim, db) = simulated();
     for n in 0..200 {
         db.put(format!("k{n:03}"), [b'v'; 100])?;
@@ -369,7 +369,7 @@ fn no_disk_is_read_in_a_turn() -> Result<()> {
 /// once all earlier writes are durable. A read of data that is not in memory fails with
 /// `NotInMemory` instead of blocking. Closing the store completes all callbacks.
 #[test]
-fn a_loop_submits_and_is_told() -> Result<()> {
+fn submitted_transactions_call_back_in_order_once_durable() -> Result<()> {
     let sim = SimVfs::new();
     let options = tiny(sim.clone(), &InlineRuntime::new(1)).memtable_size(1 << 20);
     let db = Arc::new(options.runtime(Arc::new(ThreadRuntime::default())).open(Path::new(DIR))?);

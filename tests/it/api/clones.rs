@@ -56,13 +56,13 @@ fn a_store_is_closed_while_its_clones_write() -> Result<()> {
         0 => db.put(key, [0; 500]).map(drop),
         1 => db.write(WriteBatch::new().put(key, [0; 500]).clone(), Durability::Buffered).map(drop),
         2 => {
-            let (tell, told) = mpsc::channel();
+            let (sender, receiver) = mpsc::channel();
             let work = move |tx: &mut beachdb::Transaction| {
                 tx.put(&key, "v");
                 Ok(())
             };
-            db.submit(Durability::Sync, work, move |end| drop(tell.send(end)))?;
-            told.recv().expect("an answer")
+            db.submit(Durability::Sync, work, move |end| drop(sender.send(end)))?;
+            receiver.recv().expect("an answer")
         }
         _ => db.flush().and_then(|()| {
             let mut writer = db.ingest_writer()?;
@@ -99,17 +99,17 @@ fn a_store_is_closed_while_its_clones_write() -> Result<()> {
 #[test]
 fn a_submitted_transaction_may_hold_a_clone() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
-    let (db, (tell, told)) = (Db::open(dir.path())?, mpsc::channel());
+    let (db, (sender, receiver)) = (Db::open(dir.path())?, mpsc::channel());
     let (reading, closing) = (db.clone(), db.clone());
     let work = move |tx: &mut beachdb::Transaction| {
         tx.put("tide", "low");
         reading.get("other").map(drop)
     };
     db.submit(Durability::Sync, work, move |end| {
-        drop(tell.send(end.and_then(|()| closing.close())))
+        drop(sender.send(end.and_then(|()| closing.close())))
     })?;
     drop(db);
-    told.recv().expect("an answer")?;
+    receiver.recv().expect("an answer")?;
     assert!(Db::open_read_only(dir.path())?.get("tide")?.is_some());
     Ok(())
 }

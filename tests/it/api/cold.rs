@@ -22,30 +22,30 @@ use crate::support::skips::{Need, require};
 /// - `!`: a blocking read.
 /// - `-`: a chunk of a removed file was freed.
 #[derive(Debug)]
-pub(super) struct Noting<T>(pub(super) T, pub(super) Arc<Mutex<String>>);
+pub(super) struct Recording<T>(pub(super) T, pub(super) Arc<Mutex<String>>);
 
 #[rustfmt::skip]
-impl Vfs for Noting<OsVfs> {
-    fn hold_dir(&self, _: &Path) -> Result<Arc<dyn Vfs>> { Ok(Arc::new(Noting(OsVfs, self.1.clone()))) }
-    fn open(&self, path: &Path, how: Access) -> Result<Arc<dyn File>> { Ok(Arc::new(Noting(self.0.open(path, how)?, self.1.clone()))) }
+impl Vfs for Recording<OsVfs> {
+    fn hold_dir(&self, _: &Path) -> Result<Arc<dyn Vfs>> { Ok(Arc::new(Recording(OsVfs, self.1.clone()))) }
+    fn open(&self, path: &Path, how: Access) -> Result<Arc<dyn File>> { Ok(Arc::new(Recording(self.0.open(path, how)?, self.1.clone()))) }
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> { self.0.create(path) }
     fn exists(&self, path: &Path) -> Result<bool> { self.0.exists(path) }
     fn list(&self, dir: &Path) -> Result<Vec<String>> { self.0.list(dir) }
     fn rename(&self, from: &Path, to: &Path) -> Result<()> { self.0.rename(from, to) }
     fn link(&self, from: &Path, to: &Path) -> Result<()> { self.0.link(from, to) }
     fn remove(&self, path: &Path) -> Result<()> { self.0.remove(path) }
-    fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> { Ok(self.0.remove_open(path)?.map(|file| Arc::new(Noting(file, self.1.clone())) as _)) }
+    fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> { Ok(self.0.remove_open(path)?.map(|file| Arc::new(Recording(file, self.1.clone())) as _)) }
     fn create_dir_all(&self, path: &Path) -> Result<bool> { self.0.create_dir_all(path) }
     fn sync_dir(&self, path: &Path) -> Result<()> { self.0.sync_dir(path) }
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> { self.0.lock(path, content) }
 }
 
 #[rustfmt::skip]
-impl File for Noting<Arc<dyn File>> {
+impl File for Recording<Arc<dyn File>> {
     fn read_at_once(&self, buffer: &mut [u8], at: u64) -> usize {
-        let is_there = self.1.lock().contains('!');
-        self.1.lock().push(if is_there { '+' } else { '?' });
-        if is_there { self.0.read_at(buffer, at).expect("a read") } else { 0 }
+        let is_cached = self.1.lock().contains('!');
+        self.1.lock().push(if is_cached { '+' } else { '?' });
+        if is_cached { self.0.read_at(buffer, at).expect("a read") } else { 0 }
     }
     fn read_at(&self, buffer: &mut [u8], at: u64) -> Result<usize> { self.1.lock().push('!'); self.0.read_at(buffer, at) }
     fn path(&self) -> &Path { self.0.path() }
@@ -77,23 +77,23 @@ fn three_runs(options: Options, dir: &Path) -> Result<Db> {
 }
 
 #[test]
-fn the_disk_is_asked_for_everything_before_anything_is_waited_for() -> Result<()> {
-    let ((_dir, sand), notes) = (sand(), Arc::<Mutex<String>>::default());
+fn all_blocks_are_prefetched_before_the_first_blocking_read() -> Result<()> {
+    let ((_dir, sand), calls) = (sand(), Arc::<Mutex<String>>::default());
     // With real threads, a background worker could read a file in the middle of the reads that are compared.
     let options = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
-    let db = three_runs(options.vfs(Arc::new(Noting(OsVfs, notes.clone()))), &sand)?;
-    let noted = || std::mem::take(&mut *notes.lock());
-    noted();
+    let db = three_runs(options.vfs(Arc::new(Recording(OsVfs, calls.clone()))), &sand)?;
+    let take_calls = || std::mem::take(&mut *calls.lock());
+    take_calls();
     // These 105 pairs are more than one block of each run, but less than two.
     assert_eq!(db.range(key(1000)..).take(105).filter(Result::is_ok).count(), 105);
-    assert_eq!(noted(), "???!+!+!+");
+    assert_eq!(take_calls(), "???!+!+!+");
 
     let numbers = || (2000..9000).step_by(500);
     let values = db.multi_get(numbers().chain([1, 9000]).map(key))?;
-    assert_eq!(noted(), "?".repeat(14) + &"!".repeat(14));
+    assert_eq!(take_calls(), "?".repeat(14) + &"!".repeat(14));
     let values = values.iter().map(|it| it.as_ref().map(|it| it.escape_ascii().to_string()));
-    let wanted = numbers().chain([1]).map(|number| Some(format!("{number:100}")));
-    assert!(values.eq(wanted.chain([None])));
+    let expected = numbers().chain([1]).map(|number| Some(format!("{number:100}")));
+    assert!(values.eq(expected.chain([None])));
 
     // Read more keys than are prefetched at a time, with none of their blocks cached.
     db.close()?;
@@ -130,7 +130,7 @@ fn can_read_without_waiting(path: &Path) -> bool {
 /// background.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "it waits for a real disk")]
-fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() -> Result<()> {
+fn a_nonblocking_read_uses_the_page_cache_and_prefetches_on_a_miss() -> Result<()> {
     let (_dir, sand) = sand();
     let db = three_runs(Options::new(), &sand)?;
     let names = OsVfs.list(&sand)?.into_iter().filter(|name| name.ends_with(".sst"));
@@ -156,10 +156,10 @@ fn a_read_that_must_not_wait_gets_what_the_system_has_and_asks_for_the_rest() ->
 /// Uses small, large and huge values, each of which compresses to about half its size.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn large_values_are_compressed_by_their_flush_and_stay_as_they_are() -> Result<()> {
+fn large_values_are_compressed_by_a_flush_and_copied_by_a_compaction() -> Result<()> {
     for (size, count) in [(100, 400), (4096, 40), (5 << 20, 4)] {
-        let ((_dir, sand), mut dice) = (sand(), SplitMix64::new(1));
-        let half: Vec<u8> = (0..size / 2).map(|_| dice.next_u64() as u8).collect();
+        let ((_dir, sand), mut rng) = (sand(), SplitMix64::new(1));
+        let half: Vec<u8> = (0..size / 2).map(|_| rng.next_u64() as u8).collect();
         let value = half.chunks(50).flat_map(|piece| piece.repeat(2)).collect::<Vec<_>>();
         let db = Db::open(&sand)?;
         for run in 0..2 {

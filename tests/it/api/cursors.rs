@@ -27,16 +27,16 @@ fn runner(cases: u32) -> TestRunner {
 
 /// Writes rounds of random puts and deletes. Four of every five rounds are flushed, so the versions
 /// of a key are in several SSTables and in the memtable.
-fn fill(db: &Db, dice: &mut Dice, pairs: &mut Content, rounds: std::ops::Range<u64>) -> Result<()> {
+fn fill(db: &Db, rng: &mut Dice, pairs: &mut Content, rounds: std::ops::Range<u64>) -> Result<()> {
     for round in rounds {
         let mut batch = WriteBatch::new();
         for _ in 0..150 {
-            let key = key(dice.below(200));
-            if dice.below(3) == 0 {
+            let key = key(rng.below(200));
+            if rng.below(3) == 0 {
                 batch.delete(&key);
                 pairs.remove(&key);
             } else {
-                let value = format!("{round}").repeat(dice.below(30) as usize).into_bytes();
+                let value = format!("{round}").repeat(rng.below(30) as usize).into_bytes();
                 batch.put(&key, &value);
                 pairs.insert(key, value);
             }
@@ -56,10 +56,10 @@ fn cursors_and_iterators_walk_like_those_of_a_map() -> Result<()> {
     for strategy in [Strategy::Hybrid, Strategy::Fifo { size_max: 1 << 40 }] {
         let (_dir, sand) = sand();
         let db = Options::new().strategy(strategy).cache_size(20_000).open(&sand)?;
-        let (mut dice, mut pairs) = (Dice::new(1, 0), Content::new());
-        fill(&db, &mut dice, &mut pairs, 0..9)?;
+        let (mut rng, mut pairs) = (Dice::new(1, 0), Content::new());
+        fill(&db, &mut rng, &mut pairs, 0..9)?;
         let (snapshot, old) = (db.snapshot(), pairs.clone());
-        fill(&db, &mut dice, &mut pairs, 9..15)?;
+        fill(&db, &mut rng, &mut pairs, 9..15)?;
         for (shown, content) in [(snapshot, old), (db.snapshot(), pairs)] {
             let walked = runner(by_tier(8, 200)).run(&walk(any_key), |walk| {
                 walk.over(&shown, &content);
@@ -74,14 +74,14 @@ fn cursors_and_iterators_walk_like_those_of_a_map() -> Result<()> {
 /// A few keys have hundreds of versions in the memtable and in SSTables, with snapshots in between.
 /// A scan in either direction returns exactly the version that its snapshot sees.
 #[test]
-fn many_versions_of_a_key_count_once() -> Result<()> {
+fn a_key_with_many_versions_is_returned_once() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
-    let (mut dice, mut pairs, mut shown) = (Dice::new(5, 0), Content::new(), Vec::new());
+    let (mut rng, mut pairs, mut shown) = (Dice::new(5, 0), Content::new(), Vec::new());
     for step in 0..4000u64 {
-        let key = key(dice.below(12) * 3);
+        let key = key(rng.below(12) * 3);
         let mut batch = WriteBatch::new();
-        if dice.below(5) == 0 {
+        if rng.below(5) == 0 {
             batch.delete(&key);
             pairs.remove(&key);
         } else {
@@ -139,13 +139,13 @@ fn a_scan_does_not_walk_over_every_version() -> Result<()> {
 /// A cursor sees the store as of its creation, whatever is written, flushed and compacted
 /// afterwards.
 #[test]
-fn a_cursor_stays_in_its_moment() -> Result<()> {
+fn a_cursor_sees_the_store_as_of_its_creation() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
-    let (mut dice, mut pairs) = (Dice::new(3, 0), Content::new());
-    fill(&db, &mut dice, &mut pairs, 0..4)?;
+    let (mut rng, mut pairs) = (Dice::new(3, 0), Content::new());
+    fill(&db, &mut rng, &mut pairs, 0..4)?;
     let (cursor, old) = (RefCell::new(db.cursor()), pairs.clone());
-    fill(&db, &mut dice, &mut pairs, 4..30)?;
+    fill(&db, &mut rng, &mut pairs, 4..30)?;
     let walked = runner(50).run(&walk(any_key), |walk| {
         walk.with_cursor(&mut cursor.borrow_mut(), &old.iter().collect::<Vec<_>>());
         Ok(())

@@ -119,7 +119,7 @@ fn a_missing_current_is_damage_beside_a_table_or_a_used_log() -> Result<()> {
 /// Makes each file system call fail in turn while a store is created. The next open must create a
 /// working store and leave no stray files.
 #[test]
-fn a_half_made_store_can_be_made_again() -> Result<()> {
+fn an_interrupted_creation_can_be_retried() -> Result<()> {
     let mut left_behind = 0;
     for &op in OpKind::ALL {
         for after in 0.. {
@@ -173,7 +173,7 @@ fn a_directory_that_cannot_be_written_can_be_read() -> Result<()> {
 /// valid names but are not in the manifest, are never read and are removed. An older manifest is
 /// the only exception.
 #[test]
-fn unknown_files_stay_and_orphans_go() -> Result<()> {
+fn unknown_files_are_kept_and_orphans_are_removed() -> Result<()> {
     let (_dir, sand) = sand();
     drop(Db::open(&sand)?);
     let foreign =
@@ -277,7 +277,7 @@ fn many_short_handles_leave_little_to_replay_and_few_tables() -> Result<()> {
 /// opens.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn many_short_handles_leave_few_tables_while_large_merges_are_due() -> Result<()> {
+fn many_short_handles_leave_few_tables_while_large_compactions_are_due() -> Result<()> {
     let (_dir, sand) = sand();
     // FIFO merges nothing, so compactions are due when the store is reopened with the default
     // strategy.
@@ -291,11 +291,11 @@ fn many_short_handles_leave_few_tables_while_large_merges_are_due() -> Result<()
     db.put_with("old", "", Attributes::expiring(db.now_ms() + (1 << 40)))?;
     db.flush()?;
     db.close()?;
-    let large = numbers(&Db::open_read_only(&sand)?);
+    let large = table_numbers(&Db::open_read_only(&sand)?);
     assert!(large.len() >= 6, "{large:?}");
     write_with_many_handles(&sand)?;
     let db = Db::open_read_only(&sand)?;
-    let left = numbers(&db);
+    let left = table_numbers(&db);
     assert!(left.intersection(&large).count() + 2 > large.len(), "these take too long to merge");
     assert!(left.len() < large.len() + 5, "{:?}", db.tables());
     assert_eq!(texts(db.iter()).len(), 401 + 90);
@@ -312,7 +312,7 @@ fn write_with_many_handles(sand: &Path) -> Result<()> {
     Ok(())
 }
 
-fn numbers(db: &Db) -> BTreeSet<FileNumber> {
+fn table_numbers(db: &Db) -> BTreeSet<FileNumber> {
     db.tables().into_iter().map(|(_, table)| table.number).collect()
 }
 
@@ -320,7 +320,7 @@ fn numbers(db: &Db) -> BTreeSet<FileNumber> {
 /// one used. Growing it later would fsync data that is only buffered.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
+fn a_wal_after_a_full_memtable_is_fully_preallocated() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Options::default().memtable_size(4 << 20).open(&sand)?;
     let mut sizes = std::collections::BTreeMap::new();
@@ -329,8 +329,9 @@ fn a_log_after_a_full_one_has_its_room_at_once() -> Result<()> {
         batch.put(format!("key{n}"), vec![b'v'; 20_000]);
         db.write(batch, Durability::Buffered)?;
         // A flushed WAL may be removed after it was listed, and then reads as empty.
-        let is_there = |(name, log): &(String, Vec<u8>)| name.ends_with(".wal") && !log.is_empty();
-        for (name, log) in files(&sand).into_iter().filter(is_there) {
+        let is_live_wal =
+            |(name, log): &(String, Vec<u8>)| name.ends_with(".wal") && !log.is_empty();
+        for (name, log) in files(&sand).into_iter().filter(is_live_wal) {
             sizes.entry(name).or_insert_with(Vec::new).push(log.len());
         }
     }
@@ -381,7 +382,7 @@ fn a_log_grows_and_is_never_used_again() -> Result<()> {
 /// A closed store can be reopened once its last snapshot and iterator are dropped. Until then, the
 /// error lists them.
 #[test]
-fn what_keeps_a_closed_store_locked_is_named() -> Result<()> {
+fn the_lock_error_names_open_snapshots_and_iterators() -> Result<()> {
     let (_dir, sand) = sand();
     let refusal = || Db::open(&sand).expect_err("it is locked").to_string();
     let db = Db::open(&sand)?;

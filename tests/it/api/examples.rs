@@ -70,7 +70,7 @@ fn the_examples_run() {
 /// The program in the README is identical to `examples/quickstart.rs`, which `the_examples_run`
 /// runs.
 #[test]
-fn the_program_on_the_front_page_is_the_quickstart() {
+fn the_program_in_the_readme_is_the_quickstart() {
     let page = include_str!("../../../README.md");
     let program = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
     let (_, quickstart) =

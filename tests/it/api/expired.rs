@@ -11,7 +11,7 @@ use beachdb::{Attributes, Db, Durability, Options, Result, Strategy, WriteBatch}
 use crate::support::by_tier;
 
 /// Opens a store that never compacts.
-fn unmerged(runtime: &InlineRuntime) -> Result<Db> {
+fn open_without_compactions(runtime: &InlineRuntime) -> Result<Db> {
     let options =
         Options::new().vfs(Arc::new(SimVfs::new())).strategy(Strategy::Fifo { size_max: u64::MAX });
     options.runtime(Arc::new(runtime.clone())).open("sand")
@@ -29,9 +29,9 @@ fn fill(db: &Db, keys: impl IntoIterator<Item = u32>, lifetime_ms: Option<u64>) 
 /// A scan skips blocks whose entries have all expired, however many there are. That also holds if
 /// an older SSTable has keys around them, and if the keys were rewritten in several SSTables.
 #[test]
-fn a_scan_passes_over_what_has_expired() -> Result<()> {
+fn a_scan_skips_expired_blocks() -> Result<()> {
     let runtime = InlineRuntime::new(1);
-    let db = unmerged(&runtime)?;
+    let db = open_without_compactions(&runtime)?;
     fill(&db, [0, 70_000, 200_000], None).and_then(|()| db.flush())?;
     for step in [2, 3, 5] {
         fill(&db, (50_001..100_000).step_by(step), Some(1_000)).and_then(|()| db.flush())?;
@@ -47,11 +47,12 @@ fn a_scan_passes_over_what_has_expired() -> Result<()> {
 /// Writes overlapping key ranges with different TTLs to SSTables and the memtable, and compares a
 /// scan with a map.
 #[test]
-fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
+fn skipped_expired_entries_hide_exactly_their_older_versions() -> Result<()> {
     for seed in 0..by_tier(4, 30) {
         let runtime = InlineRuntime::new(seed);
         let draw = |below: u32| (runtime.random_u64() % u64::from(below)) as u32;
-        let (db, mut model, mut snapshots) = (unmerged(&runtime)?, BTreeMap::new(), Vec::new());
+        let (db, mut model, mut snapshots) =
+            (open_without_compactions(&runtime)?, BTreeMap::new(), Vec::new());
         for _ in 0..10 {
             let (first, step) = (draw(1000), [1, 1, 2, 300][draw(4) as usize]);
             let keys = (first..first + draw(1000)).step_by(step);
@@ -66,8 +67,8 @@ fn what_is_passed_over_hides_what_is_older_and_nothing_else() -> Result<()> {
         }
         runtime.sleep_us(2_000_000);
         let found = db.iter().map(|pair| Ok(pair?.0)).collect::<Result<Vec<_>>>()?;
-        let wanted = model.iter().filter(|(_, is_there)| **is_there);
-        assert!(found.into_iter().eq(wanted.map(|(key, _)| key.to_be_bytes())), "seed {seed}");
+        let expected = model.iter().filter(|(_, is_live)| **is_live);
+        assert!(found.into_iter().eq(expected.map(|(key, _)| key.to_be_bytes())), "seed {seed}");
     }
     Ok(())
 }

@@ -9,9 +9,9 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Event, Listener, Options, Result, WriteBatch};
 
 #[derive(Debug, Default)]
-struct Notes(Mutex<Vec<Event>>);
+struct EventRecorder(Mutex<Vec<Event>>);
 
-impl Listener for Notes {
+impl Listener for EventRecorder {
     fn event(&self, event: &Event) {
         self.0.lock().push(event.clone());
     }
@@ -28,10 +28,10 @@ fn write(db: &Db, from: u32, value: &[u8]) -> Result<()> {
 /// Each open, rotation, flush and compaction emits its events, and their numbers match the store's
 /// statistics.
 #[test]
-fn a_listener_is_told_what_happens() -> Result<()> {
-    let notes = Arc::new(Notes::default());
+fn a_listener_receives_an_event_for_every_job() -> Result<()> {
+    let recorder = Arc::new(EventRecorder::default());
     let options = Options::new()
-        .listener(Arc::clone(&notes) as Arc<dyn Listener>)
+        .listener(Arc::clone(&recorder) as Arc<dyn Listener>)
         .vfs(Arc::new(SimVfs::new()))
         .runtime(Arc::new(InlineRuntime::new(1)));
     let db = options.clone().open("/sand")?;
@@ -43,7 +43,7 @@ fn a_listener_is_told_what_happens() -> Result<()> {
     let stats = db.stats();
     drop(db);
     drop(options.open("/sand")?);
-    let events = notes.0.lock();
+    let events = recorder.0.lock();
     let count = |wanted: fn(&Event) -> bool| events.iter().filter(|event| wanted(event)).count();
     assert!(matches!(events.first(), Some(Event::Opened { clean: true, .. })));
     assert_eq!(count(|event| matches!(event, Event::Opened { .. })), 2);
@@ -66,7 +66,7 @@ fn a_listener_is_told_what_happens() -> Result<()> {
 /// Builds a single sorted run with known keys and checks the amplifications. `approximate_size`
 /// gives about half the bytes for half the keys, and zero for an empty range.
 #[test]
-fn figures_are_those_of_the_tree() -> Result<()> {
+fn statistics_match_the_tree() -> Result<()> {
     let options =
         Options::new().vfs(Arc::new(SimVfs::new())).runtime(Arc::new(InlineRuntime::new(1)));
     let db = options.open("/sand")?;

@@ -8,7 +8,7 @@ use beachdb::Strategy;
 use super::*;
 use crate::support::child;
 
-fn nothing_merged() -> Options {
+fn without_compactions() -> Options {
     Options::new().strategy(Strategy::Fifo { size_max: 1 << 40 })
 }
 
@@ -43,11 +43,11 @@ fn open_files(dir: &std::path::Path) -> usize {
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[test]
 #[cfg(target_os = "linux")]
-fn the_space_of_a_removed_log_comes_back() -> Result<()> {
+fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
     let (_dir, sand) = sand();
     let notes = std::sync::Arc::<parking_lot::Mutex<String>>::default();
-    let vfs = std::sync::Arc::new(cold::Noting(beachdb::vfs::os::OsVfs, notes.clone()));
-    let db = nothing_merged().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
+    let vfs = std::sync::Arc::new(cold::Recording(beachdb::vfs::os::OsVfs, notes.clone()));
+    let db = without_compactions().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");
         let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
@@ -75,7 +75,7 @@ fn the_space_of_a_removed_log_comes_back() -> Result<()> {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn files_beyond_the_limit_are_closed_and_opened_again() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().open_files_max(16).open(&sand)?;
+    let db = without_compactions().open_files_max(16).open(&sand)?;
     fill(&db, 200, 5, 100)?;
     assert_eq!(db.stats().levels[0].tables, 200);
     let mut most = 0;
@@ -110,7 +110,7 @@ fn a_reader_has_more_tables_than_it_may_open_files() -> Result<()> {
         return read_with_few_files(&sand);
     }
     let (_dir, sand) = sand();
-    let db = nothing_merged().open(&sand)?;
+    let db = without_compactions().open(&sand)?;
     for n in 0..400 {
         db.put(key(n), "v")?;
         db.flush()?;
@@ -168,9 +168,9 @@ fn read_with_few_files(sand: &std::path::Path) -> Result<()> {
 /// A scan over many non-overlapping SSTables needs only one of them open at a time.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_scan_over_tables_side_by_side_needs_few_files() -> Result<()> {
+fn a_scan_over_disjoint_tables_needs_few_files() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().open_files_max(16).open(&sand)?;
+    let db = without_compactions().open_files_max(16).open(&sand)?;
     for table in 0..100 {
         let mut batch = WriteBatch::new();
         for n in 0..5 {
@@ -197,7 +197,7 @@ fn a_scan_over_tables_side_by_side_needs_few_files() -> Result<()> {
 #[test]
 fn memory_stays_within_its_budget() -> Result<()> {
     let (_dir, sand) = sand();
-    let options = nothing_merged().memory_size(4 << 20).memtable_size(256 << 10);
+    let options = without_compactions().memory_size(4 << 20).memtable_size(256 << 10);
     let db = options.open(&sand)?;
     for round in 0..40u64 {
         let mut batch = WriteBatch::new();
@@ -231,7 +231,7 @@ fn memory_stays_within_its_budget() -> Result<()> {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn tables_are_closed_for_their_memory_too() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().memory_size(96 << 10).memtable_size(16 << 10).open(&sand)?;
+    let db = without_compactions().memory_size(96 << 10).memtable_size(16 << 10).open(&sand)?;
     fill(&db, 60, 300, 20)?;
     for n in 0..18_000 {
         assert_eq!(db.get(key(n))?.expect("the key is there")[0], (n % 60) as u8);
@@ -247,7 +247,7 @@ fn tables_are_closed_for_their_memory_too() -> Result<()> {
 /// However small the budget, the store works; a cache of size zero holds nothing.
 #[test]
 fn a_store_without_memory_works() -> Result<()> {
-    for options in [nothing_merged().memory_size(0), nothing_merged().cache_size(0)] {
+    for options in [without_compactions().memory_size(0), without_compactions().cache_size(0)] {
         let (_dir, sand) = sand();
         let db = options.open(&sand)?;
         fill(&db, 3, 100, 100)?;
@@ -263,7 +263,7 @@ fn a_store_without_memory_works() -> Result<()> {
 #[test]
 fn reads_are_counted() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().open(&sand)?;
+    let db = without_compactions().open(&sand)?;
     fill(&db, 1, 1000, 100)?;
     (0..1000).try_for_each(|n| db.get(key(n)).map(drop))?;
     let first = db.stats().reads;
@@ -279,15 +279,18 @@ fn reads_are_counted() -> Result<()> {
         assert_eq!(db.get([&key(n)[..], b"x"].concat())?, None);
     }
     let third = db.stats().reads;
-    assert_eq!(third.filter_checked, 3000 - beyond(&db)?);
-    assert_eq!(third.filter_negative + third.filter_false_positive, 1000 - beyond(&db)?);
+    assert_eq!(third.filter_checked, 3000 - absent_keys_past_the_end(&db)?);
+    assert_eq!(
+        third.filter_negative + third.filter_false_positive,
+        1000 - absent_keys_past_the_end(&db)?
+    );
     assert!(third.filter_negative > 950, "{third:?}");
     Ok(())
 }
 
 /// Returns how many of the absent keys sort after the last key. Their lookups never reach the
 /// SSTable.
-fn beyond(db: &Db) -> Result<u64> {
+fn absent_keys_past_the_end(db: &Db) -> Result<u64> {
     let last = db.iter().next_back().transpose()?.expect("there are pairs").0;
     Ok(u64::from(last < [&key(999)[..], b"x"].concat()))
 }
@@ -296,15 +299,15 @@ fn beyond(db: &Db) -> Result<u64> {
 /// each and one data block. With enough memory, it soon reads only the data block.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_get_reads_pieces_while_memory_is_short() -> Result<()> {
+fn a_get_reads_partial_filters_and_indexes_while_memory_is_short() -> Result<()> {
     let (_dir, sand) = sand();
-    let db = nothing_merged().open(&sand)?;
+    let db = without_compactions().open(&sand)?;
     fill(&db, 1, 200_000, 20)?;
     let (_, meta) = db.tables().pop().expect("a table");
     assert!(meta.filter.size > 200_000 && meta.index.size > 20_000, "{meta:?}");
     db.close()?;
     for (memory, most) in [(128 << 10, 20_000), (64 << 20, 6_000)] {
-        let options = nothing_merged().memory_size(memory).memtable_size(16 << 10);
+        let options = without_compactions().memory_size(memory).memtable_size(16 << 10);
         let db = options.open(&sand)?;
         let mut bytes = 0;
         for n in 0..400 {

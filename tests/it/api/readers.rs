@@ -15,17 +15,17 @@ use crate::support::by_tier;
 use crate::support::child;
 
 /// Returns the size and the modification time of a directory and of each file in it.
-fn face(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
-    let look = |entry: std::io::Result<fs::DirEntry>| {
+fn dir_state(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {
+    let describe = |entry: std::io::Result<fs::DirEntry>| {
         let entry = entry.expect("an entry");
         let meta = entry.metadata().expect("metadata");
         let changed = meta.modified().expect("a time");
         (entry.file_name().into_string().expect("a name"), (meta.len(), changed))
     };
-    let mut face: BTreeMap<_, _> = fs::read_dir(dir).expect("a directory").map(look).collect();
+    let mut state: BTreeMap<_, _> = fs::read_dir(dir).expect("a directory").map(describe).collect();
     let changed = fs::metadata(dir).expect("metadata").modified().expect("a time");
-    face.insert(".".to_owned(), (0, changed));
-    face
+    state.insert(".".to_owned(), (0, changed));
+    state
 }
 
 /// A reader sees the store as it was when the reader opened it, whatever the writer does
@@ -44,7 +44,7 @@ fn a_reader_is_a_snapshot_and_disturbs_nothing() -> Result<()> {
     batch.put("c", "3");
     db.write(batch, Durability::Buffered)?;
 
-    let before = face(&sand);
+    let before = dir_state(&sand);
     let reader = Db::open_read_only(&sand)?;
     assert_eq!(texts(reader.iter()), ["a=1", "b=2", "c=3"]);
     assert!(!reader.recovery().clean, "the writer is still at it");
@@ -60,7 +60,7 @@ fn a_reader_is_a_snapshot_and_disturbs_nothing() -> Result<()> {
     let second = Db::open_read_only(&sand)?;
     assert_eq!(second.get("b")?.as_deref(), Some(&b"2"[..]));
     second.close()?;
-    assert_eq!(face(&sand), before);
+    assert_eq!(dir_state(&sand), before);
 
     db.put("a", "later")?;
     db.delete("b")?;
@@ -70,18 +70,18 @@ fn a_reader_is_a_snapshot_and_disturbs_nothing() -> Result<()> {
     assert_eq!(texts(reader.iter().rev()), ["c=3", "b=2", "a=1"]);
     assert_eq!(reader.get("a")?.as_deref(), Some(&b"1"[..]));
     drop(reader);
-    let before = face(&sand);
+    let before = dir_state(&sand);
     let reader = Db::open_read_only(&sand)?;
     assert!(reader.recovery().clean);
     assert_eq!(texts(reader.iter()), ["a=later", "c=3", "d=4"]);
-    assert_eq!(face(&sand), before);
+    assert_eq!(dir_state(&sand), before);
     Ok(())
 }
 
 /// A reader can still read a deleted SSTable, because it opened the file in advance. For a writer,
 /// and for any later open or refresh, the missing SSTable is corruption.
 #[test]
-fn a_table_that_went_away_stays_readable_for_a_reader() -> Result<()> {
+fn a_deleted_table_stays_readable_for_a_reader() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     db.put("a", "1")?;
@@ -105,7 +105,7 @@ fn a_table_that_went_away_stays_readable_for_a_reader() -> Result<()> {
 /// A reader sees new writes only after a refresh. Its existing snapshots and iterators stay
 /// unchanged even then.
 #[test]
-fn a_reader_moves_on_when_it_is_told_to() -> Result<()> {
+fn a_reader_sees_new_writes_only_after_a_refresh() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     db.put("a", "1")?;
@@ -134,7 +134,7 @@ fn a_reader_moves_on_when_it_is_told_to() -> Result<()> {
 /// no new writes and with one new pair.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_refresh_costs_what_is_new() -> Result<()> {
+fn a_refresh_reads_only_new_records() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
     let put = |from: u32, to: u32| {
@@ -230,7 +230,7 @@ fn a_refresh_notices_that_a_log_was_overwritten() -> Result<()> {
         db.close()
     };
     Db::open(&sand)?.close()?;
-    let names = face(&sand).into_keys().filter(|name| name != "." && name != "LOCK");
+    let names = dir_state(&sand).into_keys().filter(|name| name != "." && name != "LOCK");
     let copy: Vec<_> = names.map(|name| sand.join(name)).collect();
     let copy: Vec<_> =
         copy.into_iter().map(|path| (fs::read(&path).expect("a file"), path)).collect();
@@ -259,7 +259,7 @@ fn restore(files: &BTreeMap<String, Vec<u8>>, sand: &Path, mut after_each: impl 
 /// sees the new files, even if it was also refreshed in the middle of the restore. A checkpoint of
 /// the reader always has the reader's content.
 #[test]
-fn a_reader_tells_the_files_of_a_restored_store_apart() -> Result<()> {
+fn a_reader_detects_reused_file_numbers_after_a_restore() -> Result<()> {
     let (dir, sand) = sand();
     let put_table = |key: &str, value: &str| -> Result<_> {
         let db = Db::open(&sand)?;
@@ -269,7 +269,7 @@ fn a_reader_tells_the_files_of_a_restored_store_apart() -> Result<()> {
         db.close().map(|()| newest)
     };
     let files = || -> BTreeMap<String, Vec<u8>> {
-        let names = face(&sand).into_keys().filter(|name| name != ".");
+        let names = dir_state(&sand).into_keys().filter(|name| name != ".");
         names.map(|name| (name.clone(), fs::read(sand.join(name)).expect("a file"))).collect()
     };
     put_table("a", "1")?;
@@ -309,14 +309,14 @@ fn a_reader_tells_the_files_of_a_restored_store_apart() -> Result<()> {
 fn a_second_writer_is_refused_with_the_pid_of_the_first() -> Result<()> {
     let (_dir, sand) = sand();
     let db = Db::open(&sand)?;
-    let before = face(&sand);
+    let before = dir_state(&sand);
     for path in [sand.clone(), sand.join("../sand/.")] {
         match Db::open(&path) {
             Err(Error::Locked { pid, .. }) => assert_eq!(pid, Some(std::process::id())),
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!(face(&sand), before, "it wrote without the lock");
+    assert_eq!(dir_state(&sand), before, "it wrote without the lock");
     db.put("a", "1")?;
     db.close()?;
     fs::write(sand.join("LOCK"), "4000000000\n").expect("written");

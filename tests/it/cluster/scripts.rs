@@ -8,31 +8,31 @@ use crate::server::request;
 /// heartbeats, and can be killed through any server.
 #[test]
 fn scripts_are_replicated_by_their_effects() {
-    let mut servers = Servers::begin(3);
+    let mut servers = TestCluster::new(3);
     let script =
         "redis.call('append', 'drawn', math.random(1e9)) return redis.call('get', 'drawn')";
     let (name, drawn) = until("one leader has run it", || {
-        let name = servers.ask(2, &["SCRIPT", "LOAD", script]).lines().nth(1)?.to_owned();
-        let drawn = [3, 1].map(|number| servers.ask(number, &["EVALSHA", &name, "0"]));
+        let name = servers.call(2, &["SCRIPT", "LOAD", script]).lines().nth(1)?.to_owned();
+        let drawn = [3, 1].map(|number| servers.call(number, &["EVALSHA", &name, "0"]));
         drawn.iter().all(|it| it.starts_with('$')).then(|| (name, drawn[1].clone()))
     });
     let leader = servers.leader();
     let other = leader % 3 + 1;
-    servers.connect(leader).ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
+    servers.connect(leader).call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
     let mut client = servers.connect(other);
     client.send(&request(&["EVAL", "redis.call('del', 'drawn') while true do end", "0"]));
     until("it runs", || {
-        servers.ask(leader, &["INFO", "clients"]).contains("running_scripts:1").then_some(())
+        servers.call(leader, &["INFO", "clients"]).contains("running_scripts:1").then_some(())
     });
-    assert_eq!(servers.ask(other, &["GET", "drawn"]), drawn);
-    assert_eq!(servers.ask(other, &["SCRIPT", "KILL"]), "+OK\r\n");
-    assert!(client.answer().starts_with(b"-"));
+    assert_eq!(servers.call(other, &["GET", "drawn"]), drawn);
+    assert_eq!(servers.call(other, &["SCRIPT", "KILL"]), "+OK\r\n");
+    assert!(client.read_reply().starts_with(b"-"));
     servers.kill(leader);
-    assert_eq!(servers.ask(other, &["GET", "drawn"]), drawn);
-    assert!(servers.ask(other, &["EVALSHA", &name, "0"]).starts_with("-NOSCRIPT"));
+    assert_eq!(servers.call(other, &["GET", "drawn"]), drawn);
+    assert!(servers.call(other, &["EVALSHA", &name, "0"]).starts_with("-NOSCRIPT"));
     // A script whose writes do not fit in one Raft proposal is undone completely.
     let much =
         "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";
-    assert!(servers.ask(other, &["EVAL", much, "0"]).contains("writes too much"));
-    assert_eq!(servers.ask(other, &["DBSIZE"]), ":1\r\n");
+    assert!(servers.call(other, &["EVAL", much, "0"]).contains("writes too much"));
+    assert_eq!(servers.call(other, &["DBSIZE"]), ":1\r\n");
 }

@@ -29,7 +29,7 @@ fn closed_store(tree: Thresholds) -> (SimVfs, Content, BTreeSet<u64>) {
 }
 
 /// Asserts that every read returns the right data or a corruption error.
-fn read_what_is_left(db: &Db, content: &Content, what: &str) {
+fn assert_correct_or_corrupt(db: &Db, content: &Content, what: &str) {
     let errors = errors_of(db, content, &[]).unwrap_or_else(|broken| panic!("{what}: {broken:?}"));
     assert!(errors.iter().all(|error| matches!(error, Error::Corruption(_))), "{what}: {errors:?}");
 }
@@ -39,7 +39,7 @@ fn read_what_is_left(db: &Db, content: &Content, what: &str) {
 /// stays live, no output is left behind, and other data is still readable. Wrong data is never
 /// returned. In particular, no corrupt block is copied under a valid checksum.
 #[test]
-fn damage_stops_a_compaction_and_is_never_copied() {
+fn corruption_stops_a_compaction_and_is_never_copied() {
     let tree = Thresholds { memtable_size: 1 << 20, table_size: 9000, ..TINY };
     let (sim, content, tables) = closed_store(tree);
     let (mut refused, mut harmless, mut copied) = (0, 0, 0);
@@ -64,15 +64,15 @@ fn damage_stops_a_compaction_and_is_never_copied() {
                     refused += 1;
                     assert!(live_tables(&db).contains(number), "{what}: it went");
                     assert_eq!(table_files(&disk), live_tables(&db), "{what}: files and tree");
-                    read_what_is_left(&db, &content, &what);
-                    stays_stopped(&db, &what);
+                    assert_correct_or_corrupt(&db, &content, &what);
+                    assert_compactions_stay_stopped(&db, &what);
                     left.insert(b"new".to_vec(), b"value".to_vec());
                 }
                 Err(error) => panic!("{what}: {error}"),
             }
             drop(db);
             let db = tree.on(disk, &runtime).open(DIR).expect("open");
-            read_what_is_left(&db, &left, &what);
+            assert_correct_or_corrupt(&db, &left, &what);
         }
     }
     println!("{refused} refused, {harmless} harmless, {copied} blocks copied in them");
@@ -82,7 +82,7 @@ fn damage_stops_a_compaction_and_is_never_copied() {
 /// An automatic compaction reaches a corrupt SSTable during `wait_for_compactions`. That call
 /// returns the corruption error, and so does the next call.
 #[test]
-fn whoever_waits_for_compactions_is_told_of_damage() {
+fn wait_for_compactions_reports_corruption() {
     let store = Store::new(Thresholds { memtable_size: 1 << 20, ..TINY });
     for round in 0..4 {
         write(&store.db, 0..100, Some(&format!("{round}")));
@@ -100,7 +100,7 @@ fn whoever_waits_for_compactions_is_told_of_damage() {
 
 /// Asserts that the corruption was reported once, that writes and flushes continue, and that no
 /// other compaction is attempted on this handle.
-fn stays_stopped(db: &Db, what: &str) {
+fn assert_compactions_stay_stopped(db: &Db, what: &str) {
     let before = db.stats();
     assert_eq!(before.background_errors, 1, "{what}");
     assert!(before.background_error.is_none(), "{what}: the call that waited was told");

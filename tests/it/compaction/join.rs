@@ -62,7 +62,7 @@ fn many_small_tables_become_a_few() {
 /// L0 stays bounded, although the compaction worker runs only while a caller waits for it.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn tiny_ingests_do_not_outrun_merges() {
+fn tiny_ingests_do_not_outrun_compactions() {
     let store = store();
     let db = &store.db;
     write_keys(db, ["0", "g"].into_iter().map(str::to_owned));

@@ -40,7 +40,7 @@ fn size(db: &Db) -> u64 {
 }
 
 /// Leaves the store idle for `seconds` of simulated time, while its workers run.
-fn pass(store: &Store, seconds: u64) {
+fn idle_for(store: &Store, seconds: u64) {
     for _ in 0..10 * seconds {
         store.runtime.sleep_us(100_000);
         store.runtime.run_until_idle();
@@ -52,23 +52,23 @@ fn pass(store: &Store, seconds: u64) {
 /// removed automatically, by a manual compaction, or by a manual compaction after reopening.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn what_was_overwritten_under_a_snapshot_goes_after_it() {
+fn overwritten_values_are_reclaimed_after_their_snapshot_is_dropped() {
     for way in ["by itself", "compact", "compact after reopening"] {
         let mut store = store();
         fill(&store.db, 0..4000, 1);
         let snapshot = store.db.snapshot();
         fill(&store.db, 0..4000, 2);
         compact_all(&store.db);
-        pass(&store, 10);
+        idle_for(&store, 10);
         let (both, merges) = (size(&store.db), store.db.stats().compactions);
         assert!(both > 8_000_000, "{both} bytes");
-        pass(&store, 30);
+        idle_for(&store, 30);
         compact_all(&store.db);
         assert_eq!((size(&store.db), store.db.stats().compactions), (both, merges), "{way}");
         assert_eq!(snapshot.iter().count(), 4000);
         drop(snapshot);
         match way {
-            "by itself" => pass(&store, 10),
+            "by itself" => idle_for(&store, 10),
             "compact" => compact_all(&store.db),
             _ => {
                 store.db.close().expect("close");
@@ -86,14 +86,14 @@ fn what_was_overwritten_under_a_snapshot_goes_after_it() {
 /// One old value among a thousand keys is not worth an automatic compaction, but a manual
 /// compaction removes it.
 #[test]
-fn a_single_old_value_goes_when_it_is_requested() {
+fn a_manual_compaction_removes_even_a_single_old_value() {
     let store = store();
     fill(&store.db, 0..1000, 1);
     let snapshot = store.db.snapshot();
     fill(&store.db, 7..8, 2);
     compact_all(&store.db);
     drop(snapshot);
-    pass(&store, 10);
+    idle_for(&store, 10);
     assert_eq!(entries(&store.db), 1001);
     compact_all(&store.db);
     assert_eq!(entries(&store.db), 1000);
@@ -113,10 +113,10 @@ fn a_deleted_range_leaves_no_space_behind() {
         let logs = db.keyspace(if in_keyspace { "logs" } else { "default" }).expect("a keyspace");
         fill_in(db, logs, 0..5000, 1);
         db.flush().expect("flush");
-        pass(&store, 1);
+        idle_for(&store, 1);
         assert!(size(db) > 5_000_000, "{} bytes", size(db));
         db.delete_prefix(logs.key("log ")).expect("delete");
-        pass(&store, 10);
+        idle_for(&store, 10);
         assert!(size(db) < 10_000, "{} bytes are left", size(db));
         assert_eq!(db.iter().count(), 1);
     }
@@ -143,7 +143,7 @@ fn a_deleted_range_is_flushed_by_itself() {
             store.db = shape.on(store.sim.clone(), &store.runtime).open(DIR).expect("a store");
         }
         if way != "closed" {
-            pass(&store, 3);
+            idle_for(&store, 3);
         }
         let taken = size(&store.db) + store.db.stats().logs.expect("logs").1;
         assert!(taken < 500_000, "{taken} bytes are left, {way}");
@@ -160,13 +160,13 @@ fn small_deleted_ranges_wait_for_the_next_flush() {
     for n in (0..3000).step_by(5) {
         store.db.delete_prefix(format!("log {n:06}")).expect("delete");
     }
-    pass(&store, 3);
+    idle_for(&store, 3);
     assert_eq!(store.db.stats().flushes, 1);
 }
 
 /// Range deletes that cover little of each SSTable are not worth rewriting all the SSTables.
 #[test]
-fn small_deleted_ranges_wait_for_the_next_merge() {
+fn small_deleted_ranges_wait_for_the_next_compaction() {
     let store = store();
     fill(&store.db, 0..4000, 1);
     compact_all(&store.db);
@@ -175,7 +175,7 @@ fn small_deleted_ranges_wait_for_the_next_merge() {
         store.db.delete_prefix(format!("log {n:06}")).expect("delete");
     }
     store.db.flush().expect("flush");
-    pass(&store, 30);
+    idle_for(&store, 30);
     assert!(store.db.stats().compacted_bytes_out < written + 100_000);
     assert_eq!(store.db.iter().count(), 3800);
 }

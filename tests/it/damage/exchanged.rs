@@ -7,20 +7,20 @@ use super::*;
 /// manifest's size, and `CURRENT` has a checksum. An SSTable's size is checked when it is first
 /// read.
 #[test]
-fn every_truncation_is_detected() {
+fn every_truncation_is_found() {
     for store in [closed_store(11), killed_store(12), recovered_store(13)] {
         let mut tally = Tally::new();
         for (path, bytes) in store_files(&store.0) {
             for size in (0..bytes.len()).step_by(super::STRIDE) {
                 let what = format!("cut to {size:#x}");
                 let found = damage(&store, &path, &what, |bytes| bytes.truncate(size));
-                assert_eq!(found == Found::OnRead, is_table(&path), "{} {what}", path.display());
-                note(&mut tally, &path, found);
+                assert_eq!(found == Detected::OnRead, is_table(&path), "{} {what}", path.display());
+                add_to_tally(&mut tally, &path, found);
             }
         }
         println!("{tally:?}");
-        assert_eq!(count(&tally, Found::Nowhere, |_| true), 0);
-        assert!(count(&tally, Found::AtOpen, |_| true) > 4096 / super::STRIDE as u64);
+        assert_eq!(count(&tally, Detected::Nowhere, |_| true), 0);
+        assert!(count(&tally, Detected::AtOpen, |_| true) > 4096 / super::STRIDE as u64);
     }
 }
 
@@ -40,7 +40,7 @@ fn a_missing_or_foreign_file_is_found() {
             let image = store.0.crash(&CrashPlan::KEEP_ALL);
             image.remove(&path).expect("removed");
             let what = format!("{} removed", path.display());
-            assert_eq!(examine(&image, &[&path], &store.1, &what), Found::AtOpen, "{what}");
+            assert_eq!(examine(&image, &[&path], &store.1, &what), Detected::AtOpen, "{what}");
 
             let foreign = theirs.get(&path).expect("the same names");
             if *foreign == bytes {
@@ -56,7 +56,7 @@ fn a_missing_or_foreign_file_is_found() {
                 true => examine(&image, &[&path], &store.1, &what),
                 false => examine(&image, &[], &store.1, &what),
             };
-            let expected = if is_table(&path) { Found::OnRead } else { Found::AtOpen };
+            let expected = if is_table(&path) { Detected::OnRead } else { Detected::AtOpen };
             assert_eq!(found, expected, "{what}");
         }
         assert!(exchanged >= 4, "{exchanged} files were exchanged");
@@ -86,9 +86,9 @@ fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
     let unclosed = vfs.kill();
     db.close().expect("close");
     for store in [(vfs.clone(), content.clone()), (unclosed, content)] {
-        assert_eq!(examine(&store.0.kill(), &[], &store.1, "untouched"), Found::Nowhere);
+        assert_eq!(examine(&store.0.kill(), &[], &store.1, "untouched"), Detected::Nowhere);
         let found = damage(&store, &log, "is an older copy", |bytes| bytes.clone_from(&older));
-        assert_eq!(found, Found::AtOpen);
+        assert_eq!(found, Detected::AtOpen);
     }
 }
 
@@ -97,7 +97,7 @@ fn an_older_log_is_found_where_the_manifest_promises_beyond_it() {
 /// newer ones. Only replacing an obsolete manifest has no effect. An older WAL is either detected,
 /// or the store is exactly as it was when the copy was made.
 #[test]
-fn an_older_copy_is_found_or_is_the_store_of_its_moment() {
+fn an_older_copy_of_a_file_is_found_or_gives_the_older_state() {
     let vfs = SimVfs::new();
     let runtime = InlineRuntime::new(41);
     let db = tiny(vfs.clone(), &runtime).memtable_size(4000).open(DIR).expect("a store");
@@ -123,7 +123,7 @@ fn an_older_copy_is_found_or_is_the_store_of_its_moment() {
             image.install(path, &old).expect("installed");
             match options(&image, 8).open(DIR) {
                 Err(error) => {
-                    culprit(&error, "an older copy");
+                    corrupt_file(&error, "an older copy");
                     refused += 1;
                 }
                 Ok(db) => {

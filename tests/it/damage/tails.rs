@@ -96,7 +96,7 @@ fn a_torn_tail_is_dropped_and_reported() {
 /// Of three unsynced records, the first or second never reached the disk, but later ones did.
 /// Replay stops at the hole.
 #[test]
-fn what_lies_behind_a_hole_is_not_replayed() {
+fn records_after_a_hole_are_not_replayed() {
     let (killed, log, begins) = buffered_store(52);
     for hole in 0..2 {
         let image = killed.crash(&CrashPlan::KEEP_ALL);

@@ -33,14 +33,14 @@ fn killed_store() -> SimVfs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trigger {
     /// By a caller, who gets the error.
-    Asked,
+    Manual,
     /// By the worker itself; the next write gets the error.
-    Alone,
+    Automatic,
 }
 
 /// One run: a store on a faulty disk, about to be compacted.
 struct Attempt {
-    store: Faulty,
+    store: FaultyStore,
     content: Content,
     inputs: BTreeSet<u64>,
     what: String,
@@ -59,7 +59,7 @@ impl Attempt {
         db.flush().expect("flush");
         let content = content_of(&db);
         let inputs = live_tables(&db);
-        let store = Faulty { sim, vfs, runtime, db };
+        let store = FaultyStore { sim, vfs, runtime, db };
         Attempt { store, content, inputs, what }
     }
 
@@ -67,7 +67,7 @@ impl Attempt {
     fn break_manifest(&self) {
         let vfs = &self.store.vfs;
         vfs.add(fault(OpKind::Write, "MANIFEST", Times::Once, FaultError::Eio));
-        assert!(self.compact(Trigger::Asked) && vfs.injected() == 1, "{}", self.what);
+        assert!(self.compact(Trigger::Manual) && vfs.injected() == 1, "{}", self.what);
     }
 
     fn read(&self, when: &str) {
@@ -79,8 +79,8 @@ impl Attempt {
     fn compact(&self, trigger: Trigger) -> bool {
         let (db, what) = (&self.store.db, &self.what);
         let result = match trigger {
-            Trigger::Asked => db.compact::<&[u8], _>(..),
-            Trigger::Alone => {
+            Trigger::Manual => db.compact::<&[u8], _>(..),
+            Trigger::Automatic => {
                 self.store.runtime.run_until_idle();
                 let shown = db.stats().background_error.is_some();
                 // After a failed compaction, this write is rejected and leaves no trace.
@@ -123,7 +123,7 @@ impl Attempt {
 
     /// Checks that after a crash at this point, the store opens, holds all data, and has no
     /// orphans.
-    fn check_left(&self, when: &str) {
+    fn check_crash_recovery(&self, when: &str) {
         let images = [
             ("a kill", self.store.sim.kill()),
             ("nothing unsynced", self.store.sim.crash(&CrashPlan::LOSE_ALL)),
@@ -162,7 +162,7 @@ const PLACES: &[(OpKind, &[&str])] = &[
 #[test]
 fn a_fault_anywhere_in_a_compaction_changes_nothing() {
     let killed = killed_store();
-    let mut swept = Swept::default();
+    let mut swept = SweepTotals::default();
     for &(op, paths) in PLACES {
         for path in paths {
             for times in [Times::Once, Times::Always].into_iter().skip(by_tier(1, 0)) {
@@ -170,10 +170,13 @@ fn a_fault_anywhere_in_a_compaction_changes_nothing() {
                     .into_iter()
                     .take(by_tier(1, 3))
                 {
-                    for (trigger, broken) in
-                        [(Trigger::Asked, false), (Trigger::Alone, false), (Trigger::Asked, true)]
-                            .into_iter()
-                            .skip(by_tier(2, 0))
+                    for (trigger, broken) in [
+                        (Trigger::Manual, false),
+                        (Trigger::Automatic, false),
+                        (Trigger::Manual, true),
+                    ]
+                    .into_iter()
+                    .skip(by_tier(2, 0))
                     {
                         swept.sweep(&killed, &fault(op, path, times, error), trigger, broken);
                     }
@@ -193,14 +196,14 @@ fn a_fault_anywhere_in_a_compaction_changes_nothing() {
 
 /// The totals of a sweep.
 #[derive(Debug, Default)]
-struct Swept {
+struct SweepTotals {
     sites: BTreeMap<(OpKind, String), u64>,
     runs: u64,
     failed: u64,
     unknown: u64,
 }
 
-impl Swept {
+impl SweepTotals {
     /// Fails the first call of a compaction that matches the fault, then the second, and so on.
     fn sweep(&mut self, killed: &SimVfs, first: &Fault, trigger: Trigger, broken: bool) {
         for after in 0.. {
@@ -228,13 +231,13 @@ impl Swept {
             attempt.store.vfs.clear();
         }
         attempt.check_failed();
-        attempt.check_left("after the failure");
+        attempt.check_crash_recovery("after the failure");
         if matches!(attempt.store.db.sync(), Err(Error::Poisoned(_))) {
             self.unknown += 1;
             return;
         }
         attempt.check_resumed();
-        attempt.check_left("resumed");
+        attempt.check_crash_recovery("resumed");
     }
 }
 
@@ -248,14 +251,14 @@ fn an_edit_of_unknown_outcome_keeps_inputs_and_outputs() {
             let attempt = Attempt::new(&killed, format!("{op:?} {error:?}"));
             let vfs = &attempt.store.vfs;
             vfs.add(fault(op, "MANIFEST", Times::Always, error));
-            assert!(attempt.compact(Trigger::Asked));
+            assert!(attempt.compact(Trigger::Manual));
             let files = table_files(&attempt.store.sim);
             assert!(attempt.inputs.is_subset(&files), "an input is gone");
             assert!(files.len() > attempt.inputs.len(), "an output is gone");
             attempt.check_failed();
-            attempt.check_left("after the edit");
+            attempt.check_crash_recovery("after the edit");
             attempt.check_resumed();
-            attempt.check_left("resumed");
+            attempt.check_crash_recovery("resumed");
         }
     }
 }

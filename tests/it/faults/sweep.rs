@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use beachdb::crash::faults::{PLACES, WAYS, sweep};
 
-use crate::history::{HistoryRunner, HistoryStep, TINY, TestCase, play};
+use crate::history::{HistoryRunner, HistoryStep, TINY, TestCase, run_step};
 
 /// Returns a history that covers creation, synced and buffered writes, WAL growth and rotation,
 /// flushes, a manifest rollover, reads, closing and dropping. A final close forces every earlier
@@ -48,7 +48,7 @@ fn history() -> TestCase {
 /// Returns whether this fault must be reported. Cleanup and manifest rollovers may fail silently.
 /// If growing a WAL fails once for lack of space, it grows by less. A sync mark is omitted if there
 /// is no space for it.
-fn must_be_told(op: OpKind, path: &str, (times, error): (Times, FaultError)) -> bool {
+fn must_be_reported(op: OpKind, path: &str, (times, error): (Times, FaultError)) -> bool {
     let room_once = op == OpKind::Allocate && times == Times::Once && error != FaultError::Eio;
     let mark = (op, error) == (OpKind::Write, FaultError::Enospc);
     let awaited = matches!(path, ".wal" | ".sst") || op == OpKind::Lock;
@@ -58,14 +58,14 @@ fn must_be_told(op: OpKind, path: &str, (times, error): (Times, FaultError)) -> 
 /// Every call of the history fails, once or permanently, with an I/O error, a full disk, or after half the work.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_fault_anywhere_is_told_and_loses_nothing() {
+fn a_fault_anywhere_is_reported_and_loses_nothing() {
     let setup = history();
     let (mut calls, mut unknown) = (BTreeMap::new(), 0);
     for &(op, path) in PLACES {
         for way in WAYS {
             let seen = sweep(&setup, (op, path), way);
             let seen = seen.unwrap_or_else(|broken| panic!("{broken:#?}"));
-            let is_told = seen.unnoticed == 0 || !must_be_told(op, path, way);
+            let is_told = seen.unnoticed == 0 || !must_be_reported(op, path, way);
             assert!(is_told, "{op:?} of {path:?}, {way:?}: {} swallowed", seen.unnoticed);
             calls.insert((op, path), seen.runs);
             unknown += seen.unknown;
@@ -83,7 +83,7 @@ fn the_swept_history_flushes_rotates_and_rolls_over() {
     let setup = history();
     let mut player = HistoryRunner::new(&setup);
     player.open().expect("open");
-    setup.steps.iter().for_each(|step| play(&mut player, step));
+    setup.steps.iter().for_each(|step| run_step(&mut player, step));
     let happened = player.finish().expect("close");
     assert!(happened.flushes >= 4 && happened.rollovers > 0, "{happened:?}");
 }

@@ -137,13 +137,13 @@ fn single_keys_and_ranges_agree_with_the_list() {
 }
 
 #[test]
-fn nothing_changes_and_what_would_write_says_how_to_move() {
-    nothing_changes("small", "MANIFEST-000008");
+fn no_command_changes_the_store_and_writes_suggest_a_migration() {
+    assert_no_command_changes("small", "MANIFEST-000008");
 }
 
 /// Asserts that no command changes the bytes or the three timestamps of any file, or the entries or
 /// the change time of the directory.
-pub(super) fn nothing_changes(name: &str, manifest: &str) {
+pub(super) fn assert_no_command_changes(name: &str, manifest: &str) {
     for lost in [&[][..], &["CURRENT", manifest]] {
         let store = StoreCopy::of(name);
         lost.iter().for_each(|name| fs::remove_file(store.path(name)).expect("removed"));
@@ -213,9 +213,9 @@ pub(super) fn nothing_changes(name: &str, manifest: &str) {
 /// Each case has a file, its corruption, and the expected exit status, number of surviving pairs
 /// and finding.
 #[test]
-fn damage_is_named_and_the_rest_is_read() {
-    type Harm = fn(&mut Vec<u8>);
-    let harms: [(&str, Harm, i32, usize, &str); 10] = [
+fn corruption_is_reported_and_the_rest_is_read() {
+    type Corrupt = fn(&mut Vec<u8>);
+    let cases: [(&str, Corrupt, i32, usize, &str); 10] = [
         (
             "000005.ldb",
             |it| it[2048..2560].fill(0),
@@ -233,9 +233,9 @@ fn damage_is_named_and_the_rest_is_read() {
         ("MANIFEST-000008", |it| it[20] ^= 5, 3, 291, "BM004"),
         ("MANIFEST-000008", |it| it.truncate(112), 3, 291, "BM007"),
     ];
-    for (name, harm, status, left, finding) in harms {
+    for (name, corrupt, status, left, finding) in cases {
         let store = StoreCopy::of("small");
-        store.change(name, harm);
+        store.change(name, corrupt);
         let (scanned, checked) = (store.beach("scan --count"), store.beach("check"));
         assert_eq!(
             (scanned.0, scanned.1, checked.0),
@@ -289,18 +289,18 @@ fn no_damage_invents_a_version_or_loses_one_silently() {
             bytes.truncate(bytes.len() - usize::from(how == 2));
             let mut files = sound.clone();
             files.insert(path.clone(), bytes);
-            let (found, is_told) = versions(&files);
+            let (found, is_reported) = versions(&files);
             let lost_max = if how == 0 { 0 } else { 80 };
             let place = format!("{}@{at}, {how}: {} left", path.display(), found.len());
             assert!(found.is_subset(&all) && found.len() + lost_max >= all.len(), "{place}");
-            assert!(is_told || found == all, "{place}");
+            assert!(is_reported || found == all, "{place}");
         }
     }
 }
 
 /// The flipped bits are in a data block, its checksum, the Bloom filter and the index.
 #[test]
-fn a_flipped_bit_is_mended_in_a_copy() {
+fn a_flipped_bit_is_repaired_in_a_copy() {
     let store = StoreCopy::of("small");
     store.change("000005.ldb", |it| {
         [1928, 0x67b - 2, 6900, 7330].iter().for_each(|at| it[*at] ^= 4)

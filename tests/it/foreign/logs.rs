@@ -17,13 +17,13 @@ use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 
 /// The type code of an unfragmented record, and the size of the fragment header.
-type PieceLayout = (u8, usize);
+type FragmentLayout = (u8, usize);
 
-const PLAIN: PieceLayout = (1, 7);
-const NUMBERED: PieceLayout = (5, 11);
-const SYNCED: PieceLayout = (9, 19);
+const PLAIN: FragmentLayout = (1, 7);
+const NUMBERED: FragmentLayout = (5, 11);
+const SYNCED: FragmentLayout = (9, 19);
 
-fn piece((kind, header): PieceLayout, log: u32, data: &[u8]) -> Vec<u8> {
+fn fragment((kind, header): FragmentLayout, log: u32, data: &[u8]) -> Vec<u8> {
     let head = [&[kind][..], &log.to_le_bytes(), &[0; 8]].concat();
     let summed = [&head[..header - 6], data].concat();
     let sum = masked(crc32c::crc32c(&summed)).to_le_bytes();
@@ -31,7 +31,7 @@ fn piece((kind, header): PieceLayout, log: u32, data: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes the records as a log file in the block format of those engines.
-fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u8> {
+fn encode_log((whole, header): FragmentLayout, log: u32, records: &[Vec<u8>]) -> Vec<u8> {
     let mut file = Vec::new();
     for record in records {
         let (mut rest, mut is_first) = (&record[..], true);
@@ -43,7 +43,7 @@ fn written((whole, header): PieceLayout, log: u32, records: &[Vec<u8>]) -> Vec<u
             (data, rest) =
                 rest.split_at(rest.len().min(BLOCK_SIZE - file.len() % BLOCK_SIZE - header));
             let kind = [[2, 3], [1, 0]][usize::from(is_first)][usize::from(rest.is_empty())];
-            file.extend(piece((whole + kind, header), log, data));
+            file.extend(fragment((whole + kind, header), log, data));
             is_first = false;
         }
     }
@@ -68,7 +68,7 @@ fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
 }
 
 fn manifest(edits: &[&str]) -> Vec<u8> {
-    written(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
+    encode_log(PLAIN, 0, &edits.iter().copied().map(encoded).collect::<Vec<_>>())
 }
 
 /// Parses `bytes` as WAL number 9, and returns its records and the classes of its holes.
@@ -92,7 +92,7 @@ fn read(bytes: &[u8]) -> (Vec<Vec<u8>>, Vec<HoleClass>) {
 
 /// Runs a dump tool, and returns its exit status and its standard output and error. Also validates
 /// the JSON output of the same command.
-fn dumped(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
+fn run_dump(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
     let (status, out, err) = store.tool(tool, line, "");
     let (same, json, _) = store.tool(tool, &format!("{line} --json"), "");
     assert_valid(if tool == "beach-walDump" { "wal-foreign" } else { "manifest-foreign" }, &json);
@@ -101,14 +101,14 @@ fn dumped(store: &StoreCopy, tool: &str, line: &str) -> (i32, String) {
 }
 
 /// Calls [`run_dump`] on a file that has these bytes and a name that does not reveal its format.
-fn dumped_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
+fn run_dump_on_bytes(tool: &str, line: &str, bytes: &[u8]) -> (i32, String) {
     let store = StoreCopy::of("small");
     fs::write(store.path("../it"), bytes).expect("a file");
-    dumped(&store, tool, format!("{line} it").trim_start())
+    run_dump(&store, tool, format!("{line} it").trim_start())
 }
 
 #[track_caller]
-fn assert_says((status, said): (i32, String), expected: i32, parts: &[&str]) {
+fn assert_output((status, said): (i32, String), expected: i32, parts: &[&str]) {
     parts.iter().for_each(|part| assert!(said.contains(part), "{part}\nis not in\n{said}"));
     assert_eq!(status, expected, "{said}");
 }
@@ -120,10 +120,10 @@ fn filled(sizes: &[usize]) -> Vec<Vec<u8>> {
 /// Flips bits in the checksum, size, type, log number and data, for each header size. That includes
 /// the last record, where a larger size looks like a torn tail.
 #[test]
-fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
+fn every_flipped_bit_is_restored_and_no_truncation_is_corruption() {
     let records = filled(&[3, 0, 20]);
     for layout in [PLAIN, NUMBERED, SYNCED] {
-        let sound = written(layout, 9, &records);
+        let sound = encode_log(layout, 9, &records);
         for at in 0..sound.len() {
             for bit in 0..8 {
                 let mut bytes = sound.clone();
@@ -152,14 +152,18 @@ fn every_flipped_bit_is_restored_and_no_cut_is_damage() {
 /// The size of the first record varies, so that the rest of its block takes every size that needs
 /// padding or an empty fragment.
 #[test]
-fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
+fn records_span_blocks_and_one_corrupt_fragment_loses_its_record() {
     for layout in [PLAIN, NUMBERED, SYNCED] {
         for left in 0..22 {
             let records = filled(&[BLOCK_SIZE - layout.1 - left, 70_000, 5]);
-            assert_eq!(read(&written(layout, 9, &records)), (records, vec![]), "{layout:?} {left}");
+            assert_eq!(
+                read(&encode_log(layout, 9, &records)),
+                (records, vec![]),
+                "{layout:?} {left}"
+            );
         }
         let records = filled(&[5, 70_000, 5]);
-        let mut bytes = written(layout, 9, &records);
+        let mut bytes = encode_log(layout, 9, &records);
         bytes[40_000] ^= 8;
         assert_eq!(read(&bytes), (records.clone(), vec![HoleClass::FlippedBit]));
         bytes[66_000] ^= 3;
@@ -172,9 +176,10 @@ fn records_cross_blocks_and_a_mended_piece_does_not_save_a_broken_record() {
 
 /// WAL 9 reuses the file of WAL 4, and is interrupted at every byte.
 #[test]
-fn a_reused_file_ends_where_the_older_log_is_left() {
-    let (records, older) = (filled(&[30, 7, 30]), written(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
-    let own = written(NUMBERED, 9, &records);
+fn a_recycled_wal_ends_where_the_older_records_begin() {
+    let (records, older) =
+        (filled(&[30, 7, 30]), encode_log(NUMBERED, 4, &vec![vec![7; 19]; 1200]));
+    let own = encode_log(NUMBERED, 9, &records);
     let over = |own: &[u8]| [own, &older[own.len()..]].concat();
     for end in 11..own.len() {
         let (left, holes) = read(&over(&own[..end]));
@@ -239,16 +244,16 @@ fn the_logs_of_the_fixtures_are_dumped() {
             ],
         ),
     ] {
-        assert_says(dumped(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
+        assert_output(run_dump(&StoreCopy::of(name), "beach-walDump", line), 0, parts);
     }
     let store = StoreCopy::of("../rocksdb/killed");
-    let (_, said) = dumped(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db");
+    let (_, said) = run_dump(&store, "beach-walDump", "--ops --from-seq 15000 --to-seq 15002 db");
     assert_eq!(said.lines().filter(|line| line.starts_with("    ")).count(), 3, "{said}");
 }
 
 /// The corruption includes the fragment that declares the compression of all later records.
 #[test]
-fn damage_in_a_log_is_named_in_its_place() {
+fn corruption_in_a_wal_is_reported_with_its_offset() {
     let store = StoreCopy::of("../rocksdb/compressed-log");
     store.change("000004.log", |it| {
         it[..4].fill(1);
@@ -264,25 +269,25 @@ fn damage_in_a_log_is_named_in_its_place() {
         "201 operations",
         "3 damaged places",
     ];
-    assert_says(dumped(&store, "beach-walDump", "db"), 3, &parts);
+    assert_output(run_dump(&store, "beach-walDump", "db"), 3, &parts);
     let store = StoreCopy::of("small");
     fs::remove_file(store.path("000010.log")).expect("removed");
-    assert_says(dumped(&store, "beach-walDump", "db"), 3, &["db/000010.log: it is missing"]);
+    assert_output(run_dump(&store, "beach-walDump", "db"), 3, &["db/000010.log: it is missing"]);
 }
 
 /// The second batch is a group of batches that were written together. A commit marker in it shifts
 /// the sequence numbers of the operations that follow.
 #[test]
 fn every_item_of_a_batch_is_shown() {
-    let mut log = piece((10, 7), 0, b"\x03\0\0\0\x02\0");
-    log.extend(piece((130, 7), 0, &[4u64, 99, 7].map(u64::to_le_bytes).concat()));
-    log.extend(piece((200, 7), 0, b"later"));
+    let mut log = fragment((10, 7), 0, b"\x03\0\0\0\x02\0");
+    log.extend(fragment((130, 7), 0, &[4u64, 99, 7].map(u64::to_le_bytes).concat()));
+    log.extend(fragment((200, 7), 0, b"later"));
     let records = [
         batch(1, 8, "4 1 a 5 1 a v 6 2 a v 8 1 a 14 1 a b 16 1 a v 23 1 a v 25 3 att v 3 hello"),
         batch(9, 4, "13 9 1 p v 7 q 10 tx 1 r v 21 at tx 0 s"),
         batch(13, 1, "12 other 11 earlier 0 t"),
     ];
-    log.extend(written(PLAIN, 0, &records));
+    log.extend(encode_log(PLAIN, 0, &records));
     let listed = r#"    [family 1] "a"#.to_owned() + "\"#1,DEL\n";
     let parts = [
         &listed,
@@ -299,11 +304,11 @@ fn every_item_of_a_batch_is_shown() {
         "2 bytes in family 3",
         "follows log 4, which has 99 bytes and ends with seqno 7",
     ];
-    assert_says(dumped_bytes("beach-walDump", "--ops", &log), 0, &parts);
-    assert_says(dumped_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
-    let pebble = written(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
-    assert_says(
-        dumped_bytes("beach-walDump", "--ops", &pebble),
+    assert_output(run_dump_on_bytes("beach-walDump", "--ops", &log), 0, &parts);
+    assert_output(run_dump_on_bytes("beach-walDump", "--ops --key a", &log), 0, &["\"att\"#8"]);
+    let pebble = encode_log(SYNCED, 9, &[batch(1, 1, "23 a size 3 note"), batch(2, 2, "0 a")]);
+    assert_output(
+        run_dump_on_bytes("beach-walDump", "--ops", &pebble),
         3,
         &["of Pebble", "#1,DEL\n", "BW008"],
     );
@@ -320,29 +325,29 @@ fn the_manifests_of_the_fixtures_are_dumped() {
         "family 2, reverse: order example.ReverseOrder, logs count from 18",
         "blob file 21: 40 values, 8934 bytes; garbage: 0 values",
     ];
-    assert_says(dumped(&store, "beach-manifest", "db"), 0, &parts);
-    let (status, said) = dumped(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
+    assert_output(run_dump(&store, "beach-manifest", "db"), 0, &parts);
+    let (status, said) = run_dump(&store, "beach-manifest", "lsm --at 2 db/MANIFEST-000005");
     assert!(status == 0 && said.contains("after edit 2,") && !said.contains("blobs"), "{said}");
-    assert_eq!(dumped(&store, "beach-manifest", "--at 999 db").0, 2);
-    assert_says(
-        dumped(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"),
+    assert_eq!(run_dump(&store, "beach-manifest", "--at 999 db").0, 2);
+    assert_output(
+        run_dump(&StoreCopy::of("../pebble"), "beach-manifest", "lsm"),
         0,
         &["of Pebble", "logs count from 7"],
     );
-    type Harm = fn(&mut Vec<u8>);
-    for (harm, parts) in [
-        ((|it| it[20] ^= 4) as Harm, ["BM002", "logs count from 10"]),
+    type Corrupt = fn(&mut Vec<u8>);
+    for (corrupt, parts) in [
+        ((|it| it[20] ^= 4) as Corrupt, ["BM002", "logs count from 10"]),
         (|it| it[20] ^= 5, ["BM004", "later edits could not be applied"]),
         (|it| it.truncate(112), ["BM011", "BM007"]),
     ] {
         let store = StoreCopy::of("small");
-        store.change("MANIFEST-000008", harm);
-        assert_says(dumped(&store, "beach-manifest", "db"), 3, &parts);
+        store.change("MANIFEST-000008", corrupt);
+        assert_output(run_dump(&store, "beach-manifest", "db"), 3, &parts);
     }
 }
 
 #[test]
-fn every_tag_adds_up_and_a_group_counts_only_whole() {
+fn every_edit_tag_is_applied_and_an_incomplete_group_is_ignored() {
     let edits = [
         "1 order 2 4 3 20 4 7 5 1 k! 9 0 10 3 203 2 8193 me 8300 skipped",
         "200 1 201 second 1 other 2 5",
@@ -354,7 +359,7 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
         "6 1 11 300 2",
         "200 1 202 300 1",
     ];
-    let (status, said) = dumped_bytes("beach-manifest", "lsm", &manifest(&edits));
+    let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &manifest(&edits));
     let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
     let version = "next file 20, last seqno 7 without 2 edits of a group that is not whole \
         family 0, default: order order, logs count from 4 level table size keys \
@@ -362,20 +367,24 @@ fn every_tag_adds_up_and_a_group_counts_only_whole() {
         blob file 14: 5 values, 50 bytes; garbage: 1 value, 10 bytes \
         family 1, second: order other, logs count from 5 level table size keys L0 16 99 B \"i\" .. \"j\" \
         log 4 is synced up to 0x22 log 5 is tracked it: 9 edits, no damage";
-    assert_says((status, said), 0, &[version]);
+    assert_output((status, said), 0, &[version]);
     for wrong in ["4 8", "4 8 300 5"] {
         let broken = manifest(&[&edits[..], &[wrong]].concat());
-        assert_says(dumped_bytes("beach-manifest", "", &broken), 3, &["BM008", "last seqno 7\n"]);
+        assert_output(
+            run_dump_on_bytes("beach-manifest", "", &broken),
+            3,
+            &["BM008", "last seqno 7\n"],
+        );
     }
-    assert_says(
-        dumped_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])),
+    assert_output(
+        run_dump_on_bytes("beach-manifest", "", &manifest(&[edits[0], "200 7 2 5"])),
         3,
         &["BM008"],
     );
     let pebble =
         manifest(&["1 order 3 9 4 0", "104 0 5 99 1 a! b! c! d! 1 2 6 \x07 1 11 0 5 10 a b 0 7"]);
-    assert_says(
-        dumped_bytes("beach-manifest", "", &pebble),
+    assert_output(
+        run_dump_on_bytes("beach-manifest", "", &pebble),
         0,
         &["of Pebble", "seqno 1..2, \"a\" .. \"b\""],
     );
@@ -391,8 +400,8 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
             n - 1
         ))
     };
-    let bytes = written(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
-    let (status, said) = dumped_bytes("beach-manifest", "lsm", &bytes);
+    let bytes = encode_log(PLAIN, 0, &(1..=100_000).map(edit).collect::<Vec<_>>());
+    let (status, said) = run_dump_on_bytes("beach-manifest", "lsm", &bytes);
     assert!(
         status == 0 && said.lines().count() == 7 && said.contains("after edit 100000,"),
         "{said}"
@@ -400,15 +409,15 @@ fn a_hundred_thousand_edits_leave_a_small_version() {
 }
 
 #[test]
-fn what_cannot_be_read_or_does_not_apply_is_refused_by_name() {
-    let log = |items| written(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
+fn unsupported_records_and_commands_are_named_in_the_error() {
+    let log = |items| encode_log(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
     let edit = |edit| manifest(&["1 order", edit]);
     for (tool, line, bytes, what) in [
         ("beach-walDump", "", log("19 a b"), "a range key of Pebble"),
         ("beach-walDump", "", log("26 a"), "ingested"),
         ("beach-walDump", "", log("99 a"), "an operation of type 99"),
-        ("beach-walDump", "", piece((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
-        ("beach-walDump", "", piece((14, 7), 0, b"new"), "a record of type 14"),
+        ("beach-walDump", "", fragment((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
+        ("beach-walDump", "", fragment((14, 7), 0, b"new"), "a record of type 14"),
         ("beach-walDump", "", edit("2 4"), "run: beach-manifest it"),
         (
             "beach-walDump",
@@ -425,6 +434,6 @@ fn what_cannot_be_read_or_does_not_apply_is_refused_by_name() {
         ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),
         ("beach-manifest", "summarize", edit("2 4"), "every command but lsm"),
     ] {
-        assert_says(dumped_bytes(tool, line, &bytes), 5, &[what]);
+        assert_output(run_dump_on_bytes(tool, line, &bytes), 5, &[what]);
     }
 }

@@ -91,7 +91,7 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// Every kind of open fails with an error that names the kind of database, and changes no file.
 #[test]
-fn another_database_is_told_by_name_and_left_alone() {
+fn another_database_is_identified_and_left_alone() {
     let home = tempfile::tempdir().expect("a directory");
     for (name, files) in DATABASES {
         let dir = home.path().join(name);

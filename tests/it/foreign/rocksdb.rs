@@ -107,16 +107,16 @@ fn every_store_is_listed_as_its_engine_lists_it() {
 }
 
 #[test]
-fn nothing_changes_and_what_would_write_says_how_to_move() {
-    super::leveldb::nothing_changes("../rocksdb/base", "MANIFEST-000005");
+fn no_command_changes_the_store_and_writes_suggest_a_migration() {
+    super::leveldb::assert_no_command_changes("../rocksdb/base", "MANIFEST-000005");
 }
 
 /// Each case has a file, its corruption, and the expected number of surviving pairs and finding.
 /// Every surviving pair is correct.
 #[test]
-fn damage_is_named_and_the_rest_is_read() {
-    type Harm = fn(&mut Vec<u8>);
-    let harms: [(&str, Harm, usize, &str); 9] = [
+fn corruption_is_reported_and_the_rest_is_read() {
+    type Corrupt = fn(&mut Vec<u8>);
+    let cases: [(&str, Corrupt, usize, &str); 9] = [
         ("000011.sst", |it| it[992] ^= 4, 311, "BT005 damage L"),
         ("000011.sst", |it| it[7990] ^= 4, 311, "BT004"),
         ("000011.sst", |it| it[2048..2560].fill(0), 297, "db/000011.sst@0x7cf+279"),
@@ -128,9 +128,9 @@ fn damage_is_named_and_the_rest_is_read() {
         ("CURRENT", |it| it.fill(0), 311, "BC002"),
     ];
     let sound = pairs(&copy("base"));
-    for (name, harm, count, finding) in harms {
+    for (name, corrupt, count, finding) in cases {
         let store = copy("base");
-        store.change(name, harm);
+        store.change(name, corrupt);
         let (left, (status, checked, _)) = (pairs(&store), store.beach("check"));
         assert!(status == 3 && checked.contains(finding), "{finding}: {checked}");
         assert_eq!((store.beach("dump").0, left.len()), (3, count), "{finding}");
@@ -164,7 +164,7 @@ fn a_missing_first_log_is_noticed() {
 /// The directory has only SSTables, as in a Flink checkpoint, and more of them than the limit on
 /// open files.
 #[test]
-fn tables_alone_tell_their_families() {
+fn column_families_are_recovered_from_the_sstables_alone() {
     let store = copy("families");
     fs::remove_file(store.path("000018.log")).expect("removed");
     let sound = store.beach("scan --in dictionary").1;
@@ -186,13 +186,13 @@ fn tables_alone_tell_their_families() {
 }
 
 /// Returns the output lines of `find` without the locations of the versions.
-fn fates(store: &StoreCopy, line: &str) -> Vec<String> {
+fn find_without_locations(store: &StoreCopy, line: &str) -> Vec<String> {
     let fate = |line: &str| line.split('\t').take(5).collect::<Vec<_>>().join(" ");
     store.beach(line).1.lines().map(fate).collect()
 }
 
 #[test]
-fn what_is_more_than_a_pair_is_shown_as_such() {
+fn merge_operands_blobs_columns_and_transactions_are_shown() {
     let store = copy("families");
     for (line, status, shown) in [
         ("get m00000", 6, r#"{"t":"operand","key":"m00000","seqno":383,"value":"2"}"#),
@@ -252,12 +252,12 @@ fn encoded(words: &str) -> Vec<u8> {
 }
 
 impl StoreCopy {
-    fn edit(&self, edit: &str) {
+    fn append_edit(&self, edit: &str) {
         self.change("MANIFEST-000005", |it| it.extend(record(&encoded(edit))));
     }
 
     /// Creates a WAL with one batch.
-    fn log(&self, number: u64, first: u64, count: u32, items: &str) {
+    fn create_wal(&self, number: u64, first: u64, count: u32, items: &str) {
         let batch = [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat();
         fs::write(self.path(&format!("{number:06}.log")), record(&batch)).expect("a log");
     }
@@ -266,11 +266,11 @@ impl StoreCopy {
 /// Column family 1 was flushed after WAL 10, family 0 was not, and family 7 is unknown. A
 /// transaction is live if the WAL that has its commit is live.
 #[test]
-fn a_log_counts_for_some_families() {
+fn a_wal_can_be_live_for_only_some_column_families() {
     let store = copy("prepared");
-    store.edit("200 1 201 other 2 11");
-    store.log(10, 100, 4, "1 x kept 5 1 x flushed 5 7 x dropped 9 5 1 y late 10 name");
-    store.log(11, 200, 2, "5 1 y early 11 name 5 1 z after");
+    store.append_edit("200 1 201 other 2 11");
+    store.create_wal(10, 100, 4, "1 x kept 5 1 x flushed 5 7 x dropped 9 5 1 y late 10 name");
+    store.create_wal(11, 200, 2, "5 1 y early 11 name 5 1 z after");
     assert_eq!(store.beach("get x").1, "kept\n");
     let expected = [
         "[other] x #101 PUT flushed dead: a table has it",
@@ -278,7 +278,7 @@ fn a_log_counts_for_some_families() {
         "[other] y #200 PUT early shadowed",
         "[other] z #202 PUT after returned",
     ];
-    assert_eq!(fates(&store, "--in other find --values --prefix "), expected);
+    assert_eq!(find_without_locations(&store, "--in other find --values --prefix "), expected);
     assert_eq!(store.beach("--in other scan").1, "y\tlate\nz\tafter\n");
     assert!(store.beach("--in #8 find x").1.contains("family was dropped"));
     assert_eq!(store.beach("--in #8 get x").0, 1);
@@ -292,8 +292,8 @@ fn range_deletions_follow_the_order_of_their_family() {
         ("its.Own", 6, "a\nb\nc\nd\n"),
     ] {
         let store = copy("prepared");
-        store.edit(&format!("200 1 201 other 1 {order} 2 4"));
-        store.log(10, 100, 6, "5 1 a v 5 1 b v 5 1 c v 5 1 d v 14 1 a c 14 1 d c");
+        store.append_edit(&format!("200 1 201 other 1 {order} 2 4"));
+        store.create_wal(10, 100, 6, "5 1 a v 5 1 b v 5 1 c v 5 1 d v 14 1 a c 14 1 d c");
         let (ended, printed, said) = store.beach("--in other scan --keys-only");
         assert_eq!(
             (ended, &*printed, said.contains("BS011")),
@@ -312,8 +312,8 @@ fn a_range_deletion_ends_with_its_table() {
         let store = copy("prepared");
         let table = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/rocksdb/tables/v5-xxh3-lz4.sst");
         let size = fs::copy(table, store.path("000002.sst")).expect("a table");
-        store.edit(&format!("100 1 2 {size} a! {largest} 1 9999"));
-        store.log(10, 0, 1, "1 key/00065 v");
+        store.append_edit(&format!("100 1 2 {size} a! {largest} 1 9999"));
+        store.create_wal(10, 0, 1, "1 key/00065 v");
         let found = store.beach("find key/00065").1;
         let is_deleted =
             found.lines().find(|it| it.contains("\t#0\t")).map(|it| it.contains("range"));
@@ -329,7 +329,7 @@ fn the_manifest_reveals_lost_logs_and_overlapping_tables() {
         ("100 5 11 9139 k! l! 1 9 100 5 15 2098 k1! m! 1 9 6 0 11 6 0 15 6 1 11 6 6 11", "BS001"),
     ] {
         let store = copy("base");
-        store.edit(edit);
+        store.append_edit(edit);
         let (status, checked, _) = store.beach("check");
         assert!(status == 3 && checked.contains(finding), "{checked}");
     }

@@ -221,7 +221,7 @@ fn intact_blocks_are_found_without_footer_or_index() -> beachdb::Result<()> {
 
 /// Builds an SSTable without checksums or compression, and with one restart point in each block.
 #[derive(Default)]
-struct BuiltTable {
+struct PebbleTableBuilder {
     bytes: Vec<u8>,
     index: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -232,11 +232,11 @@ fn varints(numbers: &[usize]) -> Vec<u8> {
     bytes
 }
 
-fn versioned(key: &str, seqno: u64, kind: u64) -> Vec<u8> {
+fn internal_key(key: &str, seqno: u64, kind: u64) -> Vec<u8> {
     [key.as_bytes(), &(seqno << 8 | kind).to_le_bytes()].concat()
 }
 
-impl BuiltTable {
+impl PebbleTableBuilder {
     /// Appends a block, and returns its handle.
     fn raw(&mut self, content: &[u8]) -> Vec<u8> {
         let handle = varints(&[self.bytes.len(), content.len()]);
@@ -273,13 +273,13 @@ impl BuiltTable {
 /// in a kind marks a hidden version.
 #[test]
 fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
-    let mut built = BuiltTable::default();
+    let mut built = PebbleTableBuilder::default();
     built.data(&[
-        (versioned("a", 9, 1), b"\0new".into()),
-        (versioned("a", 8, 65), vec![0xa0, 3, 1, 2]),
-        (versioned("a", 7, 65), vec![0xa1, 5, 0, 0]),
-        (versioned("b", 6, 18), b"\x80whole".into()),
-        (versioned("c", 5, 23), vec![7]),
+        (internal_key("a", 9, 1), b"\0new".into()),
+        (internal_key("a", 8, 65), vec![0xa0, 3, 1, 2]),
+        (internal_key("a", 7, 65), vec![0xa1, 5, 0, 0]),
+        (internal_key("b", 6, 18), b"\x80whole".into()),
+        (internal_key("c", 5, 23), vec![7]),
     ]);
     let rows = [(0, &b"older"[..]), (1, b"..old")].map(|(number, values)| {
         let handle = built.raw(values);
@@ -302,8 +302,8 @@ fn the_values_of_pebble_are_found_in_their_blocks() -> beachdb::Result<()> {
 /// The index is three times as large as the part that is kept in memory.
 #[test]
 fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
-    let (mut built, key) = (BuiltTable::default(), |it: u64| format!("{it:0200}"));
-    (0..3500).for_each(|it| built.data(&[(versioned(&key(it), it, 1), Vec::new())]));
+    let (mut built, key) = (PebbleTableBuilder::default(), |it: u64| format!("{it:0200}"));
+    (0..3500).for_each(|it| built.data(&[(internal_key(&key(it), it, 1), Vec::new())]));
     let bytes = built.finish(2, Vec::new());
     let line = |it| line(key(it).as_bytes(), it, "put", b"");
     let read = Listing::of(&bytes, None)?;
@@ -314,7 +314,7 @@ fn a_large_index_is_read_in_parts() -> beachdb::Result<()> {
 }
 
 #[test]
-fn what_is_not_read_is_refused_by_name() {
+fn unsupported_formats_and_commands_are_named_in_the_error() {
     let changed = |name: &str, at: Option<usize>, byte| {
         let mut bytes = table(name);
         let at = at.unwrap_or(bytes.len() - 12);
@@ -328,8 +328,8 @@ fn what_is_not_read_is_refused_by_name() {
         (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
         (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "its program's own"),
         (changed("v5-xxh3-lz4", None, 9), "it", "RocksDB in format 9"),
-        (BuiltTable::default().finish(5, Vec::new()), "it", "Pebble in columns"),
-        (BuiltTable::default().finish(2, range_key), "it", "a range key of Pebble"),
+        (PebbleTableBuilder::default().finish(5, Vec::new()), "it", "Pebble in columns"),
+        (PebbleTableBuilder::default().finish(2, range_key), "it", "a range key of Pebble"),
         (Vec::new(), "@rocksdb/plain-table/000009.sst", "the plain format of RocksDB"),
         (table("v5-xxh3-lz4"), "--layout it", "--layout is only for BeachDB's own"),
         (table("v5-xxh3-lz4"), "--block 0 it", "--block is only for BeachDB's own"),

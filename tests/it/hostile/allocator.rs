@@ -7,36 +7,36 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 #[global_allocator]
-static ALLOCATOR: Noting = Noting;
+static ALLOCATOR: TrackingAllocator = TrackingAllocator;
 
 thread_local! {
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Noting;
+struct TrackingAllocator;
 
-fn note(size: usize) {
+fn record_size(size: usize) {
     // An exiting thread may allocate after its thread-locals are destroyed. Those allocations are
     // ignored.
     let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(size)));
 }
 
 // SAFETY: every call is passed to the system's allocator with its original arguments.
-unsafe impl GlobalAlloc for Noting {
+unsafe impl GlobalAlloc for TrackingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        note(layout.size());
+        record_size(layout.size());
         // SAFETY: the caller guarantees what the system's allocator requires.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        note(layout.size());
+        record_size(layout.size());
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        note(size);
+        record_size(size);
         // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }
     }

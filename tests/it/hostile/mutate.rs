@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Boundary values to write over a length or an offset.
-const NUMBERS: [u64; 12] = [
+const BOUNDARY_VALUES: [u64; 12] = [
     0,
     1,
     0x7f,
@@ -62,7 +62,7 @@ impl<'e> Mutator<'e> {
             0 => rest.iter_mut().take(1).for_each(|byte| *byte ^= 1 << self.below(8)),
             1 => rest.iter_mut().take(1).for_each(|byte| *byte = self.below(256) as u8),
             2 => {
-                let number = NUMBERS[self.below(NUMBERS.len())].to_le_bytes();
+                let number = BOUNDARY_VALUES[self.below(BOUNDARY_VALUES.len())].to_le_bytes();
                 let width = 1 << self.below(4);
                 rest.iter_mut().zip(&number[..width]).for_each(|(byte, new)| *byte = *new);
             }

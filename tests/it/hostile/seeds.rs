@@ -49,19 +49,19 @@ pub(super) fn all() -> Vec<Seed> {
     let mut seeds = Vec::new();
     for path in LOGS {
         let bytes = read(path);
-        framed(&mut seeds, path, &bytes, FileKind::Wal);
+        add_frame_seeds(&mut seeds, path, &bytes, FileKind::Wal);
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 64;
-        seeds.push(("log", flat(path), bytes[..end.min(bytes.len())].to_vec()));
+        seeds.push(("log", flatten_path(path), bytes[..end.min(bytes.len())].to_vec()));
     }
     for path in MANIFESTS {
         let bytes = read(path);
-        framed(&mut seeds, path, &bytes, FileKind::Manifest);
-        seeds.push(("manifest", flat(path), bytes));
+        add_frame_seeds(&mut seeds, path, &bytes, FileKind::Manifest);
+        seeds.push(("manifest", flatten_path(path), bytes));
     }
     for path in TABLES {
         let bytes = read(path);
-        blocks(&mut seeds, path, &bytes);
-        seeds.push(("table", flat(path), bytes));
+        add_block_seeds(&mut seeds, path, &bytes);
+        seeds.push(("table", flatten_path(path), bytes));
     }
     for (index, name) in ["MANIFEST-000002\n", "000001.wal", "000003.sst", "CURRENT", "9999999.sst"]
         .iter()
@@ -77,8 +77,8 @@ pub(super) fn all() -> Vec<Seed> {
     for (name, bytes) in REQUESTS {
         seeds.push(("request", name.to_owned(), bytes.to_vec()));
     }
-    stores(&mut seeds);
-    foreign(&mut seeds);
+    add_store_seeds(&mut seeds);
+    add_foreign_seeds(&mut seeds);
     seeds
 }
 
@@ -87,18 +87,18 @@ fn read(path: &str) -> Vec<u8> {
     fs::read(path).expect("a fixture")
 }
 
-fn flat(path: &str) -> String {
+fn flatten_path(path: &str) -> String {
     path.replace(['/', '.'], "-")
 }
 
-fn framed(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKind) {
+fn add_frame_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKind) {
     let header = Header::decode(bytes, kind).expect("a sound header");
-    seeds.push(("header", flat(path), bytes[..HEADER_SIZE].to_vec()));
+    seeds.push(("header", flatten_path(path), bytes[..HEADER_SIZE].to_vec()));
     let (mut at, mut count) = (HEADER_SIZE, 0);
     while let Decoded::Frame { kind, payload, size, .. } =
         frame::decode(&bytes[at..], header.id, at as u64)
     {
-        let name = format!("{}-{count}", flat(path));
+        let name = format!("{}-{count}", flatten_path(path));
         if count < PARTS_MAX || kind == frame::FrameKind::Close {
             seeds.push(("frame", name.clone(), bytes[at..at + size].to_vec()));
             seeds.push(
@@ -128,10 +128,10 @@ fn framed(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8], kind: FileKind) {
     }
 }
 
-fn blocks(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8]) {
+fn add_block_seeds(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8]) {
     let start = bytes.len() - FOOTER_SIZE;
     let footer = Footer::decode(&bytes[start..], start as u64).expect("a sound footer");
-    let name = flat(path);
+    let name = flatten_path(path);
     let stored = |handle: Handle| {
         bytes[handle.offset as usize..handle.offset as usize + handle.size as usize].to_vec()
     };
@@ -161,8 +161,8 @@ fn blocks(seeds: &mut Vec<Seed>, path: &str, bytes: &[u8]) {
     seeds.push(("block", format!("{name}-index"), index.into_content()));
 }
 
-fn stores(seeds: &mut Vec<Seed>) {
-    for (name, harms) in [
+fn add_store_seeds(seeds: &mut Vec<Seed>) {
+    for (name, corruptions) in [
         ("untouched", vec![0x81]),
         ("flip", vec![1, 0, 1, 40, 0]),
         ("cut-log", vec![0x82, 2, 5, 100, 0]),
@@ -171,7 +171,7 @@ fn stores(seeds: &mut Vec<Seed>) {
         ("twice", vec![0x82, 8, 4, 0, 0, 3, 99]),
         ("spliced", vec![0x81, 5, 3, 0, 1, 64, 0, 4, 7, 2, 200, 0]),
     ] {
-        seeds.push(("store", name.to_owned(), harms));
+        seeds.push(("store", name.to_owned(), corruptions));
     }
     for (name, files) in [
         (
@@ -213,7 +213,7 @@ fn stores(seeds: &mut Vec<Seed>) {
 
 /// Adds stores and files of other engines. The first byte of each seed selects LevelDB, RocksDB or
 /// Pebble.
-fn foreign(seeds: &mut Vec<Seed>) {
+fn add_foreign_seeds(seeds: &mut Vec<Seed>) {
     for (engine, dir) in [
         (0, "leveldb/small"),
         (1, "rocksdb/base"),
@@ -234,7 +234,7 @@ fn foreign(seeds: &mut Vec<Seed>) {
             files.extend(kind.map(|kind| [&[kind as u8, number], &size, &content[..]].concat()));
         }
         let bytes = [engine].into_iter().chain(files.into_iter().flatten());
-        seeds.push(("foreign_store", flat(dir), bytes.collect()));
+        seeds.push(("foreign_store", flatten_path(dir), bytes.collect()));
     }
     for (engine, path, size_max) in [
         (0, "leveldb/small/000009.ldb", usize::MAX),
@@ -250,6 +250,6 @@ fn foreign(seeds: &mut Vec<Seed>) {
         (2, "pebble/000007.log", 600),
     ] {
         let bytes = [engine].into_iter().chain(read(path).into_iter().take(size_max));
-        seeds.push(("foreign_file", flat(path), bytes.collect()));
+        seeds.push(("foreign_file", flatten_path(path), bytes.collect()));
     }
 }

@@ -12,7 +12,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error, Result};
 
 use super::assert_no_orphans;
-use crate::crash::crashed;
+use crate::crash::crash_at_every_operation;
 use crate::history::{DIR, HistoryStep, KeyChange, TINY, Thresholds, content_of, tiny};
 use crate::support::by_tier;
 
@@ -50,7 +50,7 @@ fn a_crash_in_an_ingest_leaves_all_of_it_or_nothing() {
             ingest("f", 3, &[]),
             put("e", false),
         ];
-        let seen = crashed(Thresholds { table_size: 900, ..TINY }, &steps);
+        let seen = crash_at_every_operation(Thresholds { table_size: 900, ..TINY }, &steps);
         assert!(seen.distinct > 500 && seen.orphans > 0 && seen.unknown_kept > 0, "{seen:?}");
     }
 }
@@ -69,7 +69,7 @@ fn assert_no_ingest_left(sim: &SimVfs, db: &Db, what: &str) {
 
 /// The circumstances of a run, besides its fault.
 #[derive(Clone, Copy, Debug)]
-struct How {
+struct Scenario {
     /// Another write takes the ingest's initial sequence number.
     overtaken: bool,
     /// Whether a failed sync discards the unsynced data. Otherwise a crash may keep it.
@@ -78,7 +78,7 @@ struct How {
 
 /// Runs an ingest with a fault, and checks the results and the state after a crash. Returns whether
 /// the fault was injected.
-fn run_with(fault: Fault, how: How) -> bool {
+fn run_with(fault: Fault, how: Scenario) -> bool {
     let what = format!("{fault:?} {how:?}");
     let sim = SimVfs::new();
     let vfs = match how.drops {
@@ -148,7 +148,7 @@ fn run_with(fault: Fault, how: How) -> bool {
 /// write acknowledged after the failure survives every crash: either there is a new manifest
 /// without the ingest, or nothing more is written.
 #[test]
-fn a_fault_in_an_ingest_is_told_and_leaves_nothing_in_doubt() {
+fn a_fault_in_an_ingest_is_reported_and_the_ingest_stays_atomic() {
     let mut runs = 0;
     for &op in OpKind::ALL {
         for (times, error) in [
@@ -165,7 +165,7 @@ fn a_fault_in_an_ingest_is_told_and_leaves_nothing_in_doubt() {
             {
                 for after in (0..).step_by(by_tier(7, 1)) {
                     let fault = Fault { op, path_contains: String::new(), after, times, error };
-                    if !run_with(fault, How { overtaken, drops }) {
+                    if !run_with(fault, Scenario { overtaken, drops }) {
                         break;
                     }
                     runs += 1;

@@ -28,7 +28,7 @@ fn build(vfs: &SimVfs, path: &str, keys: &[&str]) {
 /// once with one sequence number, and the source files can then be deleted. The tools can read such
 /// an SSTable on its own.
 #[test]
-fn tables_built_elsewhere_are_taken_in_together() -> Result<()> {
+fn external_tables_are_ingested_atomically() -> Result<()> {
     let vfs = SimVfs::new();
     let db = open(vfs.clone());
     db.put("b", "old")?;
@@ -57,7 +57,7 @@ fn tables_built_elsewhere_are_taken_in_together() -> Result<()> {
 /// with two versions of a key. Each is rejected with a specific error, and the other file of the
 /// same call is not ingested either.
 #[test]
-fn what_cannot_be_taken_in_is_refused_with_all_the_rest() -> Result<()> {
+fn one_invalid_file_fails_the_whole_ingest() -> Result<()> {
     let vfs = SimVfs::new();
     let db = open(vfs.clone());
     db.put("a", "1")?;
@@ -87,7 +87,7 @@ fn what_cannot_be_taken_in_is_refused_with_all_the_rest() -> Result<()> {
 /// Flips every bit of an SSTable in turn. Each time, the file is rejected as corrupt, foreign or
 /// unsupported, and nothing is ingested.
 #[test]
-fn no_flipped_bit_of_a_foreign_table_is_taken_in() -> Result<()> {
+fn an_external_table_with_a_flipped_bit_is_never_ingested() -> Result<()> {
     let vfs = SimVfs::new();
     build(&vfs, "/out/1", &["a", "b", "c"]);
     let sound = vfs.read_file("/out/1")?;

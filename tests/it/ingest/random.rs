@@ -59,20 +59,20 @@ impl State {
 
 /// Generates the random writes and ingests. As a listener, it tracks whether a compaction is
 /// running, and sometimes ingests during one.
-struct Meddler {
+struct Driver {
     db: Mutex<Weak<Db>>,
     state: Mutex<State>,
     merging: AtomicBool,
     ingests_inside: AtomicU64,
 }
 
-impl std::fmt::Debug for Meddler {
+impl std::fmt::Debug for Driver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Meddler")
     }
 }
 
-impl Listener for Meddler {
+impl Listener for Driver {
     fn event(&self, event: &Event) {
         match event {
             Event::CompactionBegun { .. } => self.merging.store(true, Ordering::SeqCst),
@@ -82,7 +82,7 @@ impl Listener for Meddler {
     }
 }
 
-impl Meddler {
+impl Driver {
     fn ingest(&self, db: &Db) {
         let mut state = self.state.lock();
         let (range, step) = (state.range(), 1 + state.random.below(7) as usize);
@@ -113,7 +113,7 @@ impl Meddler {
     }
 
     /// Called when an SSTable is about to be created. During a compaction, it may run an ingest.
-    fn meddle(&self) {
+    fn maybe_ingest(&self) {
         if !self.merging.swap(false, Ordering::SeqCst) {
             return;
         }
@@ -130,26 +130,26 @@ impl Meddler {
     }
 }
 
-fn open(sim: &SimVfs, runtime: &InlineRuntime, meddler: &Arc<Meddler>) -> Arc<Db> {
-    let hooked = Arc::clone(meddler);
+fn open(sim: &SimVfs, runtime: &InlineRuntime, driver: &Arc<Driver>) -> Arc<Db> {
+    let hooked = Arc::clone(driver);
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |call, path, _| {
         if call == OpKind::Create && path.to_string_lossy().contains(".sst") {
-            hooked.meddle();
+            hooked.maybe_ingest();
         }
         Ok(())
     });
-    let strategy = STRATEGIES[meddler.below(3) as usize];
-    let table_size = [400, 900, 3000, 1 << 20][meddler.below(4) as usize];
+    let strategy = STRATEGIES[driver.below(3) as usize];
+    let table_size = [400, 900, 3000, 1 << 20][driver.below(4) as usize];
     let options = tiny(vfs, runtime).strategy(strategy).table_size(table_size);
-    let options = options.compression(Compression::None).listener(Arc::clone(meddler) as _);
+    let options = options.compression(Compression::None).listener(Arc::clone(driver) as _);
     let db = Arc::new(options.open(DIR).expect("a store"));
-    *meddler.db.lock() = Arc::downgrade(&db);
+    *driver.db.lock() = Arc::downgrade(&db);
     db
 }
 
 /// Compares gets and scans with the model, in the latest state and in each snapshot.
-fn check(db: &Db, meddler: &Meddler, snapshots: &[(Snapshot, Content)], what: &str) {
-    let content = meddler.state.lock().content.clone();
+fn check(db: &Db, driver: &Driver, snapshots: &[(Snapshot, Content)], what: &str) {
+    let content = driver.state.lock().content.clone();
     assert_eq!(content_of(db), content, "{what}");
     for key in 0..KEYS {
         let key = format!("key{key:02}").into_bytes();
@@ -169,51 +169,51 @@ fn check(db: &Db, meddler: &Meddler, snapshots: &[(Snapshot, Content)], what: &s
 fn run(seed: u64) -> u64 {
     let (sim, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let random = SplitMix64::new(seed);
-    let meddler = Arc::new(Meddler {
+    let driver = Arc::new(Driver {
         db: Mutex::new(Weak::new()),
         state: Mutex::new(State { random, content: Content::new(), values: 0 }),
         merging: AtomicBool::new(false),
         ingests_inside: AtomicU64::new(0),
     });
-    let mut db = open(&sim, &runtime, &meddler);
+    let mut db = open(&sim, &runtime, &driver);
     let mut snapshots: Vec<(Snapshot, Content)> = Vec::new();
     for step in 0..STEPS {
-        match meddler.below(20) {
-            0..=5 => meddler.write(&db),
-            6..=8 => meddler.ingest(&db),
+        match driver.below(20) {
+            0..=5 => driver.write(&db),
+            6..=8 => driver.ingest(&db),
             9 => db.flush().expect("a flush"),
-            10..=14 => drop(runtime.step_one(meddler.below(2) as usize)),
+            10..=14 => drop(runtime.step_one(driver.below(2) as usize)),
             15 => {
-                let range = meddler.state.lock().range();
+                let range = driver.state.lock().range();
                 let key = |key: u64| format!("key{key:02}");
                 db.compact(key(range.start)..key(range.end)).expect("a compaction");
             }
             16 => db.wait_for_compactions().expect("in shape"),
             17 if snapshots.len() < 3 => {
-                let content = meddler.state.lock().content.clone();
+                let content = driver.state.lock().content.clone();
                 snapshots.push((db.snapshot(), content));
             }
             18 if !snapshots.is_empty() => {
-                let at = meddler.below(snapshots.len() as u64) as usize;
+                let at = driver.below(snapshots.len() as u64) as usize;
                 drop(snapshots.swap_remove(at));
             }
             19 => {
                 snapshots.clear();
                 drop(db);
-                db = open(&sim, &runtime, &meddler);
+                db = open(&sim, &runtime, &driver);
             }
             _ => {}
         }
-        check(&db, &meddler, &snapshots, &format!("seed {seed}, step {step}"));
+        check(&db, &driver, &snapshots, &format!("seed {seed}, step {step}"));
     }
-    meddler.ingests_inside.load(Ordering::SeqCst)
+    driver.ingests_inside.load(Ordering::SeqCst)
 }
 
 /// Runs writes, ingests of one or many SSTables, flushes, partial compactions, snapshots, and
 /// reopens with another strategy and SSTable size, in random order. Some ingests happen during
 /// compactions. After each step, every get, scan and snapshot matches a map.
 #[test]
-fn ingests_among_everything_else_are_as_a_map_says() {
+fn random_ingests_among_other_operations_match_a_map() {
     let inside: u64 = (0..RUNS).map(run).sum();
     assert!(inside > RUNS, "{inside} ingests in the middle of a merge");
 }

@@ -80,22 +80,22 @@ fn options(vfs: &SimVfs, seed: u64) -> (Options, InlineRuntime) {
 
 /// Creates a closed store with several levels, a non-empty live WAL that ends in a close frame, and
 /// a manifest of many edits. Calls `after_round` after each round of writes.
-fn busy_store(seed: u64, mut moment: impl FnMut(&SimVfs)) -> SimVfs {
+fn busy_store(seed: u64, mut after_round: impl FnMut(&SimVfs)) -> SimVfs {
     let vfs = SimVfs::new();
     let (options, runtime) = options(&vfs, seed);
     let db = options.open(DIR).expect("a store");
-    let mut dice = Dice::new(seed, 0);
+    let mut rng = Dice::new(seed, 0);
     for n in 0..240 {
         // Incompressible values, to make the bottom level large.
-        let value: String = (0..8).map(|_| format!("{:08x}", dice.below(1 << 32))).collect();
+        let value: String = (0..8).map(|_| format!("{:08x}", rng.below(1 << 32))).collect();
         db.put(format!("key{n:03}"), value).expect("put");
     }
     db.compact::<&str, _>(..).expect("compact");
-    moment(&vfs);
+    after_round(&vfs);
     for round in 0..7 {
         write_round(&db, seed, round);
         runtime.run_until_idle();
-        moment(&vfs);
+        after_round(&vfs);
     }
     let mut levels: Vec<u8> = db.tables().iter().map(|(level, _)| level.0).collect();
     levels.dedup();
@@ -178,7 +178,7 @@ fn a_manifest_that_never_was_current_is_no_damage() {
 /// that the member has acknowledged to its peers, so the advice is to remove the member instead. A
 /// half-created Raft log, or a plain file with its name, is not corruption.
 #[test]
-fn the_log_of_a_clusters_server_is_checked() {
+fn the_raft_log_of_a_cluster_member_is_checked() {
     let home = tempfile::tempdir().expect("a directory");
     let (store, log) = (home.path().join("sand"), home.path().join("sand/raft"));
     let check = || {
@@ -213,13 +213,13 @@ fn the_log_of_a_clusters_server_is_checked() {
 
 /// A healthy store has no findings, in text and in JSON, and the counts cover all its files.
 #[test]
-fn a_sound_store_is_sound() {
+fn an_intact_store_has_no_findings() {
     let beach = Beach::busy();
     let ran = beach.run(BEACH, &["--db", "sand", "check"]);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);
     assert!(ran.out.starts_with("sound: ") && ran.out.lines().count() == 1, "{}", ran.out);
     let ran = beach.run(BEACH, &["--db", "sand", "check", "--json"]);
-    ran.is_valid("check");
+    ran.assert_valid("check");
     let summary = &ran.objects()[0];
     let files = beach.names("").len() as u64;
     assert_eq!(summary["files"], files - 1, "all but LOCK: {summary}");

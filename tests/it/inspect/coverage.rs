@@ -36,7 +36,7 @@ fn no_byte_of_a_busy_store_is_unexplained() {
     let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage"]);
     assert_eq!(ran.code, 0, "{}{}", ran.out, ran.err);
     let ran = beach.run(BEACH, &["--db", "sand", "check", "--coverage", "--json"]);
-    ran.is_valid("check");
+    ran.assert_valid("check");
     let mut sum = 0;
     for file in ran.of_kind("coverage") {
         let size = fs::metadata(beach.home().join(file["path"].as_str().expect("a path")))

@@ -19,7 +19,7 @@ use crate::support::by_tier;
 const NEW: &str = "/beach/new";
 
 /// Returns the pairs that the dump of an SSTable shows.
-fn shown(vfs: &SimVfs, table: &Path) -> Pairs {
+fn dumped_pairs(vfs: &SimVfs, table: &Path) -> Pairs {
     let mut pairs = Pairs::new();
     let file = vfs.open(table, Access::Read).expect("the table");
     let read = read_table::<Error>(&*file, true, &mut |item| {
@@ -39,7 +39,7 @@ fn shown(vfs: &SimVfs, table: &Path) -> Pairs {
 /// repaired store has exactly the pairs that the dump shows, and the loss is reported. The
 /// exception is a single surviving block, which cannot be verified without a manifest.
 #[test]
-fn what_the_dump_shows_of_a_cut_table_is_saved() {
+fn repair_saves_all_that_the_dump_shows_of_a_truncated_table() {
     let vfs = SimVfs::new();
     let db = Options::new().vfs(Arc::new(vfs.clone())).open(DIR).expect("open");
     for n in 0..600 {
@@ -68,7 +68,7 @@ fn what_the_dump_shows_of_a_cut_table_is_saved() {
             let options = Options::new().vfs(Arc::new(disk.clone())).create(false);
             let saved = content_of(&options.open(NEW).expect("what was made"));
             let case = format!("{left} of {size} bytes, manifest: {has_manifest}");
-            let mut expected = shown(&disk, &table);
+            let mut expected = dumped_pairs(&disk, &table);
             if in_first_block == 0 {
                 in_first_block = expected.len();
             }
@@ -88,7 +88,7 @@ fn what_the_dump_shows_of_a_cut_table_is_saved() {
 /// `find` reads as many entries as the dump does.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn only_what_was_cut_off_is_lost() {
+fn only_the_truncated_part_is_lost() {
     let beach = Beach::log_of(3000);
     Db::open(beach.store()).expect("open").flush().expect("flush");
     let name = beach.names(".sst").remove(0);
@@ -97,7 +97,7 @@ fn only_what_was_cut_off_is_lost() {
     let entries = dump.of_kind("entry");
     let last = entries.last().expect("an entry")["key"].as_str().expect("a key").to_owned();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
-    ran.is_valid("repair");
+    ran.assert_valid("repair");
     let losses = ran.of_kind("loss");
     assert_eq!((ran.code, losses.len()), (6, 1), "{}", ran.out);
     assert_eq!((&losses[0]["first"], &losses[0]["last"]), (&last.into(), &"key02999".into()));

@@ -6,7 +6,7 @@ use beachdb::Db;
 use serde_json::Value;
 
 use super::histories::{History, Pairs, bytes};
-use super::stores::{BEACH, Beach, Ran};
+use super::stores::{BEACH, Beach, ToolOutput};
 use crate::history::Dice;
 use crate::support::by_tier;
 
@@ -19,7 +19,7 @@ fn differences(a: &Pairs, b: &Pairs) -> Differences {
     keys.map(pair).filter(|(_, (a, b))| a != b).collect()
 }
 
-fn told(ran: &Ran) -> Differences {
+fn reported_differences(ran: &ToolOutput) -> Differences {
     let one = |object: &Value| {
         let key = bytes(object, "key");
         Some(match object["t"].as_str() {
@@ -45,30 +45,30 @@ fn a_store_and_its_checkpoint_differ_as_their_models_do() {
         let run = |words: &[&str]| {
             let ran =
                 history.beach.run(BEACH, &[&["--json", "--enc", "hex", "diff"], words].concat());
-            ran.is_valid("diff");
+            ran.assert_valid("diff");
             ran
         };
         let forth = run(&["then", "sand"]);
         let expected = differences(&history.then, &history.pairs);
         assert_eq!(forth.code, i32::from(!expected.is_empty()), "{}", forth.err);
-        assert_eq!(told(&forth), expected, "seed {seed}");
+        assert_eq!(reported_differences(&forth), expected, "seed {seed}");
         let equal =
             history.then.iter().filter(|(key, value)| history.pairs.get(*key) == Some(value));
         assert_eq!(forth.of_kind("summary")[0]["equal"], equal.count());
         let back = differences(&history.pairs, &history.then);
-        assert_eq!(told(&run(&["sand", "then"])), back, "seed {seed}");
+        assert_eq!(reported_differences(&run(&["sand", "then"])), back, "seed {seed}");
         let part = run(&["then", "sand", "--from", "62", "--to", "ff"]);
         let within = |key: &Vec<u8>| key.as_slice() >= &b"b"[..] && key.as_slice() < &[0xff][..];
         let expected: Differences = expected.into_iter().filter(|(key, _)| within(key)).collect();
-        assert_eq!(told(&part), expected, "seed {seed}");
+        assert_eq!(reported_differences(&part), expected, "seed {seed}");
         let same = run(&["sand", "sand"]);
-        assert_eq!((same.code, told(&same).len()), (0, 0));
+        assert_eq!((same.code, reported_differences(&same).len()), (0, 0));
     }
 }
 
 /// The printed operations, applied to the first side, make it equal to the second.
 #[test]
-fn the_operations_make_the_first_like_the_second() {
+fn applying_the_diff_makes_the_stores_equal() {
     let history = History::of(51);
     let ops = history.beach.run(BEACH, &["diff", "then", "sand", "--as-ops"]);
     assert_eq!(ops.code, 1, "{}", ops.err);
@@ -127,15 +127,15 @@ fn tables_are_compared_by_themselves() {
 
 /// Corrupt data counts as absent, and the exit status shows that the result is unreliable.
 #[test]
-fn damage_is_told_on_either_side() {
-    let mut dice = Dice::new(7, 0);
+fn corruption_is_reported_on_either_side() {
+    let mut rng = Dice::new(7, 0);
     let beach = Beach::busy();
     Db::open(beach.store())
         .expect("open")
         .checkpoint(beach.home().join("then"))
         .expect("checkpoint");
     let names = beach.names(".sst");
-    let table = &names[dice.below(names.len() as u64) as usize];
+    let table = &names[rng.below(names.len() as u64) as usize];
     // The checkpoint shares its SSTables through hard links, so copy the file before corrupting it.
     let whole = std::fs::read(beach.path(table)).expect("the table");
     std::fs::remove_file(beach.path(table)).expect("remove");
@@ -143,7 +143,7 @@ fn damage_is_told_on_either_side() {
     beach.damage(table, |bytes| bytes[9] ^= 0x10);
     for words in [["diff", "sand", "then"], ["diff", "then", "sand"]] {
         let ran = beach.run(BEACH, &[&["--json"], &words[..]].concat());
-        ran.is_valid("diff");
+        ran.assert_valid("diff");
         assert_eq!(ran.code, 3, "{}", ran.err);
         assert_eq!(ran.of_kind("finding").len(), 1);
         let text = beach.run(BEACH, &words);

@@ -6,16 +6,16 @@ use std::fs;
 use serde_json::Value;
 
 use super::histories::{History, bytes, size_of};
-use super::stores::{BEACH, Beach, Ran};
+use super::stores::{BEACH, Beach, ToolOutput};
 use crate::support::by_tier;
 
-fn du(beach: &Beach, words: &[&str]) -> Ran {
+fn du(beach: &Beach, words: &[&str]) -> ToolOutput {
     let ran = beach.run(BEACH, &[&["--db", "sand", "--json", "du"], words].concat());
-    ran.is_valid("du");
+    ran.assert_valid("du");
     ran
 }
 
-fn sum(ran: &Ran, reason: &str, field: &str) -> u64 {
+fn sum(ran: &ToolOutput, reason: &str, field: &str) -> u64 {
     let uses = ran.of_kind("use");
     let found = uses.iter().find(|it| it["reason"] == reason).expect("the reason");
     found[field].as_u64().expect("a number")

@@ -12,12 +12,12 @@ fn every_code_is_explained() {
     let beach = Beach::new();
     let list = beach.run(BEACH, &["explain", "--json"]);
     assert_eq!(list.code, 0, "{}", list.err);
-    list.is_valid("explain");
+    list.assert_valid("explain");
     let codes = list.of_kind("code");
     assert_eq!(codes.len(), beachdb::inspect::Code::ALL.len());
     for code in codes {
         let page = beach.run(BEACH, &["explain", code["code"].as_str().expect("a code"), "--json"]);
-        page.is_valid("explain");
+        page.assert_valid("explain");
         assert!(page.of_kind("code")[0]["page"].as_str().expect("a page").len() > 80, "{code}");
     }
     let unknown = beach.run(BEACH, &["explain", "BX999"]);
@@ -28,7 +28,7 @@ fn every_code_is_explained() {
 /// A traced get returns the same value as a plain get, and its last step identifies the version.
 /// The test reads every key of random stores, and some absent keys, with a cold and a warm cache.
 #[test]
-fn a_traced_get_is_the_get() {
+fn a_traced_get_returns_the_same_as_a_plain_get() {
     let (mut positives, mut negatives, mut cached) = (0, 0, 0);
     for seed in 60..by_tier(62, 66) {
         let history = History::of(seed);
@@ -142,7 +142,7 @@ fn a_get_is_explained() {
     for (key, code) in [("tide", 0), ("key001", 0), ("nothing", 1), ("key005", 1)] {
         let ran = beach.run(BEACH, &["--db", "sand", "explain", "get", key, "--json"]);
         assert_eq!(ran.code, code, "{}", ran.err);
-        ran.is_valid("explain-get");
+        ran.assert_valid("explain-get");
         assert_eq!(ran.of_kind("summary")[0]["found"], code == 0);
         assert_eq!(ran.of_kind("step")[0]["where"], "memtable");
         let text = beach.run(BEACH, &["--db", "sand", "explain", "get", key]);

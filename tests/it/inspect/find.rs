@@ -55,13 +55,13 @@ fn file_name(found: &Value) -> String {
 /// matches an operation of the history, and the versions marked as returned are the pairs of the
 /// model.
 #[test]
-fn every_version_is_found_where_it_lies() {
+fn every_version_is_found_in_its_file() {
     let mut shadowed = 0;
     for seed in 0..by_tier(2, 6) {
         let history = History::of(seed);
         let ran = history.beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
         assert_eq!(ran.code, 0, "{}", ran.err);
-        ran.is_valid("find");
+        ran.assert_valid("find");
         let found = ran.of_kind("found");
         let mut returned = std::collections::BTreeMap::new();
         let mut places = BTreeSet::new();
@@ -93,7 +93,7 @@ fn every_version_is_found_where_it_lies() {
 /// Searching for one key gives the same versions as searching for all keys, also if the key is a
 /// prefix of others. A key that never existed is not found.
 #[test]
-fn one_key_is_found_as_among_all() {
+fn a_search_for_one_key_agrees_with_a_search_for_all() {
     let history = History::of(11);
     let run = |words: &[&str]| {
         history
@@ -117,7 +117,7 @@ fn one_key_is_found_as_among_all() {
 
 /// The text output has one line per version, with its kind, size, status and location.
 #[test]
-fn a_line_tells_where_a_version_is() {
+fn each_line_has_the_location_of_its_version() {
     let beach = Beach::busy();
     let ran = beach.run(BEACH, &["--db", "sand", "find", "tide"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
@@ -139,7 +139,7 @@ fn a_line_tells_where_a_version_is() {
 /// A data block has a flipped bit. The finding has the block's key range, and all other versions
 /// are found.
 #[test]
-fn a_damaged_block_is_told_and_the_rest_is_found() {
+fn a_corrupt_block_is_reported_and_the_rest_is_found() {
     let history = History::of(0);
     let beach = &history.beach;
     let table = beach.names(".sst").pop().expect("a table");
@@ -147,7 +147,7 @@ fn a_damaged_block_is_told_and_the_rest_is_found() {
     beach.damage(&table, |bytes| bytes[20] ^= 4);
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "--prefix", ""]);
     assert_eq!(ran.code, 3, "{}", ran.err);
-    ran.is_valid("find");
+    ran.assert_valid("find");
     let findings = ran.of_kind("finding");
     assert_eq!(findings.len(), 1);
     assert_eq!((&findings[0]["code"], &findings[0]["offset"]), (&"BT005".into(), &0.into()));
@@ -156,7 +156,7 @@ fn a_damaged_block_is_told_and_the_rest_is_found() {
     // A retained WAL may still have the versions of the corrupt block.
     let counted = |all: &[Value]| all.iter().filter(|it| it["dead"] != "old_log").count();
     assert!(counted(&found) < counted(&all) && !found.is_empty());
-    for version in all.iter().filter(|version| !places(&found).contains(&place(version))) {
+    for version in all.iter().filter(|version| !locations(&found).contains(&location(version))) {
         let key = bytes(version, "key");
         assert!(file_name(version) == table && first <= key && key <= last, "{version}");
     }
@@ -165,13 +165,13 @@ fn a_damaged_block_is_told_and_the_rest_is_found() {
     assert!(text.err.contains("BT005"), "{}", text.err);
 }
 
-fn place(version: &Value) -> (String, u64, u64) {
+fn location(version: &Value) -> (String, u64, u64) {
     let number = |name: &str| version[name].as_u64().expect("a number");
     (file_name(version), number("offset"), number("seqno"))
 }
 
-fn places(found: &[Value]) -> BTreeSet<(String, u64, u64)> {
-    found.iter().map(place).collect()
+fn locations(found: &[Value]) -> BTreeSet<(String, u64, u64)> {
+    found.iter().map(location).collect()
 }
 
 /// Creates a store with one SSTable, and returns it with the SSTable's name.
@@ -207,7 +207,7 @@ fn empty_filter(beach: &Beach, table: &str, sealed: bool) {
 /// the version is marked as hidden. `get` confirms that when it uses the filters, which it does for
 /// more than 20 keys.
 #[test]
-fn a_filter_is_not_believed() {
+fn find_does_not_trust_the_bloom_filter() {
     let (beach, table) = one_table();
     empty_filter(&beach, &table, false);
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
@@ -216,7 +216,7 @@ fn a_filter_is_not_believed() {
     let (beach, table) = one_table();
     empty_filter(&beach, &table, true);
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
-    ran.is_valid("find");
+    ran.assert_valid("find");
     assert_eq!((ran.code, &ran.of_kind("finding")[0]["code"]), (3, &"BT009".into()), "{}", ran.err);
     assert_eq!(ran.of_kind("found")[0]["fate"], "hidden");
     let get = |keys: &[&str]| beach.run(BEACH, &[&["--db", "sand", "get"], keys].concat()).code;
@@ -243,7 +243,7 @@ fn orphans_are_shown_as_dead() {
     fs::copy(beach.path(&table), beach.path("000099.sst")).expect("copy");
     let ran = beach.run(BEACH, &["--db", "sand", "--json", "find", "key07"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
-    ran.is_valid("find");
+    ran.assert_valid("find");
     let found = ran.of_kind("found");
     let fates: Vec<(String, &Value)> =
         found.iter().map(|it| (file_name(it), &it["fate"])).collect();
@@ -255,7 +255,7 @@ fn orphans_are_shown_as_dead() {
 /// A record that no sync promise covers is overwritten with zeros, as a crash may do. All later
 /// records are shown as dead, and recovery ignores them too.
 #[test]
-fn what_lies_behind_a_torn_tail_is_dead() {
+fn records_after_a_torn_tail_are_dead() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
     for n in 0..6 {
@@ -273,7 +273,7 @@ fn what_lies_behind_a_torn_tail_is_dead() {
     let (start, size) = (number("offset"), number("size"));
     beach.damage(&log, |bytes| bytes[start..start + size].fill(0));
     let ran = find();
-    ran.is_valid("find");
+    ran.assert_valid("find");
     let findings = ran.of_kind("finding");
     assert_eq!((ran.code, &findings[0]["severity"]), (0, &"notice".into()), "{}", ran.err);
     let fates: Vec<Value> = ran.of_kind("found").iter().map(|it| it["fate"].clone()).collect();
@@ -287,7 +287,7 @@ fn what_lies_behind_a_torn_tail_is_dead() {
 /// find an existing key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_writer_disturbs_nobody() {
+fn a_concurrent_writer_does_not_disturb_the_tools() {
     let beach = Beach::new();
     let options = Options::new().memtable_size(8 << 10).log_size(4 << 10).table_size(4 << 10);
     let db = options.open(beach.store()).expect("open");
@@ -327,7 +327,7 @@ fn a_writer_disturbs_nobody() {
 /// For an unknown keyspace, `find` prints an error with the nearest existing name. The store's
 /// internal keys are not among the prefixes that `du` lists.
 #[test]
-fn a_keyspace_that_does_not_exist_is_told() {
+fn a_missing_keyspace_is_reported() {
     let beach = Beach::new();
     for keyspace in ["audit", "prices"] {
         assert_eq!(beach.run(BEACH, &["--db", "sand", "--in", keyspace, "put", "a", "1"]).code, 0);

@@ -57,19 +57,19 @@ impl History {
         let beach = Beach::new();
         let mut history =
             History { beach, pairs: Pairs::new(), ops: BTreeMap::new(), then: Pairs::new() };
-        let mut dice = Dice::new(seed, 0);
+        let mut rng = Dice::new(seed, 0);
         let mut db = options(seed).open(history.beach.store()).expect("open");
-        let steps = 250 + dice.below(250);
-        let checkpoint = dice.below(steps);
+        let steps = 250 + rng.below(250);
+        let checkpoint = rng.below(steps);
         for step in 0..steps {
-            match dice.below(100) {
+            match rng.below(100) {
                 0..=2 => db.flush().expect("flush"),
                 3 => db.compact::<&[u8], _>(..).expect("compact"),
                 4 | 5 => {
                     db.close().expect("close");
                     db = options(seed).open(history.beach.store()).expect("open");
                 }
-                _ => history.write(&db, &mut dice),
+                _ => history.write(&db, &mut rng),
             }
             if step == checkpoint {
                 db.checkpoint(history.beach.home().join("then")).expect("checkpoint");
@@ -80,15 +80,15 @@ impl History {
         history
     }
 
-    fn write(&mut self, db: &Db, dice: &mut Dice) {
+    fn write(&mut self, db: &Db, rng: &mut Dice) {
         let mut batch = WriteBatch::new();
         let mut ops = Vec::new();
-        for _ in 0..=dice.below(4) {
-            let key = key(dice.below(KEYS));
-            let value = (dice.below(4) > 0).then(|| {
-                let most = 1 << dice.below(10);
-                let size = dice.below(most) as usize;
-                (0..size).map(|at| (at / 7) as u8 ^ dice.below(3) as u8).collect::<Vec<u8>>()
+        for _ in 0..=rng.below(4) {
+            let key = key(rng.below(KEYS));
+            let value = (rng.below(4) > 0).then(|| {
+                let most = 1 << rng.below(10);
+                let size = rng.below(most) as usize;
+                (0..size).map(|at| (at / 7) as u8 ^ rng.below(3) as u8).collect::<Vec<u8>>()
             });
             match &value {
                 Some(value) => batch.put(&key, value),

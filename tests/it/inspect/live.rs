@@ -34,15 +34,15 @@ fn openings() -> u64 {
 /// Sometimes the store is closed and reopened. Returns the numbers of flushes, compactions and
 /// opens.
 fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
-    let mut dice = Dice::new(5, 0);
+    let mut rng = Dice::new(5, 0);
     let (mut flushes, mut compactions, mut rounds) = (0, 0, 0);
     while !over.load(Ordering::Acquire) {
         let options = Options::new().memtable_size(12 << 10).log_size(4 << 10);
         let options = options.table_size(8 << 10).manifest_size(3 << 10);
         let db = options.open(dir).expect("open");
         for round in 0..400 {
-            for _ in 0..dice.below(20) {
-                write_one(&db, &mut dice);
+            for _ in 0..rng.below(20) {
+                write_one(&db, &mut rng);
             }
             if round % 97 == 30 {
                 ingest(&db, round);
@@ -57,7 +57,7 @@ fn write_until(over: &AtomicBool, dir: &Path) -> (u64, u64, u64) {
         let stats = db.stats();
         (flushes, compactions) = (flushes + stats.flushes, compactions + stats.compactions);
         rounds += 1;
-        if dice.below(2) == 0 {
+        if rng.below(2) == 0 {
             db.close().expect("close");
         }
     }
@@ -74,16 +74,16 @@ fn trim_history(dir: &Path) {
     manifests.iter().rev().skip(8).for_each(|path| fs::remove_file(path).expect("removed"));
 }
 
-fn write_one(db: &Db, dice: &mut Dice) {
+fn write_one(db: &Db, rng: &mut Dice) {
     let mut batch = WriteBatch::new();
-    for _ in 0..=dice.below(3) {
-        let key = format!("key{:03}", dice.below(300));
-        match dice.below(5) {
+    for _ in 0..=rng.below(3) {
+        let key = format!("key{:03}", rng.below(300));
+        match rng.below(5) {
             0 => batch.delete(key),
             size => batch.put(key, "v".repeat(1 + 60 * size as usize)),
         };
     }
-    let durability = if dice.below(8) == 0 { Durability::Sync } else { Durability::Buffered };
+    let durability = if rng.below(8) == 0 { Durability::Sync } else { Durability::Buffered };
     db.write(batch, durability).expect("write");
 }
 
@@ -114,18 +114,20 @@ fn read_view(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let view = StoreView::take(vfs, dir)?;
     assert!(view.state.is_some() && view.manifest.is_some());
     view.findings.iter().for_each(assert_no_damage);
-    let look = |found: Option<&Finding>| {
+    let check_finding = |found: Option<&Finding>| {
         found.into_iter().for_each(assert_no_damage);
         Ok::<(), Error>(())
     };
     for log in &view.logs {
-        read_log(&*log.file, &log.expect, &mut |item| look(item.finding()))?;
+        read_log(&*log.file, &log.expect, &mut |item| check_finding(item.finding()))?;
     }
     if let Some(manifest) = &view.manifest {
-        read_manifest(&**manifest, &view.manifest_expect, &mut |item| look(item.finding()))?;
+        read_manifest(&**manifest, &view.manifest_expect, &mut |item| {
+            check_finding(item.finding())
+        })?;
     }
     for table in &view.tables {
-        let totals = read_table(&*table.file, false, &mut |item| look(item.finding()))?;
+        let totals = read_table(&*table.file, false, &mut |item| check_finding(item.finding()))?;
         assert_eq!(Some(totals.entries), table.meta.as_ref().map(|meta| meta.entries));
     }
     Ok(())
@@ -141,7 +143,7 @@ fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 }
 
 /// Finds the live files, as the dump tools do when they start.
-fn look(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
+fn find_live_files(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
     let live = store::live(vfs, dir)?;
     live.findings.iter().for_each(assert_no_damage);
     assert!(live.state.is_some());
@@ -173,7 +175,7 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
                 let read = match n % 4 {
                     0 => check_whole(&OsVfs, &dir),
                     1 => read_view(&OsVfs, &dir),
-                    2 => look(&OsVfs, &dir),
+                    2 => find_live_files(&OsVfs, &dir),
                     _ => cover(&OsVfs, &dir),
                 };
                 read.unwrap_or_else(|error| panic!("opening {n}: {error}"));
@@ -220,7 +222,7 @@ const NOT_INSPECTING: [&str; 21] = [
 /// Every command that inspects a store or one of its files, as the tool and its arguments. `TABLE`
 /// and `LOG` stand for files, and `-o` writes outside the store. New commands must be added here,
 /// or `every_inspecting_command_is_tested` fails.
-const LOOKING: &[(&str, &str)] = &[
+const INSPECTING: &[(&str, &str)] = &[
     (BEACH, "--db sand get key001"),
     (BEACH, "--db sand scan"),
     (BEACH, "--db sand exists key001"),
@@ -273,28 +275,28 @@ fn commands(beach: &Beach, tool: &str) -> BTreeSet<String> {
 }
 
 /// Content, size, inode and times of every file, and of the directory.
-fn face(dir: &Path) -> BTreeMap<String, (Vec<u8>, [i64; 6])> {
+fn dir_state(dir: &Path) -> BTreeMap<String, (Vec<u8>, [i64; 6])> {
     let of = |path: &Path| {
         let meta = fs::metadata(path).expect("metadata");
         let times = [meta.mtime(), meta.mtime_nsec(), meta.ctime(), meta.ctime_nsec()];
         let bytes = if meta.is_file() { fs::read(path).expect("bytes") } else { Vec::new() };
         (bytes, [meta.ino() as i64, meta.size() as i64, times[0], times[1], times[2], times[3]])
     };
-    let mut face = BTreeMap::from([(".".to_owned(), of(dir))]);
+    let mut state = BTreeMap::from([(".".to_owned(), of(dir))]);
     for entry in fs::read_dir(dir).expect("a directory") {
         let entry = entry.expect("an entry");
-        face.insert(entry.file_name().into_string().expect("a name"), of(&entry.path()));
+        state.insert(entry.file_name().into_string().expect("a name"), of(&entry.path()));
     }
-    face
+    state
 }
 
 /// Runs all commands of [`INSPECTING`], and asserts that none changes the store. Returns how many
 /// ran.
-fn look_with_everything(beach: &Beach) -> usize {
+fn run_inspecting_commands(beach: &Beach) -> usize {
     let file = |part: &str| format!("sand/{}", beach.names(part).first().expect("a file"));
-    let before = face(&beach.store());
+    let before = dir_state(&beach.store());
     let mut ran = 0;
-    for (tool, line) in LOOKING {
+    for (tool, line) in INSPECTING {
         let first = line.split(' ').next().unwrap_or_default();
         let is_command = !first.starts_with("--") && first != "sand";
         if is_command && !commands(beach, tool).contains(first) {
@@ -307,7 +309,7 @@ fn look_with_everything(beach: &Beach) -> usize {
             continue;
         }
         assert!(matches!(run.code, 0 | 1), "{tool} {line}: {} {}", run.code, run.err);
-        assert_eq!(face(&beach.store()), before, "{tool} {line} changed something");
+        assert_eq!(dir_state(&beach.store()), before, "{tool} {line} changed something");
         ran += 1;
     }
     ran
@@ -318,11 +320,11 @@ fn look_with_everything(beach: &Beach) -> usize {
 /// or of the directory.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn looking_changes_nothing_and_needs_no_lock() {
+fn inspection_changes_nothing_and_needs_no_lock() {
     let beach = Beach::busy();
     let writer = Db::open(beach.store()).expect("a writer");
     writer.put("key001", "newest").expect("put");
-    let ran = look_with_everything(&beach);
+    let ran = run_inspecting_commands(&beach);
     assert!(ran >= 20, "only {ran} commands ran");
     writer.close().expect("close");
 
@@ -339,18 +341,18 @@ fn looking_changes_nothing_and_needs_no_lock() {
         let _ = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     }
     allow(0o555);
-    let again = look_with_everything(&beach);
+    let again = run_inspecting_commands(&beach);
     allow(0o755);
     assert_eq!(again, ran);
 }
 
 /// Every command in the tools' help is in either `INSPECTING` or `NOT_INSPECTING`.
 #[test]
-fn every_command_that_looks_is_tried() {
+fn every_inspecting_command_is_tested() {
     let beach = Beach::new();
     let mut seen = 0;
     for tool in [BEACH, WAL, SST, MANIFEST] {
-        let tried: BTreeSet<&str> = LOOKING
+        let tried: BTreeSet<&str> = INSPECTING
             .iter()
             .filter(|(of, _)| *of == tool)
             .flat_map(|(_, line)| line.split(' '))
@@ -367,7 +369,7 @@ fn every_command_that_looks_is_tried() {
 
 /// An SSTable that is deleted after a view was taken can still be read completely through the view.
 #[test]
-fn what_a_view_has_opened_stays_readable() {
+fn files_of_a_view_stay_readable_after_deletion() {
     let beach = Beach::busy();
     let view = StoreView::take(&OsVfs, &beach.store()).expect("a view");
     for name in beach.names(".sst") {

@@ -17,12 +17,12 @@ use super::stores::{Beach, MANIFEST};
 
 /// Creates a store on the simulated disk whose history has flushes, compactions, moves, tombstones
 /// and manifest rollovers. The bytes are the same in every run.
-fn sea(rounds: u64, manifest_size: u64) -> SimVfs {
-    sea_of(42, rounds, manifest_size)
+fn store_with_history(rounds: u64, manifest_size: u64) -> SimVfs {
+    store_with_history_seeded(42, rounds, manifest_size)
 }
 
 /// Like [`store_with_history`], but `seed` determines the ids of the store and its files.
-fn sea_of(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
+fn store_with_history_seeded(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let options = Options::new()
         .memtable_size(2 << 10)
@@ -34,7 +34,7 @@ fn sea_of(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
     let db = options.open("db").expect("open");
     let mut random = SplitMix64::new(7);
     for round in 0..rounds {
-        tide(&db, &mut random, round);
+        write_round(&db, &mut random, round);
         runtime.run_until_idle();
     }
     db.close().expect("close");
@@ -42,7 +42,7 @@ fn sea_of(seed: u64, rounds: u64, manifest_size: u64) -> SimVfs {
 }
 
 /// Writes and flushes one round of sequential puts, random puts or deletes.
-fn tide(db: &Db, random: &mut SplitMix64, round: u64) {
+fn write_round(db: &Db, random: &mut SplitMix64, round: u64) {
     for n in 0..24 {
         let key = match round % 5 {
             0 => format!("wave/{:06}", round * 40 + n),
@@ -73,11 +73,11 @@ fn on_disk(vfs: &SimVfs) -> Beach {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
-    let beach = on_disk(&sea(30, 4 << 10));
+    let beach = on_disk(&store_with_history(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() >= 3, "{:?}", beach.names("MANIFEST"));
     let all = beach.run(MANIFEST, &["--history", "--json", "sand"]);
     assert_eq!(all.code, 0, "{}", all.err);
-    all.is_valid("manifest");
+    all.assert_valid("manifest");
     let edits = all.of_kind("edit");
     let last = edits.last().expect("edits")["edit"].as_u64().expect("a number");
     let mut tree = std::collections::BTreeMap::new();
@@ -99,7 +99,7 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
         checked += 1;
         let lsm = beach.run(MANIFEST, &["lsm", "--at", &at.to_string(), "sand", "--json"]);
         assert_eq!(lsm.code, 0, "{}", lsm.err);
-        lsm.is_valid("manifest-lsm");
+        lsm.assert_valid("manifest-lsm");
         let shown: std::collections::BTreeMap<_, _> = lsm
             .of_kind("table")
             .iter()
@@ -118,8 +118,8 @@ fn the_tree_after_any_edit_is_that_of_the_edits_before_it() {
 /// The history of an SSTable begins with the edit that added it, and ends with its removal or its
 /// place in the tree. The output of a compaction refers to its inputs, and vice versa.
 #[test]
-fn a_file_has_a_life() {
-    let beach = on_disk(&sea(12, 4 << 10));
+fn the_history_of_a_file_links_compaction_inputs_and_outputs() {
+    let beach = on_disk(&store_with_history(12, 4 << 10));
     let edits = beach.run(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
     let live = beach.run(MANIFEST, &["lsm", "sand", "--json"]).of_kind("table");
     let compaction = edits
@@ -131,7 +131,7 @@ fn a_file_has_a_life() {
 
     let story = beach.run(MANIFEST, &["file", &input.to_string(), "sand", "--json"]);
     assert_eq!(story.code, 0, "{}", story.err);
-    story.is_valid("manifest-file");
+    story.assert_valid("manifest-file");
     let events = story.of_kind("event");
     assert_eq!(events[0]["what"], "made");
     let dropped = events.last().expect("an end");
@@ -157,7 +157,7 @@ fn a_file_has_a_life() {
 /// exit status is 0 for equal trees, and 1 otherwise.
 #[test]
 fn the_difference_of_two_edits_leads_from_one_to_the_other() {
-    let beach = on_disk(&sea(12, 4 << 10));
+    let beach = on_disk(&store_with_history(12, 4 << 10));
     let tables = |at: &str| {
         let lsm = beach.run(MANIFEST, &["lsm", "--at", at, "sand", "--json"]);
         let row = |table: &serde_json::Value| (table["number"].as_u64(), table["level"].as_u64());
@@ -166,7 +166,7 @@ fn the_difference_of_two_edits_leads_from_one_to_the_other() {
     let (mut before, after) = (tables("9"), tables("31"));
     let diff = beach.run(MANIFEST, &["diff", "9", "31", "sand", "--json"]);
     assert_eq!(diff.code, 1, "{}", diff.err);
-    diff.is_valid("manifest-diff");
+    diff.assert_valid("manifest-diff");
     for change in diff.of_kind("change") {
         let number = change["number"].as_u64();
         match change["what"].as_str().expect("a word") {
@@ -183,12 +183,12 @@ fn the_difference_of_two_edits_leads_from_one_to_the_other() {
 
 /// The sums by reason and the sums by time both add up to the total, which matches the edits.
 #[test]
-fn the_traffic_adds_up() {
-    let beach = on_disk(&sea(12, 4 << 10));
+fn the_sums_of_a_summary_add_up() {
+    let beach = on_disk(&store_with_history(12, 4 << 10));
     let edits = beach.run(MANIFEST, &["--history", "--json", "sand"]).of_kind("edit");
     let ran = beach.run(MANIFEST, &["summarize", "sand", "--json"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
-    ran.is_valid("manifest-summarize");
+    ran.assert_valid("manifest-summarize");
     let whole = &ran.of_kind("summary")[0];
     assert_eq!(whole["edits"], edits.len() as u64);
     for field in ["edits", "tables_added", "bytes_in", "bytes_out", "user_bytes"] {
@@ -209,7 +209,7 @@ fn the_traffic_adds_up() {
 /// The time buckets are sized for the length of the whole history, even if most edits are close
 /// together.
 #[test]
-fn the_steps_of_a_summary_suit_its_length() {
+fn the_time_buckets_of_a_summary_suit_its_length() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let options = Options::new().vfs(Arc::new(vfs.clone())).runtime(Arc::new(runtime.clone()));
     let db = options.open("db").expect("open");
@@ -222,8 +222,8 @@ fn the_steps_of_a_summary_suit_its_length() {
 /// Removes the oldest manifest and one in the middle. Every command reports which edits are
 /// missing, and the rest of its output is unchanged.
 #[test]
-fn missing_pieces_of_the_history_are_told() {
-    let beach = on_disk(&sea(40, 4 << 10));
+fn gaps_in_the_history_are_reported() {
+    let beach = on_disk(&store_with_history(40, 4 << 10));
     let names = beach.names("MANIFEST");
     assert!(names.len() >= 5, "{names:?}");
     let before = beach.run(MANIFEST, &["lsm", "sand"]).out;
@@ -238,7 +238,7 @@ fn missing_pieces_of_the_history_are_told() {
         (&["file", "7"], "manifest-file"),
     ] {
         let ran = beach.run(MANIFEST, &[words, &["sand", "--json"]].concat());
-        ran.is_valid(schema);
+        ran.assert_valid(schema);
         let gaps = ran.of_kind("gap");
         assert_eq!((gaps.len(), &gaps[0]["first"]), (2, &1.into()), "{}", ran.out);
     }
@@ -249,8 +249,8 @@ fn missing_pieces_of_the_history_are_told() {
 /// An append whose fsync failed has an unknown outcome, and the next rollover discards it. So an
 /// older manifest with one extra edit, or half of one, gives the same history.
 #[test]
-fn edits_that_the_next_manifest_does_not_know_never_were() {
-    let beach = on_disk(&sea(30, 4 << 10));
+fn edits_that_a_rollover_discarded_are_ignored() {
+    let beach = on_disk(&store_with_history(30, 4 << 10));
     let history = |beach: &Beach| {
         let all = [&["summarize", "sand"][..], &["lsm", "sand"], &["file", "7", "sand"]];
         all.map(|words| beach.run(MANIFEST, words).out)
@@ -275,8 +275,8 @@ fn edits_that_the_next_manifest_does_not_know_never_were() {
 /// Edits have numbers that are at the limit of their type, repeated or descending. Every command
 /// finishes, and none panics.
 #[test]
-fn hostile_numbers_end_nothing() {
-    let beach = on_disk(&sea(8, 4 << 10));
+fn extreme_numbers_cause_no_panic() {
+    let beach = on_disk(&store_with_history(8, 4 << 10));
     let names = beach.names("MANIFEST");
     let first = |edits: u64| {
         let lineage = Lineage { previous: FileNumber(u64::MAX), edits, rollovers: u64::MAX };
@@ -313,7 +313,7 @@ fn hostile_numbers_end_nothing() {
 
 /// Wrong arguments, missing stores and foreign files give the documented exit statuses.
 #[test]
-fn statuses_are_those_of_the_contract() {
+fn exit_statuses_are_as_documented() {
     let beach = Beach::busy();
     fs::write(beach.home().join("beach.jpg"), b"\xff\xd8\xff\xe0 not a manifest").expect("a file");
     for (code, words) in [

@@ -51,7 +51,7 @@ fn damaged() -> Beach {
 fn keys_that_may_be_outdated_are_listed() {
     let beach = damaged();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
-    ran.is_valid("repair");
+    ran.assert_valid("repair");
     let older = ran.of_kind("older");
     let keys: Vec<_> = older.iter().map(|it| it["key"].as_str().expect("a key")).collect();
     assert_eq!((ran.code, keys), (6, vec!["ada", "bob", "dan"]), "{}", ran.out);
@@ -82,7 +82,7 @@ fn keys_that_may_be_outdated_are_listed() {
 /// Runs the command that `repair` suggests. The retained WAL has everything that the SSTable lost,
 /// including deletes.
 #[test]
-fn what_is_lost_comes_back_from_old_logs() {
+fn lost_writes_are_recovered_from_retained_wals() {
     let beach = damaged();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
     let hint = ran.err.lines().last().expect("a hint");
@@ -97,7 +97,7 @@ fn what_is_lost_comes_back_from_old_logs() {
 /// The footer and the manifest are gone, and the first block has a flipped bit. The SSTable's id is
 /// derived from the later blocks, and then the checksum locates the bit.
 #[test]
-fn a_cut_table_is_not_read_by_its_damaged_first_block() {
+fn the_id_of_a_truncated_table_is_not_taken_from_a_corrupt_block() {
     let beach = Beach::new();
     let db = Options::new().compression(beachdb::Compression::None).open(beach.store());
     let db = db.expect("open");
@@ -118,7 +118,7 @@ fn a_cut_table_is_not_read_by_its_damaged_first_block() {
 /// one only from a retained WAL. Without the SSTable's Bloom filter, the plan lists all known keys
 /// in the lost range.
 #[test]
-fn a_plan_names_the_lost_keys_that_anything_knows() {
+fn a_plan_lists_the_lost_keys_that_appear_in_any_file() {
     let beach = Beach::new();
     let db = Options::new().strategy(Strategy::SizeTiered).open(beach.store()).expect("open");
     db.put("ada", "old").and(db.delete("bob")).and(db.put("cy", "kept")).expect("writes");
@@ -131,7 +131,7 @@ fn a_plan_names_the_lost_keys_that_anything_knows() {
     assert!(check.err.contains("beach --db sand repair"), "{}", check.err);
     let named = || {
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
-        ran.is_valid("repair");
+        ran.assert_valid("repair");
         let keys = |kind| ran.of_kind(kind).iter().map(|it| it["key"].to_string()).collect();
         ["older", "missing"].map(keys).map(|keys: String| keys.replace('"', ""))
     };
@@ -166,7 +166,7 @@ fn keys_that_may_be_outdated_can_be_left_out() -> beachdb::Result<()> {
 /// Follows the manual: deletes the lost range, then loads it from an intact copy. The result equals
 /// the copy.
 #[test]
-fn a_range_from_a_sound_copy_makes_the_keys_right() {
+fn loading_the_lost_range_from_an_intact_copy_restores_it() {
     let beach = damaged();
     let run = |words: &[&str]| {
         let ran = beach.run(BEACH, words);
@@ -202,7 +202,7 @@ fn a_deleted_range_stays_deleted_without_its_table() {
             false => beach.damage(&newest, |bytes| bytes.fill(7)),
         }
         let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
-        ran.is_valid("repair");
+        ran.assert_valid("repair");
         assert_eq!((ran.code, ran.of_kind("older").len()), (6, 0), "{}", ran.out);
         let count = beach.run(BEACH, &["--db", "new", "scan", "--count"]);
         assert_eq!(count.out.trim(), "20", "{}", ran.out);

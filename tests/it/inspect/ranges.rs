@@ -9,22 +9,22 @@ use crate::support::by_tier;
 
 /// Writes random puts, deletes and range deletes on a few keys, and returns the live pairs. For
 /// even seeds they stay in the WAL, and for odd seeds some are flushed.
-fn written(beach: &Beach, seed: u64) -> Pairs {
-    let mut dice = Dice::new(seed, 0);
+fn write_random_ops(beach: &Beach, seed: u64) -> Pairs {
+    let mut rng = Dice::new(seed, 0);
     let is_flushed = seed % 2 == 1;
     let memtable_size = if is_flushed { 2 << 10 } else { 1 << 20 };
     let options = Options::new().memtable_size(memtable_size).log_size(4 << 10).table_size(2 << 10);
     let db = options.open(beach.store()).expect("open");
-    for _ in 0..20 + dice.below(200) {
-        let (a, b) = (dice.below(30), dice.below(30));
+    for _ in 0..20 + rng.below(200) {
+        let (a, b) = (rng.below(30), rng.below(30));
         let key = |n: u64| format!("key{n:02}");
-        match dice.below(30) {
+        match rng.below(30) {
             0 if is_flushed => db.flush().expect("flush"),
             1 if is_flushed => db.compact::<&str, _>(..).expect("compact"),
             _ => {}
         }
         let mut batch = WriteBatch::new();
-        match dice.below(3) {
+        match rng.below(3) {
             0 => batch.delete_range(key(a.min(b))..key(a.max(b))),
             1 if a < 5 => batch.delete(key(a)),
             _ => batch.put(key(a), "sand".repeat(b as usize)),
@@ -42,7 +42,7 @@ fn written(beach: &Beach, seed: u64) -> Pairs {
 fn no_key_that_reads_return_counts_as_deleted() {
     for seed in 0..by_tier(3, 24) {
         let beach = Beach::new();
-        let pairs = written(&beach, seed);
+        let pairs = write_random_ops(&beach, seed);
         let db = Db::open(beach.home().join("copy")).expect("open");
         let mut batch = WriteBatch::new();
         for (key, value) in &pairs {

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::history::{DIR, tiny};
 
-use super::stores::{BEACH, Beach, MANIFEST, Ran, SST, WAL};
+use super::stores::{BEACH, Beach, MANIFEST, SST, ToolOutput, WAL};
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -41,16 +41,16 @@ fn content_now(beach: &Beach) -> Content {
 }
 
 /// Plans and runs a repair, and checks the new store. The corrupt store must stay unchanged.
-fn repaired(beach: &Beach) -> (Ran, Content) {
+fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
     let bytes = |beach: &Beach| -> Vec<(String, Vec<u8>)> {
         let names = beach.names("").into_iter();
         names.map(|name| (name.clone(), fs::read(beach.path(&name)).expect("a file"))).collect()
     };
     let before = bytes(beach);
     let plan = beach.run(BEACH, &["--db", "sand", "repair", "--json"]);
-    plan.is_valid("repair");
+    plan.assert_valid("repair");
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new", "--json"]);
-    ran.is_valid("repair");
+    ran.assert_valid("repair");
     assert_eq!(plan.code, ran.code, "{}", ran.err);
     for kind in ["step", "loss", "finding"] {
         assert_eq!(plan.of_kind(kind), ran.of_kind(kind));
@@ -81,7 +81,7 @@ fn may_be_lost(losses: &[Value], key: &[u8]) -> bool {
 
 /// An intact store is not repaired, even if an output directory is given.
 #[test]
-fn a_sound_store_is_left_alone() {
+fn an_intact_store_is_left_alone() {
     let beach = Beach::busy();
     for words in [&["--db", "sand", "repair"][..], &["--db", "sand", "repair", "-o", "new"]] {
         let ran = beach.run(BEACH, words);
@@ -113,7 +113,7 @@ fn without_current_or_manifest_the_content_is_the_same() {
             },
             true,
         ),
-        (without_manifests, false),
+        (remove_manifests, false),
         (
             |beach| {
                 let name = beach.names("MANIFEST-").pop().expect("a manifest");
@@ -130,27 +130,27 @@ fn without_current_or_manifest_the_content_is_the_same() {
         let before = content_now(&beach);
         assert!(before.len() > 60 && !before.contains_key(&b"key005"[..]));
         damage(&beach);
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         assert!(!ran.of_kind("finding").is_empty());
         assert!(after == before, "{index}: {}", ran.out);
         assert_eq!(ran.code, if is_proven { 0 } else { 6 }, "{index}: {}", ran.out);
-        assert_eq!(certain(&ran), 0, "{index}: {}", ran.out);
+        assert_eq!(certain_losses(&ran), 0, "{index}: {}", ran.out);
     }
 }
 
-fn without_manifests(beach: &Beach) {
+fn remove_manifests(beach: &Beach) {
     for name in beach.names("MANIFEST-") {
         fs::remove_file(beach.path(&name)).expect("gone");
     }
 }
 
 /// Returns the number of reported losses that are certain.
-fn certain(ran: &Ran) -> usize {
+fn certain_losses(ran: &ToolOutput) -> usize {
     ran.of_kind("loss").iter().filter(|loss| loss["certain"] == true).count()
 }
 
 /// Copies a store from the simulated disk to real files, in the state that a kill would leave.
-fn killed(vfs: &SimVfs) -> Beach {
+fn copy_after_kill(vfs: &SimVfs) -> Beach {
     let left = Beach::new();
     fs::create_dir(left.store()).expect("a directory");
     for (path, bytes) in vfs.kill().dump() {
@@ -186,10 +186,10 @@ fn an_edit_that_cannot_be_read_costs_nothing() {
         let offset = edit["offset"].as_u64().expect("an offset") as usize;
         let sound = fs::read(beach.path(&name)).expect("the manifest");
         beach.damage(&name, |bytes| bytes[offset + 24..offset + 34].fill(0x55));
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         fs::write(beach.path(&name), sound).expect("the manifest");
         assert!(after == before, "edit at {offset}: {} keys; {}", after.len(), ran.out);
-        assert_eq!((ran.code, certain(&ran)), (6, 0), "edit at {offset}: {}", ran.out);
+        assert_eq!((ran.code, certain_losses(&ran)), (6, 0), "edit at {offset}: {}", ran.out);
     }
 }
 
@@ -201,7 +201,7 @@ fn an_ingest_that_was_not_committed_hides_no_log() {
     let db =
         tiny(vfs.clone(), &runtime).memtable_size(1 << 20).table_size(600).open(DIR).expect("open");
     for n in 0..500 {
-        db.write(one(&format!("key{n:03}")), Durability::Buffered).expect("write");
+        db.write(single_put(&format!("key{n:03}")), Durability::Buffered).expect("write");
     }
     db.sync().expect("sync");
     let mut ingest = db.ingest_writer().expect("an ingest");
@@ -209,16 +209,16 @@ fn an_ingest_that_was_not_committed_hides_no_log() {
         ingest.put(format!("guest{n:04}"), "not committed").expect("put");
     }
     db.put("tide", "high").expect("put");
-    let left = killed(&vfs);
+    let left = copy_after_kill(&vfs);
     drop(ingest);
     assert!(left.names(".sst.tmp").len() > 1);
-    without_manifests(&left);
-    let (ran, after) = repaired(&left);
-    assert_eq!((after.len(), certain(&ran)), (501, 0), "{}", ran.out);
+    remove_manifests(&left);
+    let (ran, after) = run_repair(&left);
+    assert_eq!((after.len(), certain_losses(&ran)), (501, 0), "{}", ran.out);
     assert!(after.keys().all(|key| !key.starts_with(b"guest")));
 }
 
-fn one(key: &str) -> WriteBatch {
+fn single_put(key: &str) -> WriteBatch {
     let mut batch = WriteBatch::new();
     batch.put(key, "1");
     batch
@@ -227,7 +227,7 @@ fn one(key: &str) -> WriteBatch {
 /// An iterator pins the SSTable with a value, but not the SSTable with its tombstone. A compaction
 /// removes both from the tree. The value must not reappear, although no tombstone is left.
 #[test]
-fn what_an_iterator_holds_does_not_come_back() {
+fn a_deleted_value_pinned_by_an_iterator_does_not_reappear() {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(1));
     let db = tiny(vfs.clone(), &runtime).open(DIR).expect("open");
     db.put("low", "1").expect("put");
@@ -237,11 +237,11 @@ fn what_an_iterator_holds_does_not_come_back() {
     db.flush().expect("flush");
     db.compact::<&str, _>(..).expect("compact");
     assert_eq!(db.tables().len(), 0);
-    let left = killed(&vfs);
+    let left = copy_after_kill(&vfs);
     assert_eq!(left.names(".sst.old").len(), 1, "{:?}", left.names(""));
     assert_eq!(iter.count(), 1);
-    without_manifests(&left);
-    let (ran, after) = repaired(&left);
+    remove_manifests(&left);
+    let (ran, after) = run_repair(&left);
     assert!(after.is_empty(), "{}", ran.out);
 }
 
@@ -249,11 +249,11 @@ fn what_an_iterator_holds_does_not_come_back() {
 /// not be reported as empty. The loss is also unknown if CURRENT, the manifests, and an SSTable or
 /// a WAL are gone.
 #[test]
-fn what_cannot_be_known_is_said_to_be_unknown() {
+fn a_loss_of_unknown_extent_is_reported() {
     let beach = Beach::log_of(9);
     let log = beach.names(".wal").remove(0);
     beach.damage(&log, |bytes| bytes.truncate(600));
-    let (ran, after) = repaired(&beach);
+    let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6, "{}", ran.out);
     assert!(!after.is_empty() && after.len() < 9);
     let losses = ran.of_kind("loss");
@@ -262,16 +262,16 @@ fn what_cannot_be_known_is_said_to_be_unknown() {
         let beach = Beach::busy();
         fs::remove_file(beach.path("CURRENT")).expect("gone");
         fs::remove_file(beach.path(&beach.names(gone)[0])).expect("gone");
-        without_manifests(&beach);
-        let (ran, _) = repaired(&beach);
-        assert_eq!((ran.code, certain(&ran)), (6, 0), "{}", ran.out);
+        remove_manifests(&beach);
+        let (ran, _) = run_repair(&beach);
+        assert_eq!((ran.code, certain_losses(&ran)), (6, 0), "{}", ran.out);
     }
 }
 
 /// One flipped bit in a WAL record is corrected. With two, that record is lost and reported, and
 /// later records survive.
 #[test]
-fn a_damaged_log_costs_what_is_damaged() {
+fn a_corrupt_wal_loses_only_the_corrupt_record() {
     let beach = Beach::log_of(300);
     let mut expected = content_now(&beach);
     let name = beach.names(".wal").remove(0);
@@ -283,7 +283,7 @@ fn a_damaged_log_costs_what_is_damaged() {
     assert!(mended.code == 0 && mended.out.starts_with("BW002"), "{}", mended.out);
     assert_eq!(beach.run(BEACH, &["--db", "mended", "scan", "--count"]).out, "300\n");
     beach.damage(&name, |bytes| bytes[offset + 41] ^= 1);
-    let (ran, after) = repaired(&beach);
+    let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6);
     let losses = ran.of_kind("loss");
     assert_eq!(losses.len(), 1);
@@ -307,7 +307,7 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
     let size = fs::metadata(beach.path(&name)).expect("the table").len() as usize;
     for at in (3..size).step_by(size / 7) {
         beach.damage(&name, |bytes| bytes[at] ^= 0x10);
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         beach.damage(&name, |bytes| bytes[at] ^= 0x10);
         assert_eq!((ran.code, ran.of_kind("loss").len()), (0, 0), "at {at}: {}", ran.out);
         let step = &ran.of_kind("step")[0];
@@ -331,7 +331,7 @@ fn a_damaged_table_costs_its_bad_block() {
     for index in [0, blocks.len() / 2, blocks.len() - 1] {
         let at = blocks[index]["offset"].as_u64().expect("an offset") as usize + 20;
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
         assert_eq!(ran.code, 6);
         let losses = ran.of_kind("loss");
@@ -346,7 +346,7 @@ fn a_damaged_table_costs_its_bad_block() {
     for part in ["filter", "properties"] {
         let at = dump.of_kind(part)[0]["offset"].as_u64().expect("an offset") as usize + 9;
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         beach.damage(&name, |bytes| bytes[at] ^= 0x11);
         // A Bloom filter is rebuilt from the keys, and verified against the stored checksum.
         let action = if part == "filter" { "copy" } else { "rewrite" };
@@ -355,7 +355,7 @@ fn a_damaged_table_costs_its_bad_block() {
     }
     let at = dump.of_kind("header")[0]["footer_offset"].as_u64().expect("an offset") as usize;
     beach.damage(&name, |bytes| bytes[at..].fill(0));
-    let (ran, after) = repaired(&beach);
+    let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 0, "{}", ran.out);
     assert!(after == before);
 }
@@ -394,7 +394,7 @@ fn a_lost_table_costs_its_keys() {
         let table = lsm.of_kind("table").pop().expect("a table");
         let name = format!("{:06}.sst", table["number"].as_u64().expect("a number"));
         damage(&beach, &name);
-        let (ran, after) = repaired(&beach);
+        let (ran, after) = run_repair(&beach);
         assert_eq!(ran.code, if due > 0 { 6 } else { 0 });
         let losses = ran.of_kind("loss");
         assert_eq!(losses.len(), due, "{losses:?}");
@@ -408,7 +408,7 @@ fn a_lost_table_costs_its_keys() {
 /// The store has a corrupt block, a corrupt WAL record, and neither CURRENT nor a manifest. Every
 /// key is either correct or covered by a reported loss.
 #[test]
-fn everything_at_once() {
+fn several_kinds_of_corruption_are_repaired_together() {
     let beach = Beach::busy();
     let before = content_now(&beach);
     let table = beach.names(".sst").remove(0);
@@ -420,8 +420,8 @@ fn everything_at_once() {
     let last = batches.last().expect("a batch")["offset"].as_u64().expect("an offset") as usize;
     beach.damage(&log, |bytes| bytes[last + 30] ^= 0x11);
     fs::remove_file(beach.path("CURRENT")).expect("gone");
-    without_manifests(&beach);
-    let (ran, after) = repaired(&beach);
+    remove_manifests(&beach);
+    let (ran, after) = run_repair(&beach);
     assert_eq!(ran.code, 6);
     let mut losses = ran.of_kind("loss");
     losses.retain(|loss| loss["certain"] == true);
@@ -453,7 +453,7 @@ fn a_repair_replaces_nothing() {
 /// Deleted keys and older values are still in SSTables, and must not reappear.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_tree_is_put_together_from_its_tables() {
+fn a_tree_is_rebuilt_from_its_tables() {
     let (mut merged, mut levels) = (0, 0);
     for seed in 1..=16u64 {
         let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
@@ -477,11 +477,11 @@ fn a_tree_is_put_together_from_its_tables() {
                 runtime.step_one(random.below(8) as usize);
             }
         }
-        let left = killed(&vfs);
-        without_manifests(&left);
-        let (ran, found) = repaired(&left);
+        let left = copy_after_kill(&vfs);
+        remove_manifests(&left);
+        let (ran, found) = run_repair(&left);
         assert!(found == model, "seed {seed}: {}", ran.out);
-        assert_eq!(certain(&ran), 0, "seed {seed}: {}", ran.out);
+        assert_eq!(certain_losses(&ran), 0, "seed {seed}: {}", ran.out);
         let summary = ran.of_kind("summary").remove(0);
         merged += summary["merged"].as_u64().expect("a count");
         let steps = ran.of_kind("step");

@@ -26,37 +26,37 @@ fn key(number: u64) -> Vec<u8> {
 }
 
 /// A store on a simulated disk, and its content after each operation.
-struct Remembered {
-    dice: Dice,
+struct ModelledStore {
+    rng: Dice,
     vfs: SimVfs,
     runtime: InlineRuntime,
     options: Options,
     dir: PathBuf,
     db: Option<Db>,
     snapshots: Vec<Snapshot>,
-    held: BTreeMap<SeqNo, Values>,
+    states: BTreeMap<SeqNo, Values>,
     /// All checkpoints, including those of histories that a restore abandoned.
     copies: Vec<PathBuf>,
 }
 
 /// The output of a rewind.
 #[derive(Default)]
-struct Told {
+struct RewindOutput {
     changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Attributes)>>,
     unknown: BTreeSet<Vec<u8>>,
     ranges: Vec<(Vec<u8>, Vec<u8>)>,
     totals: RewindTotals,
 }
 
-impl Remembered {
-    fn new(seed: u64, strategy: Strategy, old_logs_size: u64) -> Remembered {
+impl ModelledStore {
+    fn new(seed: u64, strategy: Strategy, old_logs_size: u64) -> ModelledStore {
         let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
         let options = tiny(vfs.clone(), &runtime).strategy(strategy).old_logs_size(old_logs_size);
         let options = options.memtable_size(4 << 10).table_size(300);
         let db = Some(options.clone().open("sand").expect("open"));
-        let (dice, held) = (Dice::new(seed, 0), [(SeqNo::ZERO, Values::new())].into());
+        let (rng, states) = (Dice::new(seed, 0), [(SeqNo::ZERO, Values::new())].into());
         let (dir, snapshots, copies) = ("sand".into(), Vec::new(), Vec::new());
-        Remembered { dice, vfs, runtime, options, dir, db, snapshots, held, copies }
+        ModelledStore { rng, vfs, runtime, options, dir, db, snapshots, states, copies }
     }
 
     fn db(&self) -> &Db {
@@ -64,18 +64,18 @@ impl Remembered {
     }
 
     fn last(&self) -> (SeqNo, Values) {
-        self.held.last_key_value().map(|(seqno, it)| (*seqno, it.clone())).expect("a state")
+        self.states.last_key_value().map(|(seqno, it)| (*seqno, it.clone())).expect("a state")
     }
 
     fn write(&mut self, change: impl FnOnce(&mut WriteBatch, &mut Values)) {
         let (mut batch, mut values) = (WriteBatch::new(), self.last().1);
         change(&mut batch, &mut values);
         let seqno = self.db().write(batch, Durability::Buffered).expect("write");
-        self.held.insert(seqno, values);
+        self.states.insert(seqno, values);
     }
 
     fn put(&mut self, number: u64, attributes: Attributes) {
-        let value = self.dice.below(1 << 40).to_string().into_bytes();
+        let value = self.rng.below(1 << 40).to_string().into_bytes();
         self.write(|batch, values| {
             batch.put_with(key(number), &value, attributes);
             values.insert(key(number), (value, attributes));
@@ -98,12 +98,12 @@ impl Remembered {
         values.insert(key(from), (value, Attributes::default()));
         values.remove(&key(from + 2));
         let seqno = writer.commit().expect("commit");
-        self.held.insert(seqno, values);
+        self.states.insert(seqno, values);
     }
 
     /// Reopens the store after a power loss or, if `restores` is set, from a copy of the second
     /// newest checkpoint.
-    fn start_again(&mut self, restores: bool) {
+    fn restart(&mut self, restores: bool) {
         self.snapshots.clear();
         self.vfs =
             self.vfs.crash(if restores { &CrashPlan::KEEP_ALL } else { &CrashPlan::LOSE_ALL });
@@ -118,7 +118,7 @@ impl Remembered {
         }
         self.db = Some(self.options.clone().open(&self.dir).expect("open"));
         let last = self.db().stats().last_seqno;
-        self.held.retain(|seqno, _| *seqno <= last);
+        self.states.retain(|seqno, _| *seqno <= last);
     }
 
     fn checkpoint(&mut self) {
@@ -130,8 +130,8 @@ impl Remembered {
     /// the model's history.
     fn step(&mut self, may_restore: &mut bool) {
         self.runtime.sleep_us(100_000);
-        let (number, more) = (self.dice.below(KEYS), 1 + self.dice.below(8));
-        match self.dice.below(200) {
+        let (number, more) = (self.rng.below(KEYS), 1 + self.rng.below(8));
+        match self.rng.below(200) {
             0..6 => self.db().flush().expect("flush"),
             6 => self.db().compact(key(number)..key(number + 3 * more)).expect("compact"),
             7..12 => self.runtime.run_until_idle(),
@@ -139,7 +139,7 @@ impl Remembered {
             14..16 => self.ingest(number),
             16..19 => self.snapshots.push(self.db().snapshot()),
             19..21 => self.snapshots.clear(),
-            21 => self.start_again(std::mem::take(may_restore) && self.copies.len() > 1),
+            21 => self.restart(std::mem::take(may_restore) && self.copies.len() > 1),
             22..32 => self.delete_range(number, number + more),
             32..38 => self.put(number, Attributes::expiring(self.runtime.now_ms() + 3000 * more)),
             38..65 => self.write(|batch, values| {
@@ -150,46 +150,48 @@ impl Remembered {
         }
     }
 
-    fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> Told {
+    fn rewind(&self, range: KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> RewindOutput {
         let take = |dir: &PathBuf| StoreView::take(&self.vfs, dir).expect("a view");
         let (view, copies) = (take(&self.dir), copies.iter().map(take).collect::<Vec<_>>());
         let past = LogHistory::of(&self.vfs, &view).expect("the past");
         let query = RewindQuery { range, upto, now_ms: self.db().now_ms() };
-        let mut told = Told::default();
+        let mut output = RewindOutput::default();
         let totals = rewind::<Error>(&self.vfs, (&view, &past), &copies, &query, &mut |item| {
             match item {
                 RewindItem::Change(key, value) => {
-                    told.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
+                    output.changes.insert(key.to_vec(), value.map(|it| (it.0.to_vec(), it.1)));
                 }
-                RewindItem::UnknownKey(key, ..) => drop(told.unknown.insert(key.to_vec())),
-                RewindItem::UnknownRange(from, to, _) => told.ranges.push((from.into(), to.into())),
+                RewindItem::UnknownKey(key, ..) => drop(output.unknown.insert(key.to_vec())),
+                RewindItem::UnknownRange(from, to, _) => {
+                    output.ranges.push((from.into(), to.into()))
+                }
                 _ => {}
             }
             Ok(())
         });
-        Told { totals: totals.expect("a rewind"), ..told }
+        RewindOutput { totals: totals.expect("a rewind"), ..output }
     }
 
     /// Checks a rewind against every state in the interval `upto`. Returns how many keys differ
     /// between the start of the interval and now, and how many of those the rewind recovered.
     fn check(&self, range: &KeyRange, upto: (SeqNo, SeqNo), copies: &[PathBuf]) -> [usize; 2] {
-        let told = self.rewind(range.clone(), upto, copies);
+        let output = self.rewind(range.clone(), upto, copies);
         let now_ms = self.db().now_ms();
         let read = |value: Option<&(Vec<u8>, Attributes)>| {
             value.filter(|(_, attributes)| !attributes.is_expired(now_ms)).cloned()
         };
-        let first = *self.held.range(..=upto.0).next_back().expect("a state").0;
+        let first = *self.states.range(..=upto.0).next_back().expect("a state").0;
         let mut counts = [0, 0];
         for key in (0..KEYS + 2).map(key).filter(|key| range.contains(key)) {
             let now = self.db().get(&key).map(|it| it.map(|it| (it.to_vec(), it.attributes())));
-            let change = told.changes.get(&key);
+            let change = output.changes.get(&key);
             let after =
                 change.map_or_else(|| now.as_ref().ok().cloned(), |it| Some(read(it.as_ref())));
             let is_in =
                 |(from, to): &(Vec<u8>, Vec<u8>)| *from <= key && (to.is_empty() || key < *to);
-            let may_be_gone = !matches!(now, Ok(Some(_))) && told.ranges.iter().any(is_in);
-            let is_excused = told.unknown.contains(&key) || change.is_none() && may_be_gone;
-            for (seqno, values) in self.held.range(first..=upto.1) {
+            let may_be_gone = !matches!(now, Ok(Some(_))) && output.ranges.iter().any(is_in);
+            let is_excused = output.unknown.contains(&key) || change.is_none() && may_be_gone;
+            for (seqno, values) in self.states.range(first..=upto.1) {
                 let then = Some(read(values.get(&key)));
                 let name = key.escape_ascii();
                 assert!(
@@ -197,7 +199,7 @@ impl Remembered {
                     "{name} at {seqno} of {upto:?}: {after:?} {then:?}"
                 );
             }
-            let differs = now.ok() != Some(read(self.held[&first].get(&key)));
+            let differs = now.ok() != Some(read(self.states[&first].get(&key)));
             counts[0] += usize::from(differs);
             counts[1] += usize::from(differs && !is_excused);
         }
@@ -210,7 +212,7 @@ impl Remembered {
     }
 }
 
-fn all() -> KeyRange {
+fn all_keys() -> KeyRange {
     KeyRange::prefix(b"k")
 }
 
@@ -219,7 +221,7 @@ fn all() -> KeyRange {
 /// never reports a wrong value. With more retained WALs and checkpoints, it recovers more keys.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn what_is_not_listed_as_unknown_is_as_it_was() {
+fn every_key_is_rewound_correctly_or_listed_as_unknown() {
     let seeds = std::env::var("REWIND_SEEDS").map_or(18, |it| it.parse().expect("a number"));
     // Indexed by the retained WALs (none, a few, all), and then by the use of checkpoints (without,
     // with).
@@ -227,15 +229,15 @@ fn what_is_not_listed_as_unknown_is_as_it_was() {
     for seed in 0..seeds {
         println!("seed {seed}");
         let (kept, strategy) = (seed as usize % 3, STRATEGIES[seed as usize / 3 % 3]);
-        let mut store = Remembered::new(seed, strategy, [0, 10 << 10, 1 << 20][kept]);
+        let mut store = ModelledStore::new(seed, strategy, [0, 10 << 10, 1 << 20][kept]);
         let mut may_restore = true;
         for _ in 0..4 {
             (0..90).for_each(|_| store.step(&mut may_restore));
             let last = store.last().0.0;
             for round in 0..6 {
-                let at = last - store.dice.below(last.min([20, 80, 400][round % 3]) + 1);
-                let unsure = if round == 4 { store.dice.below(9) } else { 0 };
-                let range = if round == 3 { KeyRange::prefix(b"k1") } else { all() };
+                let at = last - store.rng.below(last.min([20, 80, 400][round % 3]) + 1);
+                let unsure = if round == 4 { store.rng.below(9) } else { 0 };
+                let range = if round == 3 { KeyRange::prefix(b"k1") } else { all_keys() };
                 for (with, copies) in [&[][..], &store.copies].into_iter().enumerate() {
                     let found = store.check(&range, (SeqNo(at), SeqNo(at + unsure)), copies);
                     (0..2).for_each(|it| counts[kept][with][it] += found[it]);
@@ -252,9 +254,9 @@ fn what_is_not_listed_as_unknown_is_as_it_was() {
 /// The retained WALs have every operation, so compactions lose no history.
 #[test]
 fn with_all_logs_everything_is_known() {
-    let mut store = Remembered::new(1, Strategy::Hybrid, 1 << 20);
+    let mut store = ModelledStore::new(1, Strategy::Hybrid, 1 << 20);
     for round in 0..200 {
-        let number = store.dice.below(KEYS);
+        let number = store.rng.below(KEYS);
         match round % 9 {
             0 => store.delete_range(number, number + 9),
             _ => store.put(number, Attributes::default()),
@@ -263,17 +265,17 @@ fn with_all_logs_everything_is_known() {
     }
     store.db().compact(key(0)..key(KEYS)).expect("compact");
     for at in (0..200).step_by(7).map(SeqNo) {
-        let totals = store.rewind(all(), (at, at), &[]).totals;
+        let totals = store.rewind(all_keys(), (at, at), &[]).totals;
         assert_eq!((totals.unknown, totals.unknown_ranges), (0, 0), "{at}");
-        assert!(store.check(&all(), (at, at), &[])[1] > 0);
+        assert!(store.check(&all_keys(), (at, at), &[])[1] > 0);
     }
 }
 
 /// A flush drops the value of the target time, and its SSTable is compacted with newer ones. The
 /// rewind must not return the older value from a deeper level.
 #[test]
-fn a_doubt_outlives_the_table_that_raised_it() {
-    let mut store = Remembered::new(1, Strategy::SizeTiered, 0);
+fn a_dropped_version_stays_unknown_after_its_table_is_compacted() {
+    let mut store = ModelledStore::new(1, Strategy::SizeTiered, 0);
     (0..KEYS).for_each(|number| store.put(number, Attributes::default()));
     store.db().compact_all().expect("compact");
     store.put(5, Attributes::default());
@@ -284,7 +286,7 @@ fn a_doubt_outlives_the_table_that_raised_it() {
     }
     store.db().wait_for_compactions().expect("merge");
     let newer = store.db().tables().iter().filter(|(_, table)| table.min_seqno > at).count();
-    assert_eq!((newer, store.check(&all(), (at, at), &[])), (1, [1, 0]));
+    assert_eq!((newer, store.check(&all_keys(), (at, at), &[])), (1, [1, 0]));
 }
 
 /// One byte of an SSTable or a retained WAL is corrupt, in the store and in the checkpoints that
@@ -293,18 +295,18 @@ fn a_doubt_outlives_the_table_that_raised_it() {
 fn damage_makes_keys_unknown_and_none_wrong() {
     let mut damaged = 0;
     for seed in 0..by_tier(2, 20) {
-        let mut store = Remembered::new(seed, Strategy::Hybrid, 20 << 10);
+        let mut store = ModelledStore::new(seed, Strategy::Hybrid, 20 << 10);
         (0..150).for_each(|_| store.step(&mut false));
         let files = store.names(if seed % 2 == 0 { ".sst" } else { ".wal.old" });
-        let (file, place) = (store.dice.one_of(&files), store.dice.below(400) as usize);
+        let (file, place) = (store.rng.one_of(&files), store.rng.below(400) as usize);
         let flip = |bytes: &mut Vec<u8>| {
             let place = place / [6, 1][seed as usize % 2] % bytes.len();
             bytes[place] ^= 0x55;
         };
         store.vfs.corrupt(file, flip).expect("damage");
         for at in (0..store.last().0.0).step_by(13).map(SeqNo) {
-            store.check(&all(), (at, at), &store.copies);
-            damaged += store.rewind(all(), (at, at), &[]).totals.damaged;
+            store.check(&all_keys(), (at, at), &store.copies);
+            damaged += store.rewind(all_keys(), (at, at), &[]).totals.damaged;
         }
     }
     assert!(damaged > by_tier(0, 50), "{damaged}");
@@ -314,21 +316,24 @@ fn damage_makes_keys_unknown_and_none_wrong() {
 /// never existed.
 #[test]
 fn tables_that_were_dropped_for_their_age_are_not_forgotten() {
-    let mut store = Remembered::new(1, Strategy::Fifo { size_max: 1000 }, 0);
+    let mut store = ModelledStore::new(1, Strategy::Fifo { size_max: 1000 }, 0);
     for number in 0..KEYS {
         store.put(number, Attributes::default());
         store.db().flush().expect("flush");
         store.runtime.run_until_idle();
     }
     assert_eq!(store.db().get(key(0)).expect("get"), None);
-    assert_eq!(store.check(&all(), (SeqNo(2), SeqNo(2)), &[])[0], 2 + store.db().iter().count());
+    assert_eq!(
+        store.check(&all_keys(), (SeqNo(2), SeqNo(2)), &[])[0],
+        2 + store.db().iter().count()
+    );
 }
 
 /// No WAL is retained. The SSTables suffice until a compaction has applied the range delete. After
 /// that, a checkpoint supplies the values, even one that was made after the target time.
 #[test]
 fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
-    let mut store = Remembered::new(1, Strategy::Hybrid, 0);
+    let mut store = ModelledStore::new(1, Strategy::Hybrid, 0);
     (0..2 * KEYS).for_each(|number| store.put(number % KEYS, Attributes::default()));
     store.db().compact_all().expect("compact");
     let at = store.last().0;
@@ -337,9 +342,9 @@ fn a_deleted_range_comes_back_from_tables_or_from_a_checkpoint() {
     store.checkpoint();
     store.delete_range(10, 30);
     store.db().flush().expect("flush");
-    let sums = |store: &Remembered, copies: &[PathBuf]| {
-        store.check(&all(), (at, at), copies);
-        let totals = store.rewind(all(), (at, at), copies).totals;
+    let sums = |store: &ModelledStore, copies: &[PathBuf]| {
+        store.check(&all_keys(), (at, at), copies);
+        let totals = store.rewind(all_keys(), (at, at), copies).totals;
         [totals.puts, totals.deletes, totals.unchanged, totals.unknown, totals.unknown_ranges]
     };
     assert_eq!(sums(&store, &[]), [21, 1, 19, 0, 0]);

@@ -1,6 +1,6 @@
 //! `beach-walDump salvage`.
 
-use super::stores::{BEACH, Beach, Ran, WAL};
+use super::stores::{BEACH, Beach, ToolOutput, WAL};
 use crate::support::by_tier;
 
 /// Returns the name of the store's only WAL.
@@ -10,10 +10,10 @@ fn log(beach: &Beach) -> String {
 
 /// Salvages the store's WAL into the temporary file `good.wal`. Returns the output of the salvage,
 /// and the dump of that file.
-fn salvaged(beach: &Beach) -> (Ran, Ran) {
+fn run_salvage(beach: &Beach) -> (ToolOutput, ToolOutput) {
     let bad = format!("sand/{}", log(beach));
     let ran = beach.run(WAL, &["salvage", &bad, "-o", "good.wal", "--json"]);
-    ran.is_valid("salvage");
+    ran.assert_valid("salvage");
     let dump = beach.run(WAL, &["--ops", "--json", "good.wal"]);
     std::fs::remove_file(beach.home().join("good.wal")).expect("the new log");
     (ran, dump)
@@ -46,7 +46,7 @@ fn one_bad_byte_costs_at_most_one_record() {
     for (at, index) in places.into_iter().skip(by_tier(30, 0)).take(by_tier(1, usize::MAX)) {
         let flip = |bytes: &mut Vec<u8>| bytes[at as usize] ^= 0xa5;
         beach.damage(&log, flip);
-        let (ran, dump) = salvaged(&beach);
+        let (ran, dump) = run_salvage(&beach);
         let shown = beach.run(WAL, &["--json", "--ops", &format!("sand/{log}")]);
         beach.damage(&log, flip);
 
@@ -79,7 +79,7 @@ fn one_bad_byte_costs_at_most_one_record() {
 /// not as a torn tail.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_salvaged_log_protects_itself() {
+fn corruption_of_a_salvaged_wal_is_detected() {
     let beach = Beach::log_of(20);
     beach.damage(&log(&beach), |bytes| bytes[64 + 100..64 + 250].fill(0x33));
     let bad = format!("sand/{}", log(&beach));
@@ -110,7 +110,7 @@ fn a_salvaged_log_protects_itself() {
 #[test]
 fn a_torn_tail_is_dropped_and_no_loss() {
     let beach = Beach::log_of(30);
-    let (ran, dump) = salvaged(&beach);
+    let (ran, dump) = run_salvage(&beach);
     assert_eq!((ran.code, dump.of_kind("op").len()), (0, 30));
     let name = log(&beach);
     let frames: Vec<_> =
@@ -120,7 +120,7 @@ fn a_torn_tail_is_dropped_and_no_loss() {
     beach.damage(&name, |bytes| {
         bytes[offset + 20..].fill(0);
     });
-    let (ran, dump) = salvaged(&beach);
+    let (ran, dump) = run_salvage(&beach);
     let summary = ran.of_kind("summary").remove(0);
     assert_eq!((ran.code, &summary["torn_bytes"]), (0, &20.into()), "{summary}");
     assert_eq!((dump.code, dump.of_kind("op").len()), (0, 29));

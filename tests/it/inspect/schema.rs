@@ -58,7 +58,7 @@ fn compiled(name: &str, kind: &str) -> Arc<(Value, Validator)> {
 }
 
 /// Checks one object against the schema of a command, and returns the first violation.
-fn wrong(name: &str, object: &Value) -> Option<String> {
+fn violation(name: &str, object: &Value) -> Option<String> {
     let kind = object["t"].as_str().expect("a kind");
     let (definition, validator) = &*compiled(name, kind);
     if let Err(error) = validator.validate(object) {
@@ -73,7 +73,7 @@ fn wrong(name: &str, object: &Value) -> Option<String> {
 pub(crate) fn assert_valid(name: &str, ndjson: &str) {
     for line in ndjson.lines() {
         let object: Value = serde_json::from_str(line).expect("JSON");
-        if let Some(why) = wrong(name, &object) {
+        if let Some(why) = violation(name, &object) {
             panic!("{name}: {why}\n{line}");
         }
     }
@@ -83,13 +83,13 @@ pub(crate) fn assert_valid(name: &str, ndjson: &str) {
 #[test]
 fn a_wrong_object_is_noticed() {
     let good = json!({"t": "summary", "codes": 1, "complete": true});
-    assert_eq!(wrong("explain", &good), None);
+    assert_eq!(violation("explain", &good), None);
     for (field, value) in [("codes", json!("1")), ("complete", json!(false)), ("new", json!(1))] {
         let mut bad = good.clone();
         bad[field] = value;
-        assert!(wrong("explain", &bad).is_some(), "{field}");
+        assert!(violation("explain", &bad).is_some(), "{field}");
     }
-    assert!(wrong("explain", &json!({"t": "summary", "complete": true})).is_some());
+    assert!(violation("explain", &json!({"t": "summary", "complete": true})).is_some());
 }
 
 /// Adds the kinds, fields and enumerated values in a part of a schema.

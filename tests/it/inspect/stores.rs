@@ -14,13 +14,13 @@ pub(super) const SST: &str = "beach-sstDump";
 pub(super) const MANIFEST: &str = "beach-manifest";
 
 /// The result of running a tool.
-pub(super) struct Ran {
+pub(super) struct ToolOutput {
     pub(super) code: i32,
     pub(super) out: String,
     pub(super) err: String,
 }
 
-impl Ran {
+impl ToolOutput {
     /// Parses the output as NDJSON, and asserts that the last object is the summary.
     pub(super) fn objects(&self) -> Vec<Value> {
         let parsed = |line: &str| -> Value {
@@ -37,7 +37,7 @@ impl Ran {
     }
 
     /// Checks the output against `docs/json/NAME.schema.json`.
-    pub(super) fn is_valid(&self, name: &str) {
+    pub(super) fn assert_valid(&self, name: &str) {
         schema::assert_valid(name, &self.out);
     }
 }
@@ -127,12 +127,12 @@ impl Beach {
     }
 
     /// Runs a tool in the temporary directory, where the store's path is `sand`.
-    pub(super) fn run(&self, tool: &str, words: &[&str]) -> Ran {
+    pub(super) fn run(&self, tool: &str, words: &[&str]) -> ToolOutput {
         let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
         let output = command.current_dir(self.home()).args(words).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
         let code = output.status.code().expect("an exit");
-        Ran { code, out: text(&output.stdout), err: text(&output.stderr) }
+        ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
     }
 }
 

@@ -29,7 +29,7 @@ type Outcome = Option<u64>;
 
 /// The result of any commit that the last writer leads.
 #[derive(Clone, Copy, PartialEq)]
-enum End {
+enum CommitResult {
     Commits,
     IsRefused,
     Panics,
@@ -51,19 +51,19 @@ enum Flaw {
     HidesFailure,
 }
 
-enum Turn {
+enum WriterState {
     Waiting,
     Leading,
     Done(Outcome),
 }
 
-struct Ticket {
-    turn: Mutex<Turn>,
+struct QueuedWriter {
+    turn: Mutex<WriterState>,
     changed: Condvar,
 }
 
-impl Ticket {
-    fn tell(&self, turn: Turn, flaw: Flaw) {
+impl QueuedWriter {
+    fn signal(&self, turn: WriterState, flaw: Flaw) {
         if flaw == Flaw::WakesThenTells {
             self.changed.notify_one();
         }
@@ -78,18 +78,18 @@ impl Ticket {
         let mut turn = self.turn.lock().expect("a ticket");
         loop {
             match *turn {
-                Turn::Waiting => turn = self.changed.wait(turn).expect("a ticket"),
-                Turn::Leading => return None,
-                Turn::Done(outcome) => return Some(outcome),
+                WriterState::Waiting => turn = self.changed.wait(turn).expect("a ticket"),
+                WriterState::Leading => return None,
+                WriterState::Done(outcome) => return Some(outcome),
             }
         }
     }
 }
 
 #[derive(Default)]
-struct Line {
-    led: bool,
-    waiting: VecDeque<Arc<Ticket>>,
+struct QueueState {
+    has_leader: bool,
+    waiting: VecDeque<Arc<QueuedWriter>>,
     /// The number of writers that have joined. It is used to compare commit order with arrival
     /// order.
     entered: u64,
@@ -97,7 +97,7 @@ struct Line {
 
 struct Store {
     flaw: Flaw,
-    line: Mutex<Line>,
+    line: Mutex<QueueState>,
     poisoned: AtomicBool,
     /// The number of batches in the WAL. Only the queue prevents concurrent updates.
     log: AtomicU64,
@@ -107,74 +107,77 @@ struct Store {
 impl Store {
     fn new(flaw: Flaw) -> Store {
         let (log, visible) = (AtomicU64::new(0), AtomicU64::new(0));
-        let line = Mutex::new(Line::default());
+        let line = Mutex::new(QueueState::default());
         Store { flaw, line, poisoned: AtomicBool::new(false), log, visible }
     }
 
     /// Writes one batch. Returns the writer's position in arrival order, and the outcome.
-    fn write(&self, end: End) -> (u64, Outcome) {
+    fn write(&self, end: CommitResult) -> (u64, Outcome) {
         let (place, ticket) = self.enter();
         let followers = match ticket {
             None => Vec::new(),
             Some(ticket) => match ticket.wait() {
-                None => self.gather(),
+                None => self.take_group(),
                 Some(outcome) => return (place, outcome),
             },
         };
         (place, self.commit(&followers, end))
     }
 
-    fn enter(&self) -> (u64, Option<Arc<Ticket>>) {
+    fn enter(&self) -> (u64, Option<Arc<QueuedWriter>>) {
         let mut line = self.line.lock().expect("the line");
         line.entered += 1;
         let place = line.entered;
-        if !line.led {
-            line.led = true;
+        if !line.has_leader {
+            line.has_leader = true;
             return (place, None);
         }
         if self.flaw == Flaw::LinesUpLater {
             drop(line);
             line = self.line.lock().expect("the line");
         }
-        let ticket = Arc::new(Ticket { turn: Mutex::new(Turn::Waiting), changed: Condvar::new() });
+        let ticket = Arc::new(QueuedWriter {
+            turn: Mutex::new(WriterState::Waiting),
+            changed: Condvar::new(),
+        });
         line.waiting.push_back(Arc::clone(&ticket));
         (place, Some(ticket))
     }
 
-    fn gather(&self) -> Vec<Arc<Ticket>> {
+    fn take_group(&self) -> Vec<Arc<QueuedWriter>> {
         self.line.lock().expect("the line").waiting.drain(..).collect()
     }
 
-    fn leave(&self) {
+    fn pass_leadership(&self) {
         let mut line = self.line.lock().expect("the line");
         match line.waiting.pop_front() {
-            Some(ticket) => ticket.tell(Turn::Leading, self.flaw),
-            None => line.led = false,
+            Some(ticket) => ticket.signal(WriterState::Leading, self.flaw),
+            None => line.has_leader = false,
         }
     }
 
-    fn commit(&self, followers: &[Arc<Ticket>], end: End) -> Outcome {
-        if end == End::Panics {
+    fn commit(&self, followers: &[Arc<QueuedWriter>], end: CommitResult) -> Outcome {
+        if end == CommitResult::Panics {
             self.abandon(followers);
             return None;
         }
         if self.flaw == Flaw::LeavesEarly {
-            self.leave();
+            self.pass_leadership();
         }
         let first = self.commit_group(1 + followers.len() as u64, end);
         if self.flaw != Flaw::LeavesEarly {
-            self.leave();
+            self.pass_leadership();
         }
-        let told = first.or((self.flaw == Flaw::HidesFailure).then_some(0));
+        let reported = first.or((self.flaw == Flaw::HidesFailure).then_some(0));
         for (follower, behind) in followers.iter().zip(1..) {
-            follower.tell(Turn::Done(told.map(|first| first + behind)), self.flaw);
+            follower.signal(WriterState::Done(reported.map(|first| first + behind)), self.flaw);
         }
         first
     }
 
     /// Commits `count` batches, and returns the number of the first.
-    fn commit_group(&self, count: u64, end: End) -> Outcome {
-        if self.poisoned.load(Ordering::Acquire) || end == End::IsRefused {
+    fn commit_group(&self, count: u64, end: CommitResult) -> Outcome {
+        if self.poisoned.load(Ordering::Acquire) || end == CommitResult::IsRefused {
             return None;
         }
         let last = self.log.load(Ordering::Relaxed) + count;
@@ -184,18 +187,18 @@ impl Store {
     }
 
     /// Models dropping a `LeaderGuard` before its commit has finished.
-    fn abandon(&self, followers: &[Arc<Ticket>]) {
+    fn abandon(&self, followers: &[Arc<QueuedWriter>]) {
         self.poisoned.store(true, Ordering::Release);
         for follower in followers {
-            follower.tell(Turn::Done(None), self.flaw);
+            follower.signal(WriterState::Done(None), self.flaw);
         }
         if self.flaw != Flaw::KeepsTheLead {
-            self.leave();
+            self.pass_leadership();
         }
     }
 
     /// Writes one batch, and asserts that it is visible if it was committed.
-    fn checked_write(&self, end: End) -> (u64, Outcome) {
+    fn checked_write(&self, end: CommitResult) -> (u64, Outcome) {
         let (place, outcome) = self.write(end);
         let visible = self.visible.load(Ordering::Acquire);
         assert!(outcome.is_none_or(|number| number <= visible), "written and not visible");
@@ -205,7 +208,7 @@ impl Store {
 
 /// Runs the model with one write per writer. In every interleaving, all writers must return with
 /// the correct outcome.
-fn run_model(end: End, flaw: Flaw) {
+fn run_model(end: CommitResult, flaw: Flaw) {
     let mut builder = Builder::new();
     builder.preemption_bound = Some(PREEMPTIONS_MAX);
     builder.check(move || {
@@ -214,7 +217,7 @@ fn run_model(end: End, flaw: Flaw) {
             let store = Arc::clone(&store);
             thread::spawn(move || store.checked_write(end))
         };
-        let others: Vec<_> = (1..WRITERS).map(|_| write(End::Commits)).collect();
+        let others: Vec<_> = (1..WRITERS).map(|_| write(CommitResult::Commits)).collect();
         let mut written = vec![store.checked_write(end)];
         written.extend(others.into_iter().map(|writer| writer.join().expect("a writer")));
         written.sort_unstable();
@@ -222,37 +225,37 @@ fn run_model(end: End, flaw: Flaw) {
         let numbers: Vec<u64> = written.iter().filter_map(|(_, outcome)| *outcome).collect();
         let due: Vec<u64> = (1..=store.log.load(Ordering::Relaxed)).collect();
         assert_eq!(numbers, due, "the answers are not what the log has");
-        assert!(end != End::Commits || due.len() as u64 == WRITERS, "a batch was lost");
+        assert!(end != CommitResult::Commits || due.len() as u64 == WRITERS, "a batch was lost");
     })
 }
 
 /// The flaw, the kind of commit that reveals it, and the message with which the model fails.
-const FLAWS: [(Flaw, End, &str); 5] = [
-    (Flaw::LinesUpLater, End::Commits, "deadlock"),
-    (Flaw::WakesThenTells, End::Commits, "deadlock"),
-    (Flaw::LeavesEarly, End::Commits, "the answers are not what the log has"),
-    (Flaw::KeepsTheLead, End::Panics, "deadlock"),
-    (Flaw::HidesFailure, End::IsRefused, "the answers are not what the log has"),
+const FLAWS: [(Flaw, CommitResult, &str); 5] = [
+    (Flaw::LinesUpLater, CommitResult::Commits, "deadlock"),
+    (Flaw::WakesThenTells, CommitResult::Commits, "deadlock"),
+    (Flaw::LeavesEarly, CommitResult::Commits, "the answers are not what the log has"),
+    (Flaw::KeepsTheLead, CommitResult::Panics, "deadlock"),
+    (Flaw::HidesFailure, CommitResult::IsRefused, "the answers are not what the log has"),
 ];
 
 /// In every interleaving, all concurrent writers get a result, and the results match the WAL. The
 /// WAL has each batch once, in arrival order, and a writer returns only after its batch is visible.
 #[test]
-fn every_writer_is_led_once() {
-    run_model(End::Commits, Flaw::None);
+fn every_batch_is_committed_once_in_arrival_order() {
+    run_model(CommitResult::Commits, Flaw::None);
 }
 
 /// A failed commit fails only its own group. The WAL has exactly the batches reported as committed.
 #[test]
-fn a_refused_leader_fails_its_group_alone() {
-    run_model(End::IsRefused, Flaw::None);
+fn a_failed_commit_fails_only_its_own_group() {
+    run_model(CommitResult::IsRefused, Flaw::None);
 }
 
 /// If a leader panics, all writers still return. The WAL has exactly the batches reported as
 /// committed.
 #[test]
-fn a_panic_gives_the_lead_on() {
-    run_model(End::Panics, Flaw::None);
+fn a_panicking_leader_passes_the_leadership_on() {
+    run_model(CommitResult::Panics, Flaw::None);
 }
 
 /// Each injected bug causes a deadlock, two leaders or a wrong result, and the model must fail with

@@ -13,7 +13,7 @@ use std::time::Duration;
 use beachdb::server::{RespClient, RespValue};
 
 use super::service::beach;
-use super::{NOBODY, give_away, served};
+use super::{NOBODY, chown_to_nobody, served};
 use crate::support::skips::{Need, skip};
 
 /// Creates a store in a temporary directory, with one SSTable and one pair that is only in the WAL.
@@ -48,7 +48,7 @@ fn names(dir: &Path) -> Vec<String> {
 
 /// Returns the path of the store's largest SSTable. In a backup, the SSTables made from the WAL are
 /// smaller.
-fn table(store: &Path) -> PathBuf {
+fn largest_table(store: &Path) -> PathBuf {
     let tables = names(store).into_iter().filter(|name| name.ends_with(".sst"));
     let size = |path: &PathBuf| fs::metadata(path).expect("a table").len();
     tables.map(|name| store.join(name)).max_by_key(size).expect("a table")
@@ -67,7 +67,7 @@ fn damage(file: &Path) {
 /// Two keys always change together while backups are made in each of the three ways. A restored
 /// backup has both changes or neither, and everything acknowledged before it began.
 #[test]
-fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
+fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
     let backups = tempfile::tempdir().expect("a directory");
     let backups = backups.path();
     let (home, server) = served(&["--backup-dir", text(backups)]);
@@ -80,9 +80,9 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
             for number in 1.. {
                 let value = format!("{number:06}{}", "x".repeat(5000));
                 for words in [&["MULTI"][..], &["SET", "a", &value], &["SET", "b", &value]] {
-                    client.ask(words);
+                    client.call(words);
                 }
-                assert_eq!(client.ask(&["EXEC"]), "*2\r\n+OK\r\n+OK\r\n");
+                assert_eq!(client.call(&["EXEC"]), "*2\r\n+OK\r\n+OK\r\n");
                 answered.store(number, Ordering::Release);
                 if is_enough.load(Ordering::Acquire) {
                     break;
@@ -92,7 +92,7 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
     };
     let writer = std::thread::spawn(write);
     let by_client = || {
-        let answer = server.connect().ask(&["BACKUP"]);
+        let answer = server.connect().call(&["BACKUP"]);
         PathBuf::from(answer.split("\r\n").nth(1).unwrap_or_else(|| panic!("{answer}")))
     };
     let by_socket = || {
@@ -122,7 +122,7 @@ fn a_backup_of_a_busy_server_holds_all_that_was_answered() {
 /// Unchanged SSTables are hard links to the store's files. On another file system, they are hard
 /// links to the previous backup's files.
 #[test]
-fn a_backup_takes_the_space_of_what_is_new() {
+fn a_backup_takes_space_only_for_new_tables() {
     let (home, dir) = store();
     let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
         return skip(Need::Linux);
@@ -132,16 +132,16 @@ fn a_backup_takes_the_space_of_what_is_new() {
         [(home.path().join("backups"), true), (elsewhere.path().into(), false)]
     {
         let first = back_up(&dir, &backups, &[]);
-        assert_eq!(file(&table(&first)) == file(&table(&dir)), is_linked);
+        assert_eq!(file(&largest_table(&first)) == file(&largest_table(&dir)), is_linked);
         let second = back_up(&dir, &backups, &[]);
-        assert_eq!(file(&table(&first)), file(&table(&second)));
+        assert_eq!(file(&largest_table(&first)), file(&largest_table(&second)));
         let (_, line, _) = beach(&dir, &["backup", text(&backups), "--json"]);
         assert!(line.contains(r#""tables":2,"new":1,"linked":1,"#), "{line}");
         // Another store's table with the same number is a different table.
         fs::remove_file(backups.join("LOCK")).expect("removed");
         let (_other_home, other) = store();
         let third = back_up(&other, &backups, &[]);
-        assert_ne!(file(&table(&second)), file(&table(&third)));
+        assert_ne!(file(&largest_table(&second)), file(&largest_table(&third)));
     }
 }
 
@@ -149,14 +149,14 @@ fn a_backup_takes_the_space_of_what_is_new() {
 /// names the file and suggests an older backup with an intact copy. Corruption in the store is
 /// detected before it gets into a backup.
 #[test]
-fn what_is_damaged_is_neither_restored_nor_backed_up() {
+fn corrupt_files_are_neither_restored_nor_backed_up() {
     let (home, dir) = store();
     let (backups, then) = (home.path().join("backups"), home.path().join("then"));
     let made = [0; 3].map(|_| back_up(&dir, &backups, &[]));
-    damage(&table(&made[2]));
+    damage(&largest_table(&made[2]));
     let (code, out, error) = beach(&then, &["restore", text(&backups)]);
     assert_eq!((code, out.as_str()), (3, ""), "{error}");
-    assert!(error.contains(text(&table(&made[2]))), "{error}");
+    assert!(error.contains(text(&largest_table(&made[2]))), "{error}");
     assert!(error.ends_with(&format!("restore {}\n", made[1].display())), "{error}");
     assert!(!then.exists());
     damage(&made[0].join("CURRENT"));
@@ -165,10 +165,10 @@ fn what_is_damaged_is_neither_restored_nor_backed_up() {
     assert_eq!(beach(&then, &["restore", text(&made[1])]).0, 0);
     assert_eq!(beach(&then, &["scan"]), beach(&dir, &["scan"]));
 
-    damage(&table(&dir));
+    damage(&largest_table(&dir));
     let fresh = home.path().join("fresh");
     let (code, _, error) = beach(&dir, &["backup", text(&fresh)]);
-    assert!(code == 3 && error.contains(text(&table(&dir))), "{error}");
+    assert!(code == 3 && error.contains(text(&largest_table(&dir))), "{error}");
     assert_eq!(names(&fresh), ["LOCK"]);
     back_up(&dir, &fresh, &["--no-verify"]);
 }
@@ -176,7 +176,7 @@ fn what_is_damaged_is_neither_restored_nor_backed_up() {
 /// Kills the backup process at many points. Every backup that has its final name is complete, and
 /// the next backup removes the unfinished one.
 #[test]
-fn an_interrupted_backup_is_none() {
+fn an_interrupted_backup_is_not_treated_as_a_backup() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let mut was_cut = false;
@@ -241,12 +241,12 @@ fn only_old_backups_are_removed() {
 /// Root has left a finished and an interrupted backup in a service's backup directory. The
 /// service's user cannot remove either. It reports that and still makes its own backups.
 #[test]
-fn a_backup_is_made_beside_what_others_left() {
+fn a_backup_succeeds_despite_leftovers_owned_by_root() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let (old, left) = (back_up(&dir, &backups, &[]), backups.join("unfinished"));
     assert_eq!(beach(&dir, &["checkpoint", text(&left)]).0, 0);
-    if !give_away(home.path()) {
+    if !chown_to_nobody(home.path()) {
         return;
     }
     for path in [&old, &left, &backups.join("LOCK")] {
@@ -274,7 +274,7 @@ fn a_backup_is_made_beside_what_others_left() {
 /// An interactive user is warned that the backup shares files with the store, and so does not
 /// protect against a disk failure.
 #[test]
-fn a_backup_on_the_disk_of_its_store_says_so() {
+fn a_backup_on_the_same_disk_as_its_store_prints_a_warning() {
     let (home, dir) = store();
     let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
         return skip(Need::Linux);
@@ -289,7 +289,7 @@ fn a_backup_on_the_disk_of_its_store_says_so() {
 }
 
 #[test]
-fn a_restore_names_a_newer_backup_that_was_copied_in_part() {
+fn a_restore_reports_a_newer_backup_that_is_incomplete() {
     let (home, dir) = store();
     let backups = home.path().join("backups");
     let [_, newer] = [(); 2].map(|()| beach(&dir, &["backup", text(&backups)]).1);
@@ -304,9 +304,9 @@ fn a_client_does_not_choose_the_directory() {
     let (home, server) = served(&[]);
     let aim = home.path().join("aim");
     let mut client = server.connect();
-    assert!(client.ask(&["BACKUP", text(&aim)]).starts_with("-NOPERM "));
-    assert!(client.ask(&["BACKUP"]).contains("--backup-dir DIR"));
-    assert!(client.ask(&["CONFIG", "SET", "backup-dir", text(&aim)]).starts_with("-ERR "));
+    assert!(client.call(&["BACKUP", text(&aim)]).starts_with("-NOPERM "));
+    assert!(client.call(&["BACKUP"]).contains("--backup-dir DIR"));
+    assert!(client.call(&["CONFIG", "SET", "backup-dir", text(&aim)]).starts_with("-ERR "));
     assert!(!aim.exists());
     let mut owner = RespClient::connect_local(&home.path().join("sand")).expect("the socket");
     let refused = owner.call(&["BACKUP", "aim"]).expect("an answer");
@@ -321,7 +321,7 @@ fn a_client_does_not_choose_the_directory() {
 
 /// Each attempt reports an error and changes nothing.
 #[test]
-fn a_backup_and_a_restore_take_no_place_that_is_taken() {
+fn backup_and_restore_refuse_an_occupied_destination() {
     let (home, dir) = store();
     let (backups, file) = (home.path().join("backups"), home.path().join("letter"));
     fs::write(&file, "mine").expect("written");

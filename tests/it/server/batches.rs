@@ -6,7 +6,7 @@ use std::path::Path;
 use beachdb::runtime::inline::SplitMix64;
 use serde_json::{Value, json};
 
-use super::doors::{HTTP, ask};
+use super::doors::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::support::by_tier;
@@ -70,7 +70,7 @@ fn random_batches_have_the_same_effect_on_every_path() {
         let words = ["apply", "-q", "--require-commit", file.to_str().expect("text")];
         let (status, printed, errors) = beach(&alone, &words);
         assert_eq!(beach(&by_socket, &words), (status, printed.clone(), errors), "{batch}");
-        let answer = ask(&server, "POST /v1/batch", &batch);
+        let answer = http_call(&server, "POST /v1/batch", &batch);
         assert_eq!(answer.status, [200, 412, 400][status as usize], "{batch}{}", answer.body);
         if status == 0 {
             let body: Value = serde_json::from_str(&answer.body).expect("JSON");
@@ -90,7 +90,7 @@ fn random_batches_have_the_same_effect_on_every_path() {
 /// Applies a change feed to a copy through the copy's server. The copy drops a dropped keyspace,
 /// and continues the numbering of an append log whose entries were all deleted.
 #[test]
-fn a_served_copy_takes_everything_that_the_feed_prints() {
+fn a_change_feed_can_be_applied_through_a_server() {
     let (home, _server) = served(&[]);
     let [source, copy, file] = ["source", "sand", "lines"].map(|name| home.path().join(name));
     let run = |dir: &Path, words: &[&str], lines: &str| {

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::doors::ask;
-use super::{Companion, ServerProcess, served};
+use super::doors::http_call;
+use super::{ExternalProcess, ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
@@ -37,7 +37,7 @@ pub(crate) fn follow(server: &ServerProcess, query: &str) -> impl Iterator<Item 
 /// The feed covers keyspaces, TTLs, range deletes, a large value and a bulk load. It is resumed
 /// after the server is killed, with durability `sync` and `none`.
 #[test]
-fn what_is_printed_makes_a_copy() {
+fn applying_the_change_feed_reproduces_the_store() {
     for durability in ["sync", "none"] {
         let options = [HTTP, &["--durability", durability]].concat();
         let (home, server) = served(&options);
@@ -51,7 +51,7 @@ fn what_is_printed_makes_a_copy() {
             &["MSET", "ada", "1", "bob", "2"],
             &["DELRANGE", "b", ""],
         ] {
-            assert!(!client.ask(words).starts_with('-'));
+            assert!(!client.call(words).starts_with('-'));
         }
         let copy = |lines: &str| {
             std::fs::write(home.path().join("lines"), lines).expect("a file");
@@ -59,31 +59,31 @@ fn what_is_printed_makes_a_copy() {
             assert_eq!(shell(home.path(), line), (0, String::new()));
         };
         let (status, printed) = shell(home.path(), "beach --db sand changes");
-        let first = ask(&server, "GET /v1/changes", "").body;
+        let first = http_call(&server, "GET /v1/changes", "").body;
         assert!(status == 0 && printed == first, "{printed}");
         copy(&first);
 
-        client.ask(&["FLUSHDB"]);
+        client.call(&["FLUSHDB"]);
         drop(server);
         assert_eq!(
             shell(home.path(), r"printf 'a\t7\nz\t8\n' | beach --db sand load --sorted -").0,
             0
         );
         let server = ServerProcess::start(&home.path().join("sand"), &options);
-        server.connect().ask(&["DEL", "b"]);
-        copy(&ask(&server, &format!("GET /v1/changes?since={}", position(&first)), "").body);
+        server.connect().call(&["DEL", "b"]);
+        copy(&http_call(&server, &format!("GET /v1/changes?since={}", position(&first)), "").body);
     }
 }
 
 #[test]
-fn followers_are_told_each_transaction_as_it_happens() {
+fn consumers_receive_each_transaction_as_it_commits() {
     for durability in ["sync", "none"] {
         let (home, server) = served(&[HTTP, &["--durability", durability]].concat());
         let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
         command
             .args(["changes", "--since", "now", "--follow", "--db"])
             .arg(home.path().join("sand"));
-        let mut tool = Companion(command.stdout(Stdio::piped()).spawn().expect("it starts"));
+        let mut tool = ExternalProcess(command.stdout(Stdio::piped()).spawn().expect("it starts"));
         let printed = BufReader::new(tool.0.stdout.take().expect("a pipe")).lines();
         let both: [Box<dyn Iterator<Item = String>>; 2] = [
             Box::new(follow(&server, "since=now")),
@@ -92,9 +92,9 @@ fn followers_are_told_each_transaction_as_it_happens() {
         let mut both = both.map(|mut lines| lines.next().map(|_| lines).expect("a position"));
         let mut client = server.connect();
         for round in ["1", "2"] {
-            assert_eq!(ask(&server, "GET /health/ready", "").status, 200);
+            assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
             for words in [&["MULTI"][..], &["INCR", "n"], &["SET", "m", "x"], &["EXEC"]] {
-                client.ask(words);
+                client.call(words);
             }
             for lines in &mut both {
                 let told: Vec<_> = lines.skip_while(|it| it.contains("commit")).take(3).collect();
@@ -107,7 +107,7 @@ fn followers_are_told_each_transaction_as_it_happens() {
 
 /// A consumer must resync after a repair or a restore, even if it is running during the restore.
 #[test]
-fn a_follower_is_told_to_begin_again() {
+fn a_consumer_must_resync_after_a_restore_or_repair() {
     let home = tempfile::tempdir().expect("a directory");
     let run = |line: &str| shell(home.path(), line);
     let made =
@@ -120,13 +120,13 @@ fn a_follower_is_told_to_begin_again() {
         { read begun; mv sand before; beach --db sand restore all > /dev/null; cat; }";
     assert_eq!(run(line).1, "4\n");
     let server = ServerProcess::start(&home.path().join("sand"), HTTP);
-    let gone = ask(&server, &format!("GET /v1/changes?since={position}"), "");
+    let gone = http_call(&server, &format!("GET /v1/changes?since={position}"), "");
     assert!(gone.status == 410 && gone.body.contains("begin again"), "{}", gone.body);
-    assert_eq!(ask(&server, "GET /v1/changes?since=yesterday", "").status, 400);
+    assert_eq!(http_call(&server, "GET /v1/changes?since=yesterday", "").status, 400);
 }
 
 #[test]
-fn only_who_may_read_all_keys_may_follow() {
+fn the_change_feed_requires_permission_to_read_all_keys() {
     let home = tempfile::tempdir().expect("a directory");
     let users = "echo open > secret; beach user users all --role read --password-file secret &&
         beach user users some --role write --prefix a --password-file secret";
@@ -136,7 +136,7 @@ fn only_who_may_read_all_keys_may_follow() {
     let server = ServerProcess::start(&home.path().join("sand"), &options);
     for (who, status) in [("all:wrong", 401), ("some:open", 403), ("all:open", 200)] {
         let head = format!("GET /v1/changes\nAuthorization: Bearer {who}");
-        assert_eq!(ask(&server, &head, "").status, status);
+        assert_eq!(http_call(&server, &head, "").status, status);
     }
-    assert_eq!(ask(&server, "GET /v1/changes", "").status, 401);
+    assert_eq!(http_call(&server, "GET /v1/changes", "").status, 401);
 }

@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use super::{Companion, ServerProcess, free_port, served};
+use super::{ExternalProcess, ServerProcess, free_port, served};
 use crate::support::skips::{Need, has, require};
 
 /// Makes Go use the libraries that Debian installs.
@@ -12,7 +12,7 @@ pub(super) const GO: [(&str, &str); 2] = [("GO111MODULE", "off"), ("GOPATH", "/u
 
 /// A Rust application: typed values, pipelines, and a transaction that is retried until no other client interferes.
 #[test]
-fn a_client_in_rust_finds_nothing_missing() -> redis::RedisResult<()> {
+fn the_rust_redis_client_works() -> redis::RedisResult<()> {
     use redis::TypedCommands;
     let (_home, server) = served(&[]);
     let client = redis::Client::open(format!("redis://127.0.0.1:{}/?protocol=resp3", server.port))?;
@@ -79,7 +79,7 @@ fn the_modes_of_redis_cli_work() {
 /// packages are missing, the skip is reported; `docs/testing.md` explains how to install them.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn applications_find_nothing_missing() {
+fn python_node_and_go_clients_work() {
     let (_home, server) = served(&[]);
     let port = server.port.to_string();
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
@@ -138,7 +138,7 @@ fn locks_and_rate_limits_hold_through_a_kill() {
         }
         let mut job = command(&[script, &port.to_string()]);
         let job = job.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
-        let (mut job, mut said) = (Companion(job), String::new());
+        let (mut job, mut said) = (ExternalProcess(job), String::new());
         for line in BufReader::new(job.0.stdout.take().expect("its output")).lines() {
             said += &line.expect("a line");
             if said.ends_with("kill") {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::clients::{GO, clients_of};
-use super::doors::{HTTP, ask};
+use super::doors::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::inspect::schema::assert_valid;
@@ -30,7 +30,7 @@ fn operations(short: &str) -> String {
 /// Runs `beach apply` with and without a server, and checks the exit status, the output and the
 /// store's final contents.
 #[test]
-fn batches_with_conditions_are_the_same_everywhere() {
+fn conditional_batches_behave_the_same_with_and_without_a_server() {
     let (home, _server) = served(&[]);
     let file = home.path().join("operations");
     let first = "expect key=at absent=true; put key=at value=1 more=ignored; incr key=n by=5";
@@ -89,9 +89,9 @@ fn batches_with_conditions_are_the_same_everywhere() {
 
 /// Checks the error over HTTP, with keys that are only on disk, and then over RESP.
 #[test]
-fn a_batch_says_which_condition_failed() {
+fn a_batch_reports_which_condition_failed() {
     let (home, server) = served(HTTP);
-    let post = |short: &str| ask(&server, "POST /v1/batch", &operations(short));
+    let post = |short: &str| http_call(&server, "POST /v1/batch", &operations(short));
     assert_eq!(
         post("put key=a value=1 ttl=1h more=ignored; put keyspace=side key=b value=2").status,
         200
@@ -104,13 +104,13 @@ fn a_batch_says_which_condition_failed() {
     let wrong = post(&format!("{writes}; incr key=l00000000000000000001"));
     assert!(wrong.status == 400 && wrong.body.contains("line 4: "), "{}", wrong.body);
     assert_eq!(post("del key=a; expect key=a value=1").status, 400);
-    assert!(!ask(&server, "GET /v1/keys/a", "").header("beach-expires-ms").is_empty());
+    assert!(!http_call(&server, "GET /v1/keys/a", "").header("beach-expires-ms").is_empty());
     let results = r#"[{"t":"result","line":3,"key":"l00000000000000000001"},{"t":"result","line":4,"value":3}]"#;
     assert!(post(&format!("expect key=a value=1; {writes}")).body.contains(results));
 
     let mut client = server.connect();
     let mut run = |commands: &str| {
-        let each = commands.split("; ").map(|it| client.ask(&it.split(' ').collect::<Vec<_>>()));
+        let each = commands.split("; ").map(|it| client.call(&it.split(' ').collect::<Vec<_>>()));
         each.last().expect("a command")
     };
     assert!(run("MULTI; SET c 1; EXPECT a 1; EXEC").starts_with("-EXECABORT"));
@@ -120,22 +120,22 @@ fn a_batch_says_which_condition_failed() {
 
 /// Eight clients race for each increment of a counter, and their batches share group commits.
 #[test]
-fn of_batches_that_expect_the_same_one_is_written() {
+fn only_one_of_several_batches_with_the_same_condition_is_written() {
     let (_home, server) = served(HTTP);
-    server.connect().ask(&["SET", "at", "0"]);
+    server.connect().call(&["SET", "at", "0"]);
     let race = || {
         let step = |at| operations(&format!("expect key=at value={at}; incr key=at"));
-        (0..40).filter(|at| ask(&server, "POST /v1/batch", &step(*at)).status == 200).count()
+        (0..40).filter(|at| http_call(&server, "POST /v1/batch", &step(*at)).status == 200).count()
     };
     let won: usize = std::thread::scope(|scope| {
         [(); 8].map(|()| scope.spawn(race)).into_iter().map(|it| it.join().unwrap()).sum()
     });
-    assert_eq!((won, &*ask(&server, "GET /v1/keys/at", "").body), (40, "40"));
+    assert_eq!((won, &*http_call(&server, "GET /v1/keys/at", "").body), (40, "40"));
 }
 
 /// Starts a proxy to `port` and returns the proxy's port. Every fourth committing request reaches
 /// the server, but the proxy drops its reply and closes the connection.
-fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
+fn start_lossy_proxy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (own, commits) = (listener.local_addr().expect("a port").port(), Arc::clone(commits));
     let pass = move |client: TcpStream, commits: &AtomicUsize| {
@@ -181,11 +181,11 @@ fn lossy(port: u16, commits: &Arc<AtomicUsize>) -> u16 {
 /// the same lost replies make the sum too large.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn nothing_is_counted_twice_when_answers_are_lost() {
+fn nothing_is_counted_twice_when_replies_are_lost() {
     let (_home, server) = served(HTTP);
     let commits = Arc::new(AtomicUsize::new(0));
-    let ports =
-        [server.port, server.http.expect("HTTP")].map(|port| lossy(port, &commits).to_string());
+    let ports = [server.port, server.http.expect("HTTP")]
+        .map(|port| start_lossy_proxy(port, &commits).to_string());
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
     let node = ["--input-type=module", "-e", "import 'ioredis'; import 'redis'"];
     for (interpreter, probe, script, exact, too_much) in [
@@ -212,12 +212,13 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
             continue;
         }
         for way in exact.split(' ').chain(too_much.split_whitespace()) {
-            server.connect().ask(&["MSET", "offset", "0", "total", "0"]);
+            server.connect().call(&["MSET", "offset", "0", "total", "0"]);
             commits.store(0, Ordering::SeqCst);
             let words: Vec<_> = script.split(' ').chain([way, &ports[0], &ports[1]]).collect();
             let output = run(&words).expect("it runs");
             assert!(output.status.success(), "{way}: {}", String::from_utf8_lossy(&output.stderr));
-            let total: u64 = ask(&server, "GET /v1/keys/total", "").body.parse().expect("a number");
+            let total: u64 =
+                http_call(&server, "GET /v1/keys/total", "").body.parse().expect("a number");
             assert!(commits.load(Ordering::SeqCst) >= 12, "{way}: no answer was lost");
             assert!(if way == too_much { total > 78 } else { total == 78 }, "{way}: {total}");
         }
@@ -227,7 +228,7 @@ fn nothing_is_counted_twice_when_answers_are_lost() {
 /// The shell examples in two sections of `docs/server.md` print the output that their comments
 /// show.
 #[test]
-fn the_manual_counts_and_appends_as_it_says() {
+fn the_counting_and_append_log_examples_in_the_manual_work() {
     if !has(Need::Curl, "curl --version") {
         return;
     }

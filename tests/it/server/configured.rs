@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{NOBODY, ServerProcess, give_away, request, served};
+use super::{NOBODY, ServerProcess, chown_to_nobody, request, served};
 use crate::support::skips::{Need, skip};
 
 fn beach(words: &[&str], dir: &Path) -> Command {
@@ -21,7 +21,7 @@ fn beach(words: &[&str], dir: &Path) -> Command {
     command
 }
 
-fn ran(command: &mut Command) -> (Option<i32>, String, String) {
+fn run_to_completion(command: &mut Command) -> (Option<i32>, String, String) {
     let Output { status, stdout, stderr } = command.output().expect("it runs");
     let [out, err] = [stdout, stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
     (status.code(), out, err)
@@ -32,13 +32,13 @@ const CHECK: &[&str] = &["serve", "--config", "beach.conf", "--check-config"];
 /// One option is set only in the file, the next also in the environment, and the third also on the
 /// command line.
 #[test]
-fn the_command_line_counts_before_the_environment_and_that_before_the_file() {
+fn the_command_line_overrides_the_environment_which_overrides_the_file() {
     let home = tempfile::tempdir().expect("a directory");
     let text = "# Ours\n\ndb sand\n  memory  64M \ndurability second\nlisten 127.0.0.1:1\nhttp\n";
     fs::write(home.path().join("beach.conf"), text).expect("written");
     let mut check = beach(CHECK, home.path());
     check.env("BEACH_LISTEN", "127.0.0.1:2").env("BEACH_DURABILITY", "none");
-    let (code, out, err) = ran(check.args(["--durability", "sync"]));
+    let (code, out, err) = run_to_completion(check.args(["--durability", "sync"]));
     assert_eq!((code, &*err), (Some(0), ""));
     let expected = "# config is good\nlisten 127.0.0.1:2\ndurability sync\nmemory 64M\n\
                     http 127.0.0.1:7380\npage watch\ndb sand\n";
@@ -46,12 +46,12 @@ fn the_command_line_counts_before_the_environment_and_that_before_the_file() {
     assert!(!home.path().join("sand").exists());
     // The output of `--check-config` is itself a valid config file.
     fs::write(home.path().join("beach.conf"), &out).expect("written");
-    assert_eq!(ran(&mut beach(CHECK, home.path())).1, out);
+    assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).1, out);
 }
 
 /// The error names the file, the line and the problem.
 #[test]
-fn a_mistake_in_a_file_of_options_is_told_with_its_line() {
+fn an_error_in_the_config_file_is_reported_with_its_line() {
     let home = tempfile::tempdir().expect("a directory");
     for (line, what) in [
         ("lisen 127.0.0.1:1", "unknown option lisen; valid: listen, "),
@@ -65,13 +65,13 @@ fn a_mistake_in_a_file_of_options_is_told_with_its_line() {
         fs::write(home.path().join("beach.conf"), text).expect("written");
         // The error is reported even if the command line overrides the option.
         for words in [&[][..], &["--listen", "127.0.0.1:0"]] {
-            let (code, out, err) = ran(beach(CHECK, home.path()).args(words));
+            let (code, out, err) = run_to_completion(beach(CHECK, home.path()).args(words));
             assert_eq!((code, &*out), (Some(2), ""), "{line}: {err}");
             assert!(err.starts_with("error: beach.conf:4: ") && err.contains(what), "{err}");
         }
     }
     fs::remove_file(home.path().join("beach.conf")).expect("removed");
-    let (code, _, err) = ran(&mut beach(CHECK, home.path()));
+    let (code, _, err) = run_to_completion(&mut beach(CHECK, home.path()));
     assert!(code == Some(2) && err.starts_with("error: beach.conf: "), "{err}");
 }
 
@@ -84,9 +84,11 @@ fn a_configuration_is_checked_without_a_server() {
     fs::write(home.join("users.txt"), "alice write hash\n").expect("written");
     fs::write(home.join("note.txt"), "").expect("written");
     fs::create_dir_all(home.join("member/raft")).expect("a directory");
-    let check = |words: &[&str]| ran(beach(&["serve", "--check-config", "--db"], home).args(words));
+    let check = |words: &[&str]| {
+        run_to_completion(beach(&["serve", "--check-config", "--db"], home).args(words))
+    };
     assert_eq!(check(&["sand"]).0, Some(0));
-    assert_eq!(ran(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
+    assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
     for (words, status, what) in [
         (&["sand", "--users", "users.txt"][..], 2, "users.txt: line 1: the hash of alice"),
         (&["sand", "--users", "none.txt"], 5, "none.txt"),
@@ -111,19 +113,19 @@ fn a_configuration_is_checked_without_a_server() {
 /// `--check-config` fails with the same error as a real start, in two cases: root owns the
 /// service's WAL, or the store would be in the root directory of a volume.
 #[test]
-fn a_configuration_is_good_only_if_the_server_starts() {
+fn check_config_fails_if_the_server_would_not_start() {
     let home = tempfile::tempdir().expect("a directory");
     let home = home.path();
-    assert_eq!(ran(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
+    assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
     fs::create_dir_all(home.join("volume/lost+found")).expect("a directory");
-    if !give_away(home) {
+    if !chown_to_nobody(home) {
         return;
     }
     chown(home.join("sand/000001.wal"), Some(0), Some(0)).expect("root's again");
     for (store, what) in [("sand", "000001.wal: permission denied"), ("volume", "lost+found")] {
         let serve = |options: &[&str]| {
             let words = ["--db", store, "serve", "--listen", "127.0.0.1:0"];
-            ran(beach(&words, home).args(options).uid(NOBODY).gid(NOBODY))
+            run_to_completion(beach(&words, home).args(options).uid(NOBODY).gid(NOBODY))
         };
         let (checked, started) = (serve(&["--check-config"]), serve(&[]));
         assert!(started.0 == Some(5) && started.2.contains(what), "{started:?}");
@@ -133,13 +135,14 @@ fn a_configuration_is_good_only_if_the_server_starts() {
 
 /// A store with keys cannot join a cluster, and stays an ordinary store after the attempt.
 #[test]
-fn a_refused_start_makes_no_store_of_a_cluster() {
+fn a_refused_join_leaves_the_store_standalone() {
     let home = tempfile::tempdir().expect("a directory");
-    let put = |key| ran(&mut beach(&["--db", "sand", "put", key, "1"], home.path())).0;
+    let put =
+        |key| run_to_completion(&mut beach(&["--db", "sand", "put", key, "1"], home.path())).0;
     assert_eq!(put("a"), Some(0));
     let place = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--node", "2"];
     let mut joining = beach(&["--db", "sand", "serve", "--join", "127.0.0.1:1"], home.path());
-    let (code, _, err) = ran(joining.args(place));
+    let (code, _, err) = run_to_completion(joining.args(place));
     assert!(code == Some(2) && err.contains("has keys of its own"), "{err}");
     assert_eq!(put("b"), Some(0));
 }
@@ -147,7 +150,7 @@ fn a_refused_start_makes_no_store_of_a_cluster() {
 /// Makes many logins with a wrong password, then a slow command. Only some refused logins are
 /// logged individually; those lines and the logged count of omitted ones add up to the total.
 #[test]
-fn the_log_tells_refused_logins_and_slow_commands_with_their_reasons() {
+fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("secret.txt"), "sesame 7\n").expect("written");
     let words = ["serve", "--db", "sand", "--listen", "127.0.0.1:0", "-q", "--log", "json"];
@@ -157,16 +160,16 @@ fn the_log_tells_refused_logins_and_slow_commands_with_their_reasons() {
     let mut server = ServerProcess::run(command, false);
     let mut client = server.connect();
     for _ in 0..200 {
-        assert!(client.ask(&["AUTH", "eve\n", "sesame 8"]).starts_with("-WRONGPASS"));
+        assert!(client.call(&["AUTH", "eve\n", "sesame 8"]).starts_with("-WRONGPASS"));
     }
-    assert_eq!(client.ask(&["AUTH", "sesame 7"]), "+OK\r\n");
-    client.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "-1"]);
+    assert_eq!(client.call(&["AUTH", "sesame 7"]), "+OK\r\n");
+    client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "-1"]);
     let set = |number: usize| request(&["SET", &number.to_string(), "v"]);
     client.send(&(0..50_000).flat_map(set).collect::<Vec<u8>>());
-    (0..50_000).for_each(|_| assert_eq!(client.answer(), b"+OK\r\n"));
-    client.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
-    client.ask(&["KEYS", "*"]);
-    client.ask(&["SHUTDOWN"]);
+    (0..50_000).for_each(|_| assert_eq!(client.read_reply(), b"+OK\r\n"));
+    client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    client.call(&["KEYS", "*"]);
+    client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     let log = fs::read_to_string(home.path().join("log")).expect("a log");
     assert!(!log.contains("sesame"), "{log}");
@@ -207,14 +210,14 @@ fn a_server_outlives_the_reader_of_its_log() {
         line.ends_with("Z  INFO opened the store clean=true replayed_bytes=0 dropped_tails=0\n")
     );
     let mut client = server.connect();
-    client.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
-    assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
-    assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+    client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    assert_eq!(client.call(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(client.call(&["GET", "k"]), "$1\r\nv\r\n");
 }
 
 /// The server logs to a pipe that is full from the start and is never read.
 #[test]
-fn a_log_that_nobody_reads_holds_up_nobody() {
+fn a_full_log_pipe_does_not_block_the_server() {
     let home = tempfile::tempdir().expect("a directory");
     let words = ["serve", "--db", "sand", "--listen", "127.0.0.1:0", "-q", "--log", "text"];
     let mut command = beach(&words, home.path());
@@ -223,11 +226,11 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
     command.stderr(writer);
     let mut server = ServerProcess::run(command, false);
     let mut client = server.connect();
-    client.ask(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
+    client.call(&["CONFIG", "SET", "slowlog-log-slower-than", "0"]);
     for _ in 0..100 {
-        assert_eq!(client.ask(&["SET", "k", "v"]), "+OK\r\n");
+        assert_eq!(client.call(&["SET", "k", "v"]), "+OK\r\n");
     }
-    client.ask(&["SHUTDOWN"]);
+    client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
 }
 
@@ -235,7 +238,7 @@ fn a_log_that_nobody_reads_holds_up_nobody() {
 #[cfg(target_os = "linux")]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn systemd_is_told_that_a_server_is_ready_lives_reloads_and_ends() {
+fn systemd_is_notified_of_readiness_liveness_reload_and_shutdown() {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -285,11 +288,11 @@ fn systemd_is_told_that_a_server_is_ready_lives_reloads_and_ends() {
 
 /// systemd accepts the unit without warnings, and its options file is valid.
 #[test]
-fn the_unit_for_systemd_is_sound() {
+fn the_systemd_unit_is_valid() {
     let home = tempfile::tempdir().expect("a directory");
     let conf = include_str!("../../../docs/beachdb.conf").replace("/var/lib/beachdb", "sand");
     fs::write(home.path().join("beach.conf"), &conf).expect("written");
-    assert_eq!(ran(&mut beach(CHECK, home.path())).0, Some(0));
+    assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
     let unit = include_str!("../../../docs/beachdb.service");
     let installed = unit.replace("/usr/local/bin/beach", env!("CARGO_BIN_EXE_beach"));
     assert_ne!(unit, installed);

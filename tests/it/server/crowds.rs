@@ -26,20 +26,20 @@ fn a_thousand_clients_log_in_at_once() {
     let login = request(&["AUTH", "app", password]);
     clients.iter_mut().for_each(|client| client.send(&login));
     for client in &mut clients {
-        assert_eq!(client.answer(), b"+OK\r\n");
+        assert_eq!(client.read_reply(), b"+OK\r\n");
     }
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     // The successful logins do not let in a client with the wrong password or user name.
     let mut client = server.connect();
-    assert!(client.ask(&["AUTH", "app", "x"]).starts_with("-WRONGPASS"));
-    assert!(client.ask(&["AUTH", "ap", password]).starts_with("-WRONGPASS"));
-    assert!(client.ask(&["GET", "a"]).starts_with("-NOAUTH"));
+    assert!(client.call(&["AUTH", "app", "x"]).starts_with("-WRONGPASS"));
+    assert!(client.call(&["AUTH", "ap", password]).starts_with("-WRONGPASS"));
+    assert!(client.call(&["GET", "a"]).starts_with("-NOAUTH"));
     // Each wrong password is hashed anew, and 500 take twenty seconds of CPU time. The hashing is
     // skipped for clients that have disconnected.
     let mut guesses = (0..).map(|n| request(&["AUTH", "app", &format!("guess {n}")]));
     let began = Instant::now();
     clients.drain(500..).zip(&mut guesses).for_each(|(mut client, guess)| client.send(&guess));
-    assert!(client.ask(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
+    assert!(client.call(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
     // The hashing is also skipped once the server is shutting down.
     clients.iter_mut().zip(guesses).for_each(|(client, guess)| client.send(&guess));
     let process = rustix::process::Pid::from_child(&server.process);
@@ -64,17 +64,17 @@ fn a_login_does_not_wait_for_long_commands() {
     let server = ServerProcess::start(&home.path().join("sand"), &options);
     let mut clients: Vec<Connection> = (0..8).map(|_| server.connect()).collect();
     for client in &mut clients {
-        assert_eq!(client.ask(&["AUTH", "first", &first]), "+OK\r\n");
+        assert_eq!(client.call(&["AUTH", "first", &first]), "+OK\r\n");
     }
     for number in 0..400 {
         let key = format!("{}{number}", "a".repeat(10_000));
-        assert_eq!(clients[0].ask(&["SET", &key, "v"]), "+OK\r\n");
+        assert_eq!(clients[0].call(&["SET", &key, "v"]), "+OK\r\n");
     }
     let search = request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]);
     clients.iter_mut().for_each(|client| client.send(&search));
     std::thread::sleep(Duration::from_millis(100));
     let began = Instant::now();
-    assert_eq!(server.connect().ask(&["AUTH", "second", &second]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["AUTH", "second", &second]), "+OK\r\n");
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
@@ -92,9 +92,9 @@ fn a_pipeline_is_answered_however_long_it_is() {
         client.send(&requests.collect::<Vec<u8>>());
     }
     for _ in 0..COUNT {
-        assert_eq!(client.answer(), b"+OK\r\n");
+        assert_eq!(client.read_reply(), b"+OK\r\n");
     }
-    assert_eq!(client.ask(&["DBSIZE"]), format!(":{COUNT}\r\n"));
+    assert_eq!(client.call(&["DBSIZE"]), format!(":{COUNT}\r\n"));
     // These replies also exceed all buffers, and none is read before the last request is sent.
     let part = request(&["ECHO", &value]).repeat(1000);
     for _ in 0..COUNT / 1000 {
@@ -102,14 +102,14 @@ fn a_pipeline_is_answered_however_long_it_is() {
     }
     let wanted = format!("$100\r\n{value}\r\n");
     for _ in 0..COUNT {
-        assert_eq!(client.answer(), wanted.as_bytes());
+        assert_eq!(client.read_reply(), wanted.as_bytes());
     }
 }
 
 /// While the server is busy, the kernel queues new connections in the listen backlog. If the
 /// backlog were too small, clients would retry only after a second.
 #[test]
-fn hundreds_connect_at_the_same_moment() {
+fn the_listen_backlog_holds_hundreds_of_connections() {
     let (_home, server) = served(&[]);
     let process = rustix::process::Pid::from_child(&server.process);
     let signal = |signal| rustix::process::kill_process(process, signal).expect("it is alive");
@@ -120,13 +120,13 @@ fn hundreds_connect_at_the_same_moment() {
     signal(rustix::process::Signal::CONT);
     let mut clients = clients.expect("all are connected");
     clients[599].write_all(&request(&["PING"])).expect("sent");
-    assert_eq!(super::read_answer(&mut std::io::BufReader::new(&clients[599])), b"+PONG\r\n");
+    assert_eq!(super::read_reply(&mut std::io::BufReader::new(&clients[599])), b"+PONG\r\n");
 }
 
 /// With TCP keepalive, a connection to a vanished client is eventually closed, and an idle
 /// connection does not appear dead.
 #[test]
-fn idle_connections_are_kept_alive() {
+fn connections_use_tcp_keepalive() {
     let (_home, server) = served(&["--http", "127.0.0.1:0"]);
     let (client, web) = (server.connect(), Connection::to(server.http.expect("HTTP")));
     if !require(Need::Linux, cfg!(target_os = "linux")) {
@@ -148,27 +148,27 @@ fn idle_connections_are_kept_alive() {
 
 /// Checks details of replies that client libraries and dashboards assume.
 #[test]
-fn answers_are_what_libraries_rely_on() {
+fn replies_have_the_details_that_libraries_rely_on() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
     for key in 0..100 {
-        client.ask(&["SET", &format!("user:{key:02}"), "1"]);
-        client.ask(&["SET", &format!("zone:{key:02}"), "1"]);
+        client.call(&["SET", &format!("user:{key:02}"), "1"]);
+        client.call(&["SET", &format!("zone:{key:02}"), "1"]);
     }
     // A cursor must be below 2^53, so that it is exact as a JavaScript number. Only keys with the
     // pattern's prefix count towards `COUNT`.
     let (mut cursor, mut found, mut pages) = ("0".to_owned(), 0, 0);
     while pages == 0 || cursor != "0" {
-        let page = client.ask(&["SCAN", &cursor, "MATCH", "user:*", "COUNT", "10"]);
+        let page = client.call(&["SCAN", &cursor, "MATCH", "user:*", "COUNT", "10"]);
         cursor = page.lines().nth(2).expect("a cursor").to_owned();
         assert!(cursor.parse::<u64>().expect("a number") < 1 << 53);
         found += page.matches("user:").count();
         pages += 1;
     }
     assert_eq!((found, pages), (100, 11));
-    let count = client.ask(&["COMMAND", "COUNT"]);
-    assert!(client.ask(&["COMMAND"]).starts_with(&count.replace(':', "*")));
-    let info = client.ask(&["INFO"]);
+    let count = client.call(&["COMMAND", "COUNT"]);
+    assert!(client.call(&["COMMAND"]).starts_with(&count.replace(':', "*")));
+    let info = client.call(&["INFO"]);
     for field in [
         "used_memory_rss:",
         "used_memory_human:",
@@ -186,9 +186,9 @@ fn answers_are_what_libraries_rely_on() {
         (&["CLIENT", "KILL", "TYPE", "nosuch"], "Unknown client type 'nosuch'"),
         (&["SLOWLOG", "GET", "1", "2"], "wrong number of arguments"),
     ] {
-        let answer = client.ask(words);
+        let answer = client.call(words);
         assert!(answer.starts_with('-') && answer.contains(wrong), "{words:?}: {answer}");
     }
-    assert_eq!(client.ask(&["CONFIG", "SET", "save", "3600 1"]), "+OK\r\n");
-    assert_eq!(client.ask(&["CONFIG", "SET", "tcp-keepalive", "60"]), "+OK\r\n");
+    assert_eq!(client.call(&["CONFIG", "SET", "save", "3600 1"]), "+OK\r\n");
+    assert_eq!(client.call(&["CONFIG", "SET", "tcp-keepalive", "60"]), "+OK\r\n");
 }

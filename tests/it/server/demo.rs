@@ -7,30 +7,30 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::doors::ask_anybody;
+use super::doors::http_call_port;
 use super::events::EventLines;
-use super::page::{PageProcess, visit};
+use super::page::{WebUiProcess, visit};
 
 /// A running demo, and the event stream that its web UI receives.
 struct WatchedDemo {
-    demo: PageProcess,
+    demo: WebUiProcess,
     port: u16,
     events: EventLines,
 }
 
 impl WatchedDemo {
     fn start(home: &std::path::Path) -> WatchedDemo {
-        let demo = PageProcess::start(&["cluster", "demo"], home);
+        let demo = WebUiProcess::start(&["cluster", "demo"], home);
         let port = demo.address.trim_end_matches('/').rsplit(':').next().expect("a port");
         let port = port.parse().expect("a number");
         WatchedDemo { demo, port, events: EventLines::open(port) }
     }
 
     /// Waits for an event that matches.
-    fn until<T>(&mut self, what: &str, look: impl Fn(&Value) -> Option<T>) -> T {
+    fn until<T>(&mut self, what: &str, check: impl Fn(&Value) -> Option<T>) -> T {
         let began = Instant::now();
         for state in &mut self.events {
-            if let Some(found) = look(&state) {
+            if let Some(found) = check(&state) {
                 return found;
             }
             assert!(began.elapsed() < Duration::from_secs(60), "{what} did not happen: {state}");
@@ -38,14 +38,14 @@ impl WatchedDemo {
         panic!("it ended before {what} happened");
     }
 
-    fn order(&self, server: u64, order: &str) {
+    fn send_action(&self, server: u64, order: &str) {
         let head = format!("POST /servers/{server}/{order}");
-        let answer = ask_anybody(self.port, &head, "").expect("an answer");
+        let answer = http_call_port(self.port, &head, "").expect("an answer");
         assert_eq!(answer.status, 200, "{}", answer.body);
     }
 }
 
-fn figure(of: &Value, path: &str) -> u64 {
+fn number_at(of: &Value, path: &str) -> u64 {
     of.pointer(path).and_then(Value::as_u64).unwrap_or_default()
 }
 
@@ -57,40 +57,40 @@ fn servers(state: &Value) -> impl Iterator<Item = &Value> {
 fn leader(state: &Value) -> Option<(u64, u64)> {
     let running = servers(state).filter(|it| it["process"] == "up" && it["is_cut"] == false);
     let leading = running.filter(|it| it["status"]["leader"] == it["node"]);
-    leading.map(|it| (figure(it, "/status/term"), figure(it, "/node"))).max()
+    leading.map(|it| (number_at(it, "/status/term"), number_at(it, "/node"))).max()
 }
 
 /// Kills, pauses and disconnects the leader in turn. Each time another server takes over, writes
 /// continue, and the old leader catches up.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_cluster_goes_on_without_its_leader() {
+fn the_demo_cluster_survives_the_loss_of_its_leader() {
     let home = tempfile::tempdir().expect("a directory");
     let mut demo = WatchedDemo::start(home.path());
     for (harm, remedy) in [("kill", "start"), ("pause", "continue"), ("pull", "plug")] {
         let (term, first) = demo.until("a leader", leader);
-        demo.order(first, harm);
+        demo.send_action(first, harm);
         let answered = demo.until("another leader", |state| {
             let other = leader(state).filter(|(other, _)| *other > term);
-            other.map(|_| figure(state, "/load/answered"))
+            other.map(|_| number_at(state, "/load/answered"))
         });
         let last = demo.until("an answer", |state| {
-            let goes_on = figure(state, "/load/answered") > answered;
-            goes_on.then(|| servers(state).map(|it| figure(it, "/status/applied")).max())?
+            let goes_on = number_at(state, "/load/answered") > answered;
+            goes_on.then(|| servers(state).map(|it| number_at(it, "/status/applied")).max())?
         });
-        demo.order(first, remedy);
+        demo.send_action(first, remedy);
         let lost = demo.until("the same store everywhere", |state| {
-            let have_all = servers(state).all(|it| figure(it, "/status/applied") >= last);
-            have_all.then(|| figure(state, "/load/lost"))
+            let have_all = servers(state).all(|it| number_at(it, "/status/applied") >= last);
+            have_all.then(|| number_at(state, "/load/lost"))
         });
         assert_eq!(lost, 0, "answered writes are lost");
     }
-    demo.demo.end(home.path());
+    demo.demo.stop(home.path());
 }
 
 /// Even a paused server ends when the demo is killed.
 #[test]
-fn nothing_runs_on_when_a_demo_is_killed() {
+fn killing_the_demo_ends_all_its_servers() {
     let home = tempfile::tempdir().expect("a directory");
     let mut demo = WatchedDemo::start(home.path());
     let addresses: Vec<SocketAddr> = demo.until("three servers", |state| {
@@ -98,7 +98,7 @@ fn nothing_runs_on_when_a_demo_is_killed() {
         let address = |it: &Value| it["address"].as_str()?.parse().ok();
         members.iter().map(address).collect()
     });
-    demo.order(2, "pause");
+    demo.send_action(2, "pause");
     demo.demo.process.kill().expect("it was there");
     demo.demo.process.wait().expect("an end");
     let began = Instant::now();
@@ -117,9 +117,9 @@ fn nothing_runs_on_when_a_demo_is_killed() {
 /// what happens when the leader is killed.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_cluster_is_shown_and_explained() {
+fn the_web_ui_shows_and_explains_a_cluster() {
     let home = tempfile::tempdir().expect("a directory");
-    let demo = PageProcess::start(&["cluster", "demo"], home.path());
+    let demo = WebUiProcess::start(&["cluster", "demo"], home.path());
     visit("cluster", &demo.address, home.path());
-    demo.end(home.path());
+    demo.stop(home.path());
 }

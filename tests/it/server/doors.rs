@@ -10,18 +10,18 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use super::{ServerProcess, read_answer, request, served, until};
+use super::{ServerProcess, read_reply, request, served, until};
 
 pub(super) const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// A response: status, headers and body.
-pub(crate) struct HttpAnswer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     headers: String,
     pub(crate) body: String,
 }
 
-impl HttpAnswer {
+impl HttpResponse {
     pub(super) fn header(&self, name: &str) -> &str {
         let line = self.headers.lines().find_map(|line| line.strip_prefix(name));
         line.and_then(|it| it.strip_prefix(": ")).unwrap_or_default()
@@ -30,14 +30,14 @@ impl HttpAnswer {
 
 /// Sends an HTTP request and checks that the response's status is documented. `head` holds the
 /// request line and the headers.
-pub(crate) fn ask(server: &ServerProcess, head: &str, body: &str) -> HttpAnswer {
-    let answer = ask_anybody(server.http.expect("HTTP"), head, body).expect("an answer");
+pub(crate) fn http_call(server: &ServerProcess, head: &str, body: &str) -> HttpResponse {
+    let answer = http_call_port(server.http.expect("HTTP"), head, body).expect("an answer");
     check_documented(head.lines().next().unwrap_or_default(), answer.status);
     answer
 }
 
 /// Sends an HTTP request to any server on a local port. Fails if the port is closed.
-pub(crate) fn ask_anybody(port: u16, head: &str, body: &str) -> std::io::Result<HttpAnswer> {
+pub(crate) fn http_call_port(port: u16, head: &str, body: &str) -> std::io::Result<HttpResponse> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     let (line, headers) = head.split_once('\n').unwrap_or((head, ""));
     let headers = headers.lines().map(|line| format!("{line}\r\n")).collect::<String>();
@@ -49,7 +49,7 @@ pub(crate) fn ask_anybody(port: u16, head: &str, body: &str) -> std::io::Result<
     let answer = String::from_utf8_lossy(&answer).into_owned();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("{answer:?}"));
     let status = head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status");
-    Ok(HttpAnswer { status, headers: head.to_owned(), body: body.to_owned() })
+    Ok(HttpResponse { status, headers: head.to_owned(), body: body.to_owned() })
 }
 
 /// Every response in any test must be described in `docs/openapi.json`.
@@ -70,9 +70,9 @@ fn check_documented(line: &str, status: u16) {
 
 /// Each documented parameter is accepted, and no other.
 #[test]
-fn the_description_for_programs_is_complete() {
+fn the_openapi_description_is_complete() {
     let (_home, server) = served(HTTP);
-    let all = ask(&server, "GET /openapi.json", "").body;
+    let all = http_call(&server, "GET /openapi.json", "").body;
     let all: serde_json::Value = serde_json::from_str(&all).expect("JSON");
     for (path, methods) in all["paths"].as_object().expect("paths") {
         for method in ["get", "put", "post", "delete"] {
@@ -85,14 +85,14 @@ fn the_description_for_programs_is_complete() {
             let method = method.to_uppercase();
             if path == "/v1/events" && method == "GET" {
                 // This endpoint accepts no parameters, and a successful response never ends.
-                assert_eq!(ask(&server, "GET /v1/events?other=1", "").status, 400);
+                assert_eq!(http_call(&server, "GET /v1/events?other=1", "").status, 400);
                 continue;
             }
-            let answer = ask(&server, &format!("{method} {path}?{query}"), "");
+            let answer = http_call(&server, &format!("{method} {path}?{query}"), "");
             assert!(!answer.body.contains("unknown parameter"), "{}", answer.body);
             if path.starts_with("/v1") && answer.status != 405 {
                 assert_eq!(
-                    ask(&server, &format!("{method} {path}?{query}other=1"), "").status,
+                    http_call(&server, &format!("{method} {path}?{query}other=1"), "").status,
                     400
                 );
             }
@@ -101,9 +101,9 @@ fn the_description_for_programs_is_complete() {
 }
 
 #[test]
-fn a_key_is_a_resource_with_conditions() {
+fn a_key_is_a_resource_with_conditional_requests() {
     let (_home, server) = served(HTTP);
-    let answer = |head: &str, body: &str| ask(&server, head, body);
+    let answer = |head: &str, body: &str| http_call(&server, head, body);
     let status = |head: &str, body: &str| answer(head, body).status;
     assert_eq!(status("GET /v1/keys/tide", ""), 404);
     assert_eq!(status("PUT /v1/keys/tide\nIf-Match: *", "low"), 412);
@@ -122,8 +122,8 @@ fn a_key_is_a_resource_with_conditions() {
     // HTTP and Redis clients read each other's writes, including a key with arbitrary bytes and another keyspace.
     assert_eq!(status("PUT /v1/keys/a%2Fb/%00?in=7", "odd"), 204);
     let mut client = server.connect();
-    client.ask(&["SELECT", "7"]);
-    assert_eq!(client.ask(&["GET", "a/b/\0"]), "$3\r\nodd\r\n");
+    client.call(&["SELECT", "7"]);
+    assert_eq!(client.call(&["GET", "a/b/\0"]), "$3\r\nodd\r\n");
     assert_eq!(status("DELETE /v1/keys/tide", ""), 204);
     assert_eq!(status("GET /v1/keys/tide", ""), 404);
     for (head, wanted) in [
@@ -139,18 +139,18 @@ fn a_key_is_a_resource_with_conditions() {
 }
 
 #[test]
-fn ranges_come_in_pages_that_lead_on() {
+fn ranges_are_paginated_with_next_links() {
     let (_home, server) = served(HTTP);
     let mut client = server.connect();
     let keys: Vec<String> = (0..25).map(|number| format!("k%{number:02} ä")).collect();
     for key in keys.iter().map(|key| &**key).chain(["j", "l"]) {
-        client.ask(&["SET", key, "v"]);
+        client.call(&["SET", key, "v"]);
     }
     for reverse in ["", "&reverse"] {
         let mut next = format!("/v1/keys?prefix=k%25&limit=10{reverse}");
         let mut found = Vec::new();
         while !next.is_empty() {
-            let page = ask(&server, &format!("GET {next}"), "").body;
+            let page = http_call(&server, &format!("GET {next}"), "").body;
             let lines: Vec<serde_json::Value> =
                 page.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
             let (end, pairs) = lines.split_last().expect("an end");
@@ -163,34 +163,34 @@ fn ranges_come_in_pages_that_lead_on() {
         }
         assert_eq!(found, keys);
     }
-    let page = ask(&server, "GET /v1/keys?from=k&to=k%250&keys_only=1", "").body;
+    let page = http_call(&server, "GET /v1/keys?from=k&to=k%250&keys_only=1", "").body;
     assert_eq!(page, "{\"t\":\"summary\",\"records\":0,\"complete\":true}\n");
-    let last = ask(&server, "GET /v1/keys?from=l&keys_only", "").body;
+    let last = http_call(&server, "GET /v1/keys?from=l&keys_only", "").body;
     assert!(last.starts_with("{\"t\":\"entry\",\"key\":\"l\"}\n"), "{last}");
 }
 
 #[test]
-fn a_batch_is_done_whole_or_not_at_all() {
+fn a_batch_is_atomic() {
     let (_home, server) = served(HTTP);
     let good = r#"{"op":"put","key":"a","value":"1"}
 {"op":"put","key":"b","value":"2","keyspace":"side"}
 
 {"op":"del","key":"none"}"#;
-    let done = ask(&server, "POST /v1/batch", good);
+    let done = http_call(&server, "POST /v1/batch", good);
     assert_eq!(done.body, "{\"t\":\"summary\",\"operations\":3,\"complete\":true}\n");
-    assert_eq!(ask(&server, "GET /v1/keys/b?in=side", "").body, "2");
-    assert_eq!(ask(&server, "GET /v1/keys/b", "").status, 404);
+    assert_eq!(http_call(&server, "GET /v1/keys/b?in=side", "").body, "2");
+    assert_eq!(http_call(&server, "GET /v1/keys/b", "").status, 404);
     let bad = "{\"op\":\"put\",\"key\":\"a\",\"value\":\"9\"}\n{\"op\":\"puf\"}";
-    let refused = ask(&server, "POST /v1/batch", bad);
+    let refused = http_call(&server, "POST /v1/batch", bad);
     assert!(refused.status == 400 && refused.body.contains("line 2: "), "{}", refused.body);
-    assert_eq!(ask(&server, "GET /v1/keys/a", "").body, "1");
+    assert_eq!(http_call(&server, "GET /v1/keys/a", "").body, "1");
 }
 
 /// Checks requirements of RFC 9110.
 #[test]
 fn statuses_are_what_http_clients_expect() {
     let (_home, server) = served(HTTP);
-    let answer = |head: &str, body: &str| ask(&server, head, body);
+    let answer = |head: &str, body: &str| http_call(&server, head, body);
     assert_eq!(answer("PUT /v1/keys/tide", "low").status, 204);
     let tag = answer("GET /v1/keys/tide", "").header("etag").to_owned();
     let batch = r#"{"op":"put","key":"x","value":"1"}"#;
@@ -229,11 +229,12 @@ fn statuses_are_what_http_clients_expect() {
 /// `If-Match: *` requires only that the key exists, so concurrent writes to the key do not make it
 /// fail.
 #[test]
-fn a_key_that_others_write_still_exists() {
+fn if_match_star_succeeds_despite_concurrent_writes() {
     let (_home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
-    let status = |method| ask(&server, &format!("{method} /v1/keys/k\nIf-Match: *"), "v").status;
+    let status =
+        |method| http_call(&server, &format!("{method} /v1/keys/k\nIf-Match: *"), "v").status;
     assert_eq!([status("PUT"), status("DELETE")], [412, 412]);
-    assert_eq!(server.connect().ask(&["SET", "k", "1"]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["SET", "k", "1"]), "+OK\r\n");
     let write = || (0..50).for_each(|_| assert_eq!(status("PUT"), 204));
     std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(write))));
     assert_eq!([status("DELETE"), status("DELETE")], [204, 412]);
@@ -243,7 +244,7 @@ fn a_key_that_others_write_still_exists() {
 #[test]
 fn a_refused_body_is_read_to_its_end() {
     let (_home, server) = served(HTTP);
-    assert_eq!(ask(&server, "PUT /v1/keys/k", "1").status, 204);
+    assert_eq!(http_call(&server, "PUT /v1/keys/k", "1").status, 204);
     let stream = TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("it");
     let mut stream = std::io::BufReader::new(stream);
     let body = vec![b'x'; 3_000_000];
@@ -275,11 +276,11 @@ fn a_refused_body_is_read_to_its_end() {
 
 /// Slow downloads of large values and half-sent batches take memory, but leave some for small requests.
 #[test]
-fn small_requests_pass_large_ones_that_wait() {
+fn small_requests_overtake_stalled_large_ones() {
     let (_home, server) = served(&["--http", "127.0.0.1:0", "--memory", "64M"]);
     let port = server.http.expect("HTTP");
-    server.connect().ask(&["SET", "small", "1"]);
-    assert_eq!(ask(&server, "PUT /v1/keys/large", &"x".repeat(15_000_000)).status, 204);
+    server.connect().call(&["SET", "small", "1"]);
+    assert_eq!(http_call(&server, "PUT /v1/keys/large", &"x".repeat(15_000_000)).status, 204);
     let begun = |head: &str| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
         let request = format!("{head} HTTP/1.1\r\nHost: localhost\r\n");
@@ -293,9 +294,9 @@ fn small_requests_pass_large_ones_that_wait() {
     half.iter_mut().for_each(|stream| stream.write_all(rest).expect("sent"));
     std::thread::sleep(std::time::Duration::from_millis(300));
     let began = std::time::Instant::now();
-    assert_eq!(ask(&server, "GET /v1/keys/small", "").body, "1");
+    assert_eq!(http_call(&server, "GET /v1/keys/small", "").body, "1");
     let batch = r#"{"op":"put","key":"small","value":"2"}"#;
-    assert_eq!(ask(&server, "POST /v1/batch", batch).status, 200);
+    assert_eq!(http_call(&server, "POST /v1/batch", batch).status, 200);
     assert!(began.elapsed().as_secs() < 10, "{:?}", began.elapsed());
 }
 
@@ -303,7 +304,7 @@ fn small_requests_pass_large_ones_that_wait() {
 /// begun.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn batches_that_arrive_together_take_turns() {
+fn concurrent_large_batches_take_turns_for_memory() {
     let (_home, server) = served(&["--http", "127.0.0.1:0", "--memory", "64M"]);
     let (port, piece) = (server.http.expect("HTTP"), vec![b' '; 100_000]);
     let post = || {
@@ -324,35 +325,35 @@ fn batches_that_arrive_together_take_turns() {
 /// The connection limit applies to TLS clients too, and equals the `maxclients` that `INFO`
 /// reports.
 #[test]
-fn too_many_clients_are_told_over_tls() {
+fn clients_over_the_limit_are_refused_over_tls() {
     let home = tempfile::tempdir().expect("a directory");
-    let [certificate, key] = made_certificate(home.path(), "tls");
+    let [certificate, key] = create_certificate(home.path(), "tls");
     let mut command = Command::new("sh");
     let beach = env!("CARGO_BIN_EXE_beach");
     let run = "ulimit -n 300; exec \"$@\"";
     command.args(["-c", run, "sh", beach, "-q", "--db"]).arg(home.path().join("sand"));
     command.args(["serve", "--listen", "127.0.0.1:0", "--tls-cert", &certificate]);
     let server = ServerProcess::run(command.arg("--tls-key").arg(&key), false);
-    let mut clients = vec![secured(server.port, &certificate).expect("TLS")];
+    let mut clients = vec![connect_tls(server.port, &certificate).expect("TLS")];
     clients[0].write_all(&request(&["INFO", "clients"])).expect("sent");
-    let info = read_answer(&mut std::io::BufReader::new(&mut clients[0]));
+    let info = read_reply(&mut std::io::BufReader::new(&mut clients[0]));
     let info = String::from_utf8(info).expect("text");
     let most = info.lines().find_map(|line| line.strip_prefix("maxclients:")).expect("a limit");
     let most: usize = most.parse().expect("a number");
     assert!((10..100).contains(&most), "{most}");
     while clients.len() < most {
-        clients.push(secured(server.port, &certificate).expect("TLS"));
+        clients.push(connect_tls(server.port, &certificate).expect("TLS"));
     }
-    let refused = std::panic::catch_unwind(|| secured(server.port, &certificate).map(drop));
+    let refused = std::panic::catch_unwind(|| connect_tls(server.port, &certificate).map(drop));
     assert!(!matches!(refused, Ok(Ok(()))), "one more than {most}");
     clients.pop();
     super::until("the server notices the closed connection", || {
         clients[0].write_all(&request(&["INFO", "clients"])).expect("sent");
-        let info = read_answer(&mut std::io::BufReader::new(&mut clients[0]));
+        let info = read_reply(&mut std::io::BufReader::new(&mut clients[0]));
         let fewer = format!("connected_clients:{}\r\n", most - 1);
         String::from_utf8_lossy(&info).contains(&fewer).then_some(())
     });
-    secured(server.port, &certificate).expect("a place");
+    connect_tls(server.port, &certificate).expect("a place");
 }
 
 /// The client is disconnected after a minute, or sooner if `timeout` is set. The server also closes
@@ -361,7 +362,7 @@ fn too_many_clients_are_told_over_tls() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_that_reads_nothing_is_disconnected_over_tls() {
     let home = tempfile::tempdir().expect("a directory");
-    let [certificate, key] = made_certificate(home.path(), "tls");
+    let [certificate, key] = create_certificate(home.path(), "tls");
     let server = ServerProcess::start(
         &home.path().join("sand"),
         &["--tls-cert", &certificate, "--tls-key", &key],
@@ -372,13 +373,13 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
         let files = files.flatten().filter_map(|file| file.path().read_link().ok());
         files.filter(|file| file.to_string_lossy().starts_with("socket:")).count()
     };
-    let mut client = secured(server.port, &certificate).expect("TLS");
+    let mut client = connect_tls(server.port, &certificate).expect("TLS");
     let with_one_client = sockets();
     for words in [&["SET", "k", &"x".repeat(500_000)][..], &["CONFIG", "SET", "timeout", "4"]] {
         client.write_all(&request(words)).expect("sent");
-        assert_eq!(read_answer(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
+        assert_eq!(read_reply(&mut std::io::BufReader::new(&mut client)), b"+OK\r\n");
     }
-    client = secured(server.port, &certificate).expect("TLS");
+    client = connect_tls(server.port, &certificate).expect("TLS");
     client.write_all(&request(&["GET", "k"]).repeat(200)).expect("sent");
     let began = std::time::Instant::now();
     // Each TLS client uses three sockets: its own, and a socket pair to the event loop.
@@ -390,20 +391,20 @@ fn a_client_that_reads_nothing_is_disconnected_over_tls() {
 #[test]
 fn a_body_that_ends_early_changes_nothing() {
     let (_home, server) = served(HTTP);
-    assert_eq!(ask(&server, "PUT /v1/keys/tide", "low").status, 204);
+    assert_eq!(http_call(&server, "PUT /v1/keys/tide", "low").status, 204);
     let mut stream =
         TcpStream::connect(("127.0.0.1", server.http.expect("HTTP"))).expect("a connection");
     let half = "PUT /v1/keys/tide HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\nhig";
     stream.write_all(half.as_bytes()).expect("sent");
     drop(stream);
     std::thread::sleep(std::time::Duration::from_millis(100));
-    assert_eq!(ask(&server, "GET /v1/keys/tide", "").body, "low");
+    assert_eq!(http_call(&server, "GET /v1/keys/tide", "").body, "low");
 }
 
 /// Covers cross-origin requests and DNS rebinding, where a foreign host name resolves to this
 /// machine.
 #[test]
-fn other_peoples_pages_have_no_business_here() {
+fn requests_with_a_foreign_origin_or_host_are_forbidden() {
     let (_home, server) = served(HTTP);
     let port = server.http.expect("HTTP");
     for (headers, wanted) in [
@@ -414,20 +415,20 @@ fn other_peoples_pages_have_no_business_here() {
         (format!("Host: 127.0.0.1:{port}\nOrigin: null"), 403),
         (format!("Host: evil.example:{port}"), 403),
     ] {
-        let got = ask(&server, &format!("GET /v1/keys/a\n{headers}"), "").status;
+        let got = http_call(&server, &format!("GET /v1/keys/a\n{headers}"), "").status;
         assert_eq!(got, wanted, "{headers}");
     }
 }
 
 #[test]
-fn health_and_figures_are_true() {
+fn health_checks_and_metrics_are_accurate() {
     let (home, mut server) = served(HTTP);
-    assert_eq!(ask(&server, "GET /health/live", "").status, 200);
-    assert_eq!(ask(&server, "GET /health/ready", "").status, 200);
+    assert_eq!(http_call(&server, "GET /health/live", "").status, 200);
+    assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
     let mut client = server.connect();
-    (0..3).for_each(|_| drop(client.ask(&["SET", "k", "v"])));
-    client.ask(&["SET", "k"]);
-    let page = ask(&server, "GET /metrics", "").body;
+    (0..3).for_each(|_| drop(client.call(&["SET", "k", "v"])));
+    client.call(&["SET", "k"]);
+    let page = http_call(&server, "GET /metrics", "").body;
     for line in [
         "beachdb_command_duration_seconds_count{command=\"set\"} 4",
         "beachdb_refusals_total{code=\"ERR\"} 1",
@@ -438,7 +439,7 @@ fn health_and_figures_are_true() {
     std::fs::rename(home.path().join("sand"), home.path().join("gone")).expect("moved");
     std::fs::remove_dir_all(home.path().join("gone")).expect("removed");
     std::thread::sleep(std::time::Duration::from_millis(1100));
-    let ready = std::panic::catch_unwind(|| ask(&server, "GET /health/ready", "").status);
+    let ready = std::panic::catch_unwind(|| http_call(&server, "GET /health/ready", "").status);
     match ready {
         Ok(status) => assert_eq!(status, 503),
         // The request may fail only because the server has exited.
@@ -448,17 +449,17 @@ fn health_and_figures_are_true() {
     }
 }
 
-fn made_certificate(home: &Path, name: &str) -> [String; 2] {
+fn create_certificate(home: &Path, name: &str) -> [String; 2] {
     let path = home.join(name);
     let made = Command::new(env!("CARGO_BIN_EXE_beach")).arg("cert").arg(&path).output();
     assert!(made.expect("it runs").status.success());
     ["pem", "key"].map(|end| format!("{}.{end}", path.display()))
 }
 
-type Secured = StreamOwned<ClientConnection, TcpStream>;
+type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// Opens a TLS connection that trusts only this certificate, and checks it with `PING`.
-fn secured(port: u16, certificate: &str) -> std::io::Result<Secured> {
+fn connect_tls(port: u16, certificate: &str) -> std::io::Result<TlsStream> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).expect("PEM")).expect("a certificate");
     #[allow(deprecated, reason = "as the server's")]
@@ -470,45 +471,45 @@ fn secured(port: u16, certificate: &str) -> std::io::Result<Secured> {
     let client = ClientConnection::new(config, name).expect("a client");
     let mut stream = StreamOwned::new(client, TcpStream::connect(("127.0.0.1", port))?);
     stream.write_all(&request(&["PING"]))?;
-    assert_eq!(read_answer(&mut std::io::BufReader::new(&mut stream)), b"+PONG\r\n");
+    assert_eq!(read_reply(&mut std::io::BufReader::new(&mut stream)), b"+PONG\r\n");
     Ok(stream)
 }
 
 #[test]
-fn tls_is_for_both_doors_and_its_key_is_changed_while_it_runs() {
+fn tls_works_and_its_certificate_is_reloaded_on_sighup() {
     let home = tempfile::tempdir().expect("a directory");
-    let [certificate, key] = made_certificate(home.path(), "tls");
+    let [certificate, key] = create_certificate(home.path(), "tls");
     let store = home.path().join("sand");
     let options = ["--http", "127.0.0.1:0", "--tls-cert", &certificate, "--tls-key", &key];
     let server = ServerProcess::start(&store, &options);
-    let mut before = secured(server.port, &certificate).expect("TLS");
+    let mut before = connect_tls(server.port, &certificate).expect("TLS");
     let value = "x".repeat(3_000_000);
     before.write_all(&request(&["SET", "k", &value])).expect("sent");
     let mut reader = std::io::BufReader::new(&mut before);
-    assert_eq!(read_answer(&mut reader), b"+OK\r\n");
+    assert_eq!(read_reply(&mut reader), b"+OK\r\n");
     // A plaintext request gets no value back, and does not block other clients.
     let mut plain = TcpStream::connect(("127.0.0.1", server.port)).expect("a connection");
     plain.write_all(&request(&["GET", "k"])).expect("sent");
     let mut said = Vec::new();
     let _ = plain.read_to_end(&mut said);
     assert!(!said.starts_with(b"$"));
-    let [new, new_key] = made_certificate(home.path(), "new");
+    let [new, new_key] = create_certificate(home.path(), "new");
     std::fs::rename(&new_key, &key).expect("replaced");
     std::fs::copy(&new, &certificate).expect("replaced");
     let told = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
     assert!(told.expect("kill").success());
-    let is_new = |_: &i32| secured(server.port, &new).is_ok();
+    let is_new = |_: &i32| connect_tls(server.port, &new).is_ok();
     assert!((0..100).any(|tries| is_new(&tries) || {
         std::thread::sleep(std::time::Duration::from_millis(50));
         false
     }));
     before.write_all(&request(&["STRLEN", "k"])).expect("sent");
-    assert_eq!(read_answer(&mut std::io::BufReader::new(&mut before)), b":3000000\r\n");
+    assert_eq!(read_reply(&mut std::io::BufReader::new(&mut before)), b":3000000\r\n");
 }
 
 /// Every page of results links to the next one, however large the pairs are.
 #[test]
-fn pages_lead_to_the_last_key() {
+fn pagination_reaches_the_last_key_with_large_values() {
     let (_home, server) = served(HTTP);
     let value = "v".repeat(5000);
     let lines = |range: std::ops::Range<u32>| -> String {
@@ -517,12 +518,12 @@ fn pages_lead_to_the_last_key() {
             .collect()
     };
     for part in 0..4 {
-        let batch = ask(&server, "POST /v1/batch", &lines(part * 500..(part + 1) * 500));
+        let batch = http_call(&server, "POST /v1/batch", &lines(part * 500..(part + 1) * 500));
         assert_eq!(batch.status, 200, "{}", batch.body);
     }
     let (mut address, mut count) = ("/v1/keys?limit=100000".to_owned(), 0);
     loop {
-        let page = ask(&server, &format!("GET {address}"), "").body;
+        let page = http_call(&server, &format!("GET {address}"), "").body;
         let end: serde_json::Value =
             serde_json::from_str(page.lines().last().expect("an end")).expect("JSON");
         count += end["records"].as_u64().expect("a count");
@@ -537,9 +538,9 @@ fn pages_lead_to_the_last_key() {
 /// A batch with an invalid operation is rejected before anything is written. In a valid batch, each
 /// operation goes to the keyspace that it names.
 #[test]
-fn what_can_be_refused_of_a_batch_is_refused_first() {
+fn a_batch_is_validated_before_anything_is_written() {
     let (_home, server) = served(HTTP);
-    let status = |body: &str| ask(&server, "POST /v1/batch", body).status;
+    let status = |body: &str| http_call(&server, "POST /v1/batch", body).status;
     let put = r#"{"op":"put","key":"k","value":"v"}"#;
     assert_eq!(status(put), 200);
     for wrong in [
@@ -552,11 +553,11 @@ fn what_can_be_refused_of_a_batch_is_refused_first() {
             400,
             "{wrong}"
         );
-        assert_eq!(ask(&server, "GET /v1/keys/astray", "").status, 404, "{wrong}");
-        assert_eq!(ask(&server, "GET /v1/keys/k", "").status, 200, "{wrong}");
+        assert_eq!(http_call(&server, "GET /v1/keys/astray", "").status, 404, "{wrong}");
+        assert_eq!(http_call(&server, "GET /v1/keys/k", "").status, 200, "{wrong}");
     }
     let there = r#"{"op":"put","key":"k","value":"there","keyspace":"other"}"#;
     assert_eq!(status(&format!("{there}\n{put}")), 200);
-    assert_eq!(ask(&server, "GET /v1/keys/k?in=other", "").body, "there");
-    assert_eq!(ask(&server, "GET /v1/keys/k", "").body, "v");
+    assert_eq!(http_call(&server, "GET /v1/keys/k?in=other", "").body, "there");
+    assert_eq!(http_call(&server, "GET /v1/keys/k", "").body, "v");
 }

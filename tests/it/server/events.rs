@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::doors::ask;
+use super::doors::http_call;
 use super::{ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
@@ -61,7 +61,7 @@ impl EventStream {
 
     /// Reads and applies the next event. Returns `None` if the stream has ended.
     fn next(&mut self) -> Option<Value> {
-        self.lines.next().inspect(|event| self.draw(event))
+        self.lines.next().inspect(|event| self.apply(event))
     }
 
     fn until(&mut self, t: &str) -> Value {
@@ -73,7 +73,7 @@ impl EventStream {
         }
     }
 
-    fn draw(&mut self, event: &Value) {
+    fn apply(&mut self, event: &Value) {
         let number = |table: &Value| table["n"].as_u64().expect("a number");
         let kind = event["t"].as_str().expect("a kind");
         self.kinds.insert(kind.to_owned());
@@ -111,14 +111,14 @@ fn stats(dir: &std::path::Path) -> Value {
 /// Follows a put, a delete and a flush step by step, and checks the event fields that the web UI
 /// shows.
 #[test]
-fn each_step_of_a_write_is_told() {
+fn each_step_of_a_write_emits_an_event() {
     let (_home, server) = served(HTTP);
     let mut redis = server.connect();
-    redis.ask(&["SET", "kiwi", "29"]);
+    redis.call(&["SET", "kiwi", "29"]);
     let mut events = EventStream::open(&server);
     events.until("tick");
-    redis.ask(&["SET", "fig", "<b>12</b>"]);
-    redis.ask(&["DEL", "kiwi"]);
+    redis.call(&["SET", "fig", "<b>12</b>"]);
+    redis.call(&["DEL", "kiwi"]);
     let write = events.until("write");
     assert_eq!((&write["key"], &write["value"]), (&"fig".into(), &"<b>12</b>".into()));
     let synced = events.until("synced");
@@ -126,8 +126,8 @@ fn each_step_of_a_write_is_told() {
     assert!(synced["upto"].as_u64() >= write["at"].as_u64(), "{synced} after {write}");
     assert_eq!(events.until("write")["value"], Value::Null);
     // `FLUSHDB` triggers a memtable flush, to free disk space at once.
-    redis.ask(&["SELECT", "5"]);
-    redis.ask(&["FLUSHDB"]);
+    redis.call(&["SELECT", "5"]);
+    redis.call(&["FLUSHDB"]);
     events.until("rotated");
     let job = events.until("flush_begun")["job"].clone();
     let ended = events.until("flush_ended");
@@ -143,20 +143,20 @@ fn each_step_of_a_write_is_told() {
 
 /// After flushes and compactions, the tree rebuilt from the events matches the store's statistics.
 #[test]
-fn the_tree_that_is_drawn_is_the_tree_that_is_there() {
+fn the_tree_rebuilt_from_events_matches_the_store() {
     let (home, server) = served(&["--http", "127.0.0.1:0", "--durability", "none"]);
     let mut events = EventStream::open(&server);
     let (mut redis, mut other) = (server.connect(), server.connect());
-    other.ask(&["SELECT", "5"]);
+    other.call(&["SELECT", "5"]);
     // Random values keep the flushed SSTables large enough for a compaction to report its progress.
-    let mut dice = beachdb::runtime::inline::SplitMix64::new(1);
-    let value: String = (0..250).map(|_| format!("{:016x}", dice.next_u64())).collect();
+    let mut random = beachdb::runtime::inline::SplitMix64::new(1);
+    let value: String = (0..250).map(|_| format!("{:016x}", random.next_u64())).collect();
     for round in 0..8 {
         let pairs = (0..200).flat_map(|key| [format!("{key:04}-{round}"), value.clone()]);
         let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
-        assert_eq!(redis.ask(&words.iter().map(String::as_str).collect::<Vec<_>>()), "+OK\r\n");
+        assert_eq!(redis.call(&words.iter().map(String::as_str).collect::<Vec<_>>()), "+OK\r\n");
         // `FLUSHDB` triggers a memtable flush, to free disk space at once.
-        other.ask(&["FLUSHDB"]);
+        other.call(&["FLUSHDB"]);
         events.until("flush_ended");
     }
     let is_there = |events: &EventStream| {
@@ -174,7 +174,7 @@ fn the_tree_that_is_drawn_is_the_tree_that_is_there() {
 
 /// Only users who may read all keys get events; a user who loses that right gets no more.
 #[test]
-fn only_who_may_read_everything_watches() {
+fn events_require_permission_to_read_all_keys() {
     let (home, server) = served(HTTP);
     drop(server);
     let file = home.path().join("users.txt");
@@ -189,9 +189,12 @@ fn only_who_may_read_everything_watches() {
     user(&["bob", "--role", "write", "--prefix", "b:", "--password-file", "secret"]);
     let options = ["--http", "127.0.0.1:0", "--users", file.to_str().expect("text")];
     let server = ServerProcess::start(&home.path().join("sand"), &options);
-    assert_eq!(ask(&server, "GET /v1/events", "").status, 401);
+    assert_eq!(http_call(&server, "GET /v1/events", "").status, 401);
     // bob:open
-    assert_eq!(ask(&server, "GET /v1/events\nAuthorization: Basic Ym9iOm9wZW4=", "").status, 403);
+    assert_eq!(
+        http_call(&server, "GET /v1/events\nAuthorization: Basic Ym9iOm9wZW4=", "").status,
+        403
+    );
     let address = ("127.0.0.1", server.http.expect("HTTP"));
     let mut stream = TcpStream::connect(address).expect("a connection");
     // ann:open

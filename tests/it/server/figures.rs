@@ -6,13 +6,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::doors::{ask, ask_anybody};
+use super::doors::{http_call, http_call_port};
 use super::service::beach;
-use super::{Companion, Connection, ServerProcess, free_port, until};
+use super::{Connection, ExternalProcess, ServerProcess, free_port, until};
 use crate::support::skips::{Need, skip};
 
 /// Starts a server with HTTP on a store that has an SSTable to read from.
-fn watched() -> (tempfile::TempDir, ServerProcess) {
+fn server_with_table() -> (tempfile::TempDir, ServerProcess) {
     let home = tempfile::tempdir().expect("a directory");
     let (store, pairs) = (home.path().join("sand"), home.path().join("pairs.tsv"));
     let lines: String = (0..1000).map(|number| format!("key:{number:04}\tvalue\n")).collect();
@@ -25,16 +25,16 @@ fn watched() -> (tempfile::TempDir, ServerProcess) {
 
 /// Sends a write, a read and a failing command, so that each kind of metric has data.
 fn load(client: &mut Connection, round: usize) {
-    client.ask(&["SET", "k", "v"]);
-    client.ask(&["GET", &format!("key:{:04}", round % 1000)]);
-    assert!(client.ask(&["INCR", "k"]).starts_with("-ERR"));
+    client.call(&["SET", "k", "v"]);
+    client.call(&["GET", &format!("key:{:04}", round % 1000)]);
+    assert!(client.call(&["INCR", "k"]).starts_with("-ERR"));
 }
 
 #[test]
-fn prometheus_has_nothing_to_complain_about() {
-    let (_home, server) = watched();
+fn promtool_accepts_the_metrics() {
+    let (_home, server) = server_with_table();
     load(&mut server.connect(), 0);
-    let page = ask(&server, "GET /metrics", "").body;
+    let page = http_call(&server, "GET /metrics", "").body;
     let mut command = Command::new("promtool");
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
     let Ok(mut promtool) = command.spawn() else {
@@ -48,7 +48,7 @@ fn prometheus_has_nothing_to_complain_about() {
 }
 
 /// Returns every query of the Grafana dashboard, with the title of its panel.
-fn questions() -> Vec<(String, String)> {
+fn dashboard_queries() -> Vec<(String, String)> {
     let board: serde_json::Value =
         serde_json::from_str(include_str!("../../../docs/grafana.json")).expect("JSON");
     let panels = board["panels"].as_array().expect("panels").iter();
@@ -65,11 +65,11 @@ fn questions() -> Vec<(String, String)> {
 
 /// Every word of a query is a metric of the server, one of its labels, or part of the query language.
 #[test]
-fn the_dashboard_asks_only_for_what_there_is() {
+fn the_dashboard_uses_only_existing_metrics_and_labels() {
     const LANGUAGE: &[&str] = &["by", "histogram_quantile", "rate", "sum", "time"];
-    let (_home, server) = watched();
+    let (_home, server) = server_with_table();
     load(&mut server.connect(), 0);
-    let page = ask(&server, "GET /metrics", "").body;
+    let page = http_call(&server, "GET /metrics", "").body;
     // Prometheus itself adds the `up` metric.
     let mut figures = BTreeMap::from([("up", BTreeSet::new())]);
     for line in page.lines().filter(|line| !line.starts_with('#')) {
@@ -77,7 +77,7 @@ fn the_dashboard_asks_only_for_what_there_is() {
         let labels = line[end..].split(['{', ',']).filter_map(|part| Some(part.split_once('=')?.0));
         figures.entry(&line[..end]).or_default().extend(labels);
     }
-    let questions = questions();
+    let questions = dashboard_queries();
     assert!(questions.len() > 16, "{questions:?}");
     for (panel, question) in questions {
         // Strip the query's string literals and durations.
@@ -97,7 +97,7 @@ fn the_dashboard_asks_only_for_what_there_is() {
 
 /// Prometheus in its own process, which scrapes a server every second.
 struct Prometheus {
-    _process: Companion,
+    _process: ExternalProcess,
     port: u16,
 }
 
@@ -114,14 +114,17 @@ impl Prometheus {
         command.arg(format!("--config.file={}", config.display()));
         command.arg(format!("--storage.tsdb.path={}", home.join("figures").display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        Some(Prometheus { _process: Companion::start(Need::Prometheus, &mut command, port)?, port })
+        Some(Prometheus {
+            _process: ExternalProcess::start(Need::Prometheus, &mut command, port)?,
+            port,
+        })
     }
 
     /// Runs a query and returns its result, or `None` if it has no numeric sample yet.
-    fn answer(&self, question: &str) -> Option<String> {
+    fn query(&self, question: &str) -> Option<String> {
         let coded: String = question.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let answer =
-            ask_anybody(self.port, &format!("GET /api/v1/query?query={coded}"), "").ok()?;
+            http_call_port(self.port, &format!("GET /api/v1/query?query={coded}"), "").ok()?;
         assert!(answer.status == 200 || answer.status == 503, "{question}: {}", answer.body);
         let answer: serde_json::Value = serde_json::from_str(&answer.body).ok()?;
         let result = &answer["data"]["result"];
@@ -134,16 +137,16 @@ impl Prometheus {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_panel_of_the_dashboard_shows_something() {
-    let (home, server) = watched();
+    let (home, server) = server_with_table();
     let Some(prometheus) = Prometheus::start(home.path(), server.http.expect("HTTP")) else {
         return;
     };
-    let (mut client, mut open, began) = (server.connect(), questions(), Instant::now());
+    let (mut client, mut open, began) = (server.connect(), dashboard_queries(), Instant::now());
     for round in 0.. {
         load(&mut client, round);
         std::thread::sleep(Duration::from_millis(20));
         if round % 20 == 0 {
-            open.retain(|(_, question)| prometheus.answer(question).is_none());
+            open.retain(|(_, question)| prometheus.query(question).is_none());
         }
         if open.is_empty() {
             break;
@@ -156,15 +159,17 @@ fn every_panel_of_the_dashboard_shows_something() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_exporter_for_redis_feeds_prometheus() {
-    let (home, server) = watched();
+    let (home, server) = server_with_table();
     let mut client = server.connect();
-    (0..300).for_each(|n| drop(client.ask(&["SET", &format!("job:{n}"), "1"])));
+    (0..300).for_each(|n| drop(client.call(&["SET", &format!("job:{n}"), "1"])));
     let port = free_port();
     let mut command = Command::new("prometheus-redis-exporter");
     command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));
     command.arg(format!("-web.listen-address=127.0.0.1:{port}"));
     command.args(["-count-keys=db0=job:*", "-check-keys-batch-size=50"]);
-    let Some(_exporter) = Companion::start(Need::Prometheus, &mut command, port) else { return };
+    let Some(_exporter) = ExternalProcess::start(Need::Prometheus, &mut command, port) else {
+        return;
+    };
     let Some(prometheus) = Prometheus::start(home.path(), port) else { return };
     for question in [
         "redis_up == 1",
@@ -185,6 +190,6 @@ fn the_exporter_for_redis_feeds_prometheus() {
         "redis_cpu_user_seconds_total",
         "redis_uptime_in_seconds",
     ] {
-        until(question, || prometheus.answer(question));
+        until(question, || prometheus.query(question));
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::doors::ask;
+use super::doors::http_call;
 use super::{Connection, ServerProcess, request, served};
 use crate::support::skips::{Need, require};
 
@@ -27,7 +27,7 @@ fn status(server: &ServerProcess, name: &str) -> u64 {
 }
 
 /// Sends `bytes` and returns everything that the server writes until it closes the connection.
-fn last_words(port: u16, bytes: &[u8]) -> String {
+fn read_until_closed(port: u16, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("an option");
     stream.write_all(bytes).expect("sent");
@@ -37,7 +37,7 @@ fn last_words(port: u16, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn nonsense_gets_a_clear_answer_and_ends_the_connection() {
+fn a_malformed_request_gets_a_clear_error_and_closes_the_connection() {
     let (_home, server) = served(&[]);
     for (bytes, wanted) in [
         (&b"*x\r\n"[..], "-ERR Protocol error: invalid multibulk length\r\n"),
@@ -50,49 +50,49 @@ fn nonsense_gets_a_clear_answer_and_ends_the_connection() {
         // command.
         (b"POST / HTTP/1.1\r\nHost: here\r\n\r\nFLUSHALL\r\n", ""),
     ] {
-        assert_eq!(last_words(server.port, bytes), wanted);
+        assert_eq!(read_until_closed(server.port, bytes), wanted);
     }
-    let http = last_words(server.port, b"GET / HTTP/1.1\r\nHost: here\r\n\r\n");
+    let http = read_until_closed(server.port, b"GET / HTTP/1.1\r\nHost: here\r\n\r\n");
     assert!(http.starts_with("-ERR wrong number of arguments for 'get'"), "{http}");
-    assert_eq!(server.connect().ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(server.connect().call(&["PING"]), "+PONG\r\n");
 }
 
 /// One client sends a request byte by byte, and another never finishes its request.
 #[test]
-fn pieces_of_requests_hold_up_nobody() {
+fn partial_requests_do_not_block_other_clients() {
     let (_home, server) = served(&[]);
     let (mut slow, mut half) = (server.connect(), server.connect());
     half.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\nabc");
     for byte in request(&["SET", "k", "slowly"]) {
         slow.send(&[byte]);
-        assert_eq!(server.connect().ask(&["PING"]), "+PONG\r\n");
+        assert_eq!(server.connect().call(&["PING"]), "+PONG\r\n");
     }
-    assert_eq!(slow.answer(), b"+OK\r\n");
-    assert_eq!(server.connect().ask(&["GET", "k"]), "$6\r\nslowly\r\n");
+    assert_eq!(slow.read_reply(), b"+OK\r\n");
+    assert_eq!(server.connect().call(&["GET", "k"]), "$6\r\nslowly\r\n");
 }
 
 /// A hundred thousand requests are sent before the first reply is read. The replies to a second
 /// pipeline would take far more memory than a client may use.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn whoever_reads_late_gets_everything_and_takes_little_memory() {
+fn a_client_that_reads_late_gets_every_reply_and_uses_little_memory() {
     let (_home, server) = served(&["--durability", "none"]);
     let count = 100_000;
     let mut client = server.connect();
     client.send(&request(&["INCR", "n"]).repeat(count));
     for number in 1..=count {
-        assert_eq!(client.answer(), format!(":{number}\r\n").into_bytes());
+        assert_eq!(client.read_reply(), format!(":{number}\r\n").into_bytes());
     }
     let value = "x".repeat(10_000);
-    client.ask(&["SET", "large", &value]);
+    client.call(&["SET", "large", &value]);
     let before = memory(&server);
     client.send(&request(&["GET", "large"]).repeat(20_000));
     std::thread::sleep(Duration::from_millis(300));
-    assert_eq!(server.connect().ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(server.connect().call(&["PING"]), "+PONG\r\n");
     let taken = memory(&server).saturating_sub(before);
     assert!(taken < 100 << 20, "{taken} bytes for one client that does not read");
     for _ in 0..20_000 {
-        assert_eq!(client.answer().len(), value.len() + "$10000\r\n\r\n".len());
+        assert_eq!(client.read_reply().len(), value.len() + "$10000\r\n\r\n".len());
     }
 }
 
@@ -102,14 +102,14 @@ fn thousands_of_idle_connections_cost_little() {
     beachdb::runtime::limits::raise_open_files();
     let (_home, server) = served(&[]);
     let mut client = server.connect();
-    client.ask(&["SET", "k", "v"]);
+    client.call(&["SET", "k", "v"]);
     let before = memory(&server);
     let connect = |_| TcpStream::connect(("127.0.0.1", server.port));
     let idle: Vec<_> = (0..9000).map_while(|number| connect(number).ok()).collect();
     assert!(idle.len() > 500, "only {} connections", idle.len());
     let began = Instant::now();
     for _ in 0..100 {
-        assert_eq!(client.ask(&["GET", "k"]), "$1\r\nv\r\n");
+        assert_eq!(client.call(&["GET", "k"]), "$1\r\nv\r\n");
     }
     assert!(began.elapsed() < Duration::from_secs(2));
     let each = memory(&server).saturating_sub(before) / idle.len() as u64;
@@ -117,19 +117,19 @@ fn thousands_of_idle_connections_cost_little() {
 }
 
 #[test]
-fn too_many_clients_are_told_so() {
+fn a_client_over_the_limit_gets_an_error() {
     let (_home, server) = served(&[]);
     let mut first = server.connect();
-    assert_eq!(first.ask(&["CONFIG", "SET", "maxclients", "2"]), "+OK\r\n");
+    assert_eq!(first.call(&["CONFIG", "SET", "maxclients", "2"]), "+OK\r\n");
     let mut second = server.connect();
-    assert_eq!(second.ask(&["PING"]), "+PONG\r\n");
-    assert_eq!(server.connect().answer(), b"-ERR max number of clients reached\r\n");
+    assert_eq!(second.call(&["PING"]), "+PONG\r\n");
+    assert_eq!(server.connect().read_reply(), b"-ERR max number of clients reached\r\n");
     drop(second);
-    assert_eq!(first.ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(first.call(&["PING"]), "+PONG\r\n");
 }
 
 #[test]
-fn without_the_password_there_is_nothing() {
+fn commands_are_refused_until_the_client_authenticates() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("password");
     std::fs::write(&file, "open sesame\n").expect("written");
@@ -137,54 +137,54 @@ fn without_the_password_there_is_nothing() {
     let server = ServerProcess::start(&home.path().join("sand"), &["--password-file", file]);
     let mut client = server.connect();
     for words in [&["GET", "k"][..], &["MULTI"], &["CONFIG", "GET", "requirepass"], &["PING"]] {
-        assert_eq!(client.ask(words), "-NOAUTH Authentication required.\r\n");
+        assert_eq!(client.call(words), "-NOAUTH Authentication required.\r\n");
     }
-    assert!(client.ask(&["AUTH", "open"]).starts_with("-WRONGPASS"));
-    assert!(client.ask(&["HELLO", "3"]).starts_with("-NOAUTH"));
-    assert_eq!(client.ask(&["AUTH", "open sesame"]), "+OK\r\n");
-    assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n");
+    assert!(client.call(&["AUTH", "open"]).starts_with("-WRONGPASS"));
+    assert!(client.call(&["HELLO", "3"]).starts_with("-NOAUTH"));
+    assert_eq!(client.call(&["AUTH", "open sesame"]), "+OK\r\n");
+    assert_eq!(client.call(&["GET", "k"]), "$-1\r\n");
     assert_eq!(
-        last_words(server.port, b"*11\r\n"),
+        read_until_closed(server.port, b"*11\r\n"),
         "-ERR Protocol error: unauthenticated multibulk length\r\n"
     );
-    client.ask(&["CONFIG", "SET", "requirepass", "another"]);
-    assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n", "whoever was let in stays");
-    client.ask(&["CONFIG", "SET", "requirepass", "open sesame"]);
+    client.call(&["CONFIG", "SET", "requirepass", "another"]);
+    assert_eq!(client.call(&["GET", "k"]), "$-1\r\n", "whoever was let in stays");
+    client.call(&["CONFIG", "SET", "requirepass", "open sesame"]);
     let mut greeting = server.connect();
-    assert!(greeting.ask(&["HELLO", "3", "AUTH", "default", "open sesame"]).starts_with("%7"));
+    assert!(greeting.call(&["HELLO", "3", "AUTH", "default", "open sesame"]).starts_with("%7"));
 }
 
 /// A hundred clients each request a gigabyte and read nothing. Their requests wait, and a client
 /// gets all its replies once it reads.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn stuck_clients_are_no_ones_problem() {
+fn stuck_clients_do_not_affect_others() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut stuck: Vec<Connection> = (0..100).map(|_| server.connect()).collect();
     let value = "x".repeat(1 << 20);
-    stuck[0].ask(&["SET", "large", &value]);
+    stuck[0].call(&["SET", "large", &value]);
     for client in &mut stuck {
         client.send(&request(&["GET", "large"]).repeat(1000));
     }
     for _ in 0..50 {
-        assert_eq!(server.connect().ask(&["INCR", "n"]).get(..1), Some(":"));
+        assert_eq!(server.connect().call(&["INCR", "n"]).get(..1), Some(":"));
     }
     assert!(memory(&server) < 600 << 20, "{} bytes", memory(&server));
     for _ in 0..1000 {
-        assert_eq!(stuck[99].answer().len(), value.len() + "$1048576\r\n\r\n".len());
+        assert_eq!(stuck[99].read_reply().len(), value.len() + "$1048576\r\n\r\n".len());
     }
 }
 
 /// Forty clients send half of a large transaction and stop. Together that exceeds the server's memory for clients.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn who_takes_too_much_memory_is_sent_away() {
+fn clients_that_use_too_much_memory_are_evicted() {
     let (_home, server) = served(&["--durability", "none", "--memory", "64M"]);
     let mut kept = server.connect();
-    assert_eq!(kept.ask(&["CLIENT", "NO-EVICT", "ON"]), "+OK\r\n");
+    assert_eq!(kept.call(&["CLIENT", "NO-EVICT", "ON"]), "+OK\r\n");
     let half = "x".repeat(12 << 20);
-    kept.ask(&["MULTI"]);
-    (0..3).for_each(|_| assert_eq!(kept.ask(&["SET", "k", &half]), "+QUEUED\r\n"));
+    kept.call(&["MULTI"]);
+    (0..3).for_each(|_| assert_eq!(kept.call(&["SET", "k", &half]), "+QUEUED\r\n"));
     kept.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{half}", 24 << 20).as_bytes());
     let begin =
         [request(&["MULTI"]), request(&["SET", "h", &half[..512 << 10]]).repeat(24)].concat();
@@ -196,16 +196,16 @@ fn who_takes_too_much_memory_is_sent_away() {
             stream
         })
         .collect();
-    let info = server.connect().ask(&["INFO", "stats"]);
+    let info = server.connect().call(&["INFO", "stats"]);
     let evicted = info.lines().find_map(|line| line.strip_prefix("evicted_clients:"));
     assert!(evicted.is_some_and(|count| count.parse::<u64>().is_ok_and(|it| it > 30)), "{info}");
     assert!(memory(&server) < 200 << 20, "{} bytes", memory(&server));
     kept.send(format!("{half}\r\n").as_bytes());
-    assert_eq!(kept.answer(), b"+QUEUED\r\n");
-    assert_eq!(kept.ask(&["EXEC"]).matches("+OK").count(), 4);
+    assert_eq!(kept.read_reply(), b"+QUEUED\r\n");
+    assert_eq!(kept.call(&["EXEC"]).matches("+OK").count(), 4);
     drop(halves);
     // A single client may exceed the limit for all clients together.
-    assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(100 << 20)]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["SET", "large", &"x".repeat(100 << 20)]), "+OK\r\n");
 }
 
 /// Runs clients that send as fast as the network allows, and read replies without ever waiting for
@@ -246,14 +246,14 @@ fn a_flood_is_survived() {
     let (mut waits, mut most) = (Vec::new(), 0);
     let mut ask = || {
         let began = Instant::now();
-        assert_eq!(client.ask(&["SET", "mine", "1"]), "+OK\r\n");
+        assert_eq!(client.call(&["SET", "mine", "1"]), "+OK\r\n");
         began.elapsed()
     };
     std::thread::scope(|scope| {
         scope.spawn(|| flood(port, 200, &is_enough));
         let has_begun = (0..600).any(|_| {
             std::thread::sleep(Duration::from_millis(100));
-            server.connect().ask(&["EXISTS", "key:1"]) == ":1\r\n"
+            server.connect().call(&["EXISTS", "key:1"]) == ":1\r\n"
         });
         let began = Instant::now();
         while began.elapsed() < Duration::from_secs(3) {
@@ -285,10 +285,10 @@ fn idle_browsers_leave_descriptors_to_others() {
         (0..100).map_while(|_| TcpStream::connect(("127.0.0.1", http)).ok()).collect();
     assert_eq!(idle.len(), 100);
     std::thread::sleep(Duration::from_millis(300));
-    assert_eq!(server.connect().ask(&["SET", "k", "v"]), "+OK\r\n");
-    assert_eq!(server.connect().ask(&["SAVE"]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["SET", "k", "v"]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["SAVE"]), "+OK\r\n");
     drop(idle);
-    assert_eq!(ask(&server, "GET /v1/keys/k", "").body, "v");
+    assert_eq!(http_call(&server, "GET /v1/keys/k", "").body, "v");
 }
 
 /// Each HTTP client requests a large value and reads none of it, which adds up to gigabytes. These
@@ -299,7 +299,7 @@ fn browsers_that_do_not_read_take_little_memory() {
     let (_home, server) =
         served(&["--durability", "none", "--memory", "64M", "--http", "127.0.0.1:0"]);
     let mut client = server.connect();
-    client.ask(&["SET", "large", &"x".repeat(8 << 20)]);
+    client.call(&["SET", "large", &"x".repeat(8 << 20)]);
     let before = memory(&server);
     let stuck: Vec<TcpStream> = (0..300)
         .map(|_| {
@@ -324,10 +324,10 @@ fn browsers_that_do_not_read_take_little_memory() {
     assert!(is_little, "{} bytes for {} who do not read", taken(), stuck.len());
     let most = status(&server, "VmHWM:");
     assert!(most < 800 << 20, "{most} bytes at a time for {} who do not read", stuck.len());
-    assert_eq!(client.ask(&["STRLEN", "large"]), format!(":{}\r\n", 8 << 20));
+    assert_eq!(client.call(&["STRLEN", "large"]), format!(":{}\r\n", 8 << 20));
     drop(stuck);
     // Until the stuck clients time out, other requests for the large value must be retried.
-    let is_back = || ask(&server, "GET /v1/keys/large", "").body.len() == 8 << 20;
+    let is_back = || http_call(&server, "GET /v1/keys/large", "").body.len() == 8 << 20;
     let is_back_soon = (0..50).any(|_| {
         is_back() || {
             std::thread::sleep(Duration::from_millis(100));
@@ -340,12 +340,12 @@ fn browsers_that_do_not_read_take_little_memory() {
 /// Sends SIGTERM during a `KEYS` command whose pattern takes minutes to match.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_long_search_does_not_hold_up_the_end() {
+fn a_long_search_does_not_delay_shutdown() {
     let (_home, mut server) = served(&["--durability", "none"]);
     let mut client = server.connect();
     for number in 0..400 {
         let key = format!("{}{number}", "a".repeat(10_000));
-        assert_eq!(client.ask(&["SET", &key, "v"]), "+OK\r\n");
+        assert_eq!(client.call(&["SET", &key, "v"]), "+OK\r\n");
     }
     client.send(&request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]));
     std::thread::sleep(Duration::from_millis(300));
@@ -358,12 +358,12 @@ fn a_long_search_does_not_hold_up_the_end() {
 /// A client's name and library name are kept while it is connected and appear in `CLIENT LIST`, so
 /// their length is limited.
 #[test]
-fn a_client_cannot_say_much_of_itself() {
+fn client_names_have_a_length_limit() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
     let long = "n".repeat(1025);
     for words in [&["CLIENT", "SETNAME", &long][..], &["CLIENT", "SETINFO", "LIB-NAME", &long]] {
-        assert!(client.ask(words).starts_with("-ERR Client names cannot have more than"));
+        assert!(client.call(words).starts_with("-ERR Client names cannot have more than"));
     }
-    assert_eq!(client.ask(&["CLIENT", "SETNAME", &long[1..]]), "+OK\r\n");
+    assert_eq!(client.call(&["CLIENT", "SETNAME", &long[1..]]), "+OK\r\n");
 }

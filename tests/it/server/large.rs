@@ -33,7 +33,11 @@ fn peak_mib(server: &ServerProcess) -> usize {
     (kib("VmHWM:") - kib("RssFile:")) / 1024
 }
 
-fn at_once(server: &ServerProcess, clients: usize, work: impl Fn(&str, Connection) + Sync) {
+fn run_clients_in_parallel(
+    server: &ServerProcess,
+    clients: usize,
+    work: impl Fn(&str, Connection) + Sync,
+) {
     std::thread::scope(|scope| {
         for number in 0..clients {
             let (client, work) = (server.connect(), &work);
@@ -59,10 +63,10 @@ fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
     for value in [noise(30 * MIB), vec![7; 30 * MIB]] {
         let home = tempfile::tempdir().expect("a directory");
         let server = served_from_disk(home.path(), &value)?;
-        at_once(&server, 12, |name, mut client| {
+        run_clients_in_parallel(&server, 12, |name, mut client| {
             client.send(&request(&[if name < "4" { "GET" } else { "MGET" }, "large"]));
-            assert_eq!(server.connect().ask(&["GET", "small"]), "$-1\r\n");
-            assert!(is_reply(&client.answer(), &value));
+            assert_eq!(server.connect().call(&["GET", "small"]), "$-1\r\n");
+            assert!(is_reply(&client.read_reply(), &value));
         });
         assert!(peak_mib(&server) < 128, "{} MiB", peak_mib(&server));
     }
@@ -73,9 +77,9 @@ fn readers_of_large_values_wait_for_memory() -> beachdb::Result<()> {
 /// of that value.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn pages_that_nobody_reads_wait_for_memory() {
+fn unread_http_pages_wait_for_memory() {
     let (_home, server) = served(&[MEMORY, &["--http", "127.0.0.1:0"]].concat());
-    assert_eq!(server.connect().ask(&["SET", "large", &"x".repeat(8 * MIB)]), "+OK\r\n");
+    assert_eq!(server.connect().call(&["SET", "large", &"x".repeat(8 * MIB)]), "+OK\r\n");
     let begin = |_| {
         let mut client = Connection::to(server.http.expect("HTTP"));
         client.send(b"GET /v1/keys HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -89,14 +93,14 @@ fn pages_that_nobody_reads_wait_for_memory() {
 /// A write command first fetches the values that it needs to examine.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
+fn a_write_releases_the_memory_of_the_values_it_read() -> beachdb::Result<()> {
     let (home, value) = (tempfile::tempdir().expect("a directory"), vec![7; 40 * MIB]);
     let server = served_from_disk(home.path(), &value)?;
     let (mut writer, mut reader) = (server.connect(), server.connect());
-    assert_eq!(writer.ask(&["SETNX", "large", "1"]), ":0\r\n");
-    assert_eq!(reader.ask(&["EXISTS", "large"]), ":1\r\n");
+    assert_eq!(writer.call(&["SETNX", "large", "1"]), ":0\r\n");
+    assert_eq!(reader.call(&["EXISTS", "large"]), ":1\r\n");
     reader.send(&request(&["GET", "large"]));
-    assert!(is_reply(&reader.answer(), &value));
+    assert!(is_reply(&reader.read_reply(), &value));
     Ok(())
 }
 
@@ -105,37 +109,37 @@ fn a_write_gives_back_the_memory_for_what_it_has_read() -> beachdb::Result<()> {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_of_large_values_wait_for_memory() {
     let ((_home, server), value) = (served(MEMORY), noise(8 * MIB));
-    at_once(&server, 16, |name, mut client| {
+    run_clients_in_parallel(&server, 16, |name, mut client| {
         for round in 0..2 {
             let key = format!("{name}:{round}");
             client.send(&request(&[b"SET", key.as_bytes(), &value, b"EX", b"1000"]));
             client.send(&request(&["GET", &key]));
-            assert_eq!(client.answer(), b"+OK\r\n");
-            assert!(is_reply(&client.answer(), &value));
+            assert_eq!(client.read_reply(), b"+OK\r\n");
+            assert!(is_reply(&client.read_reply(), &value));
         }
     });
-    assert_eq!(server.connect().ask(&["DBSIZE"]), ":32\r\n");
+    assert_eq!(server.connect().call(&["DBSIZE"]), ":32\r\n");
     assert!(peak_mib(&server) < 128, "{} MiB", peak_mib(&server));
 }
 
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_request_that_stops_half_way_gives_way() {
+fn a_stalled_large_request_is_dropped_when_another_needs_its_memory() {
     let (_home, server) = served(MEMORY);
     let whole = request(&[&b"SET"[..], b"k", &vec![7; 40 * MIB]]);
     let (mut stuck, mut next) = (server.connect(), server.connect());
     stuck.send(&whole[..30 * MIB]);
-    assert_eq!(next.ask(&["SET", "smaller", &"x".repeat(2 * MIB)]), "+OK\r\n");
-    assert!(next.ask(&["INFO", "clients"]).contains("connected_clients:2"));
+    assert_eq!(next.call(&["SET", "smaller", &"x".repeat(2 * MIB)]), "+OK\r\n");
+    assert!(next.call(&["INFO", "clients"]).contains("connected_clients:2"));
     next.send(&whole);
-    assert_eq!((next.answer(), stuck.answer()), (b"+OK\r\n".to_vec(), Vec::new()));
+    assert_eq!((next.read_reply(), stuck.read_reply()), (b"+OK\r\n".to_vec(), Vec::new()));
 }
 
 /// Twelve overlapping SSTables each begin with a 16 MiB value. They are scanned in both directions
 /// and then compacted.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn scans_and_merges_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {
+fn scans_and_compactions_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {
     let home = tempfile::tempdir().expect("a directory");
     let value = |key: u8| vec![key; 16 * MIB];
     let db = Options::new().strategy(Strategy::Fifo { size_max: 1 << 40 }).open(home.path())?;
@@ -149,7 +153,7 @@ fn scans_and_merges_hold_one_huge_value_at_a_time() -> beachdb::Result<()> {
     assert_eq!(db.iter().rev().flatten().filter(is_right).count(), 12);
     db.close()?;
     let server = ServerProcess::start(home.path(), MEMORY);
-    assert_eq!(server.connect().ask(&["DBSIZE"]), ":13\r\n");
+    assert_eq!(server.connect().call(&["DBSIZE"]), ":13\r\n");
     let db = super::until("they are merged", || {
         Db::open_read_only(home.path()).ok().filter(|db| db.stats().lifetime.compactions > 0)
     });

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use super::doors::{HTTP, ask};
+use super::doors::{HTTP, http_call};
 use super::service::beach;
 use super::{Connection, ServerProcess, served, until};
 
@@ -14,7 +14,7 @@ pub(crate) fn entry(number: usize) -> String {
 
 /// Appends over HTTP, and returns the key.
 pub(crate) fn append(server: &ServerProcess, query: &str, value: &str) -> Option<String> {
-    let answer = ask(server, &format!("POST /v1/keys/log:{query}"), value);
+    let answer = http_call(server, &format!("POST /v1/keys/log:{query}"), value);
     let body: Value = serde_json::from_str(&answer.body).expect("JSON");
     body["key"].as_str().filter(|_| answer.status == 201).map(str::to_owned)
 }
@@ -25,7 +25,7 @@ pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, Strin
     let (mut next, mut seen) = ("/v1/keys?prefix=log:&wait=60s".to_owned(), Vec::new());
     while seen.len() < count {
         let page = until("a page", || {
-            Some(ask(server, &format!("GET {next}"), "")).filter(|it| it.status != 503)
+            Some(http_call(server, &format!("GET {next}"), "")).filter(|it| it.status != 503)
         });
         assert!(
             page.body.contains("entry"),
@@ -46,15 +46,15 @@ pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, Strin
 }
 
 /// Returns a counter from `INFO stats`.
-fn figure(client: &mut Connection, name: &str) -> usize {
-    let all = client.ask(&["INFO", "stats"]);
+fn info_counter(client: &mut Connection, name: &str) -> usize {
+    let all = client.call(&["INFO", "stats"]);
     all.lines().find_map(|line| line.strip_prefix(name)?[1..].parse().ok()).expect(name)
 }
 
 /// Eight writers append, over HTTP and RESP. Each consumer sees every value once, under the key
 /// that was returned to its writer.
 #[test]
-fn followers_miss_no_entry() {
+fn consumers_miss_no_entry() {
     let (_home, server) = served(HTTP);
     let count = AtomicUsize::new(0);
     let write = |is_http: bool| {
@@ -62,7 +62,7 @@ fn followers_miss_no_entry() {
         let values = (0..40).map(|_| count.fetch_add(1, Ordering::Relaxed).to_string());
         let add = |value: String| match is_http {
             true => (append(&server, "", &value).expect("a key"), value),
-            false => (client.ask(&["LOGADD", "log:", &value])[5..].trim_end().to_owned(), value),
+            false => (client.call(&["LOGADD", "log:", &value])[5..].trim_end().to_owned(), value),
         };
         values.map(add).collect::<Vec<_>>()
     };
@@ -79,7 +79,7 @@ fn followers_miss_no_entry() {
 /// Keys keep increasing after the newest entries are deleted or expire, and after the server is
 /// killed.
 #[test]
-fn no_key_of_a_log_comes_twice() {
+fn an_append_log_never_reuses_a_key() {
     let (home, mut server) = served(HTTP);
     let dir = home.path().join("sand");
     let mut number = 0;
@@ -88,13 +88,23 @@ fn no_key_of_a_log_comes_twice() {
         assert_eq!(append(server, query, "v"), Some(entry(number)));
     };
     // These keys have the prefix but are not entries of the append log.
-    server.connect().ask(&["MSET", "log:", "", "log:2026-01-01", "", "log:0000x", "", "log:z", ""]);
+    server.connect().call(&[
+        "MSET",
+        "log:",
+        "",
+        "log:2026-01-01",
+        "",
+        "log:0000x",
+        "",
+        "log:z",
+        "",
+    ]);
     add(&server, "");
     for loss in [&["DEL", &entry(1)][..], &["DELRANGE", "log:", "log;"], &["FLUSHALL"]] {
-        server.connect().ask(loss);
+        server.connect().call(loss);
         add(&server, "?ttl=1ms");
         until("it expires", || {
-            (server.connect().ask(&["KEYS", "log:00000*"]) == "*0\r\n").then_some(())
+            (server.connect().call(&["KEYS", "log:00000*"]) == "*0\r\n").then_some(())
         });
         assert_eq!(beach(&dir, &["compact"]).0, 0);
         add(&server, "?ttl=1ms");
@@ -103,12 +113,12 @@ fn no_key_of_a_log_comes_twice() {
         add(&server, "");
     }
     // Each keyspace has its own numbering, and a prefix need not be text.
-    let other = ask(&server, "POST /v1/keys/%FF?in=a+b", "there");
+    let other = http_call(&server, "POST /v1/keys/%FF?in=a+b", "there");
     assert_eq!(other.header("location"), "/v1/keys/%FF00000000000000000001?in=a%20b");
-    assert_eq!(ask(&server, &format!("GET {}", other.header("location")), "").body, "there");
+    assert_eq!(http_call(&server, &format!("GET {}", other.header("location")), "").body, "there");
     assert_eq!(append(&server, "?in=a+b", &"v".repeat(3 << 20)), Some(entry(1)));
-    assert_eq!(ask(&server, "POST /v1/keys/log:\nIf-None-Match: *", "").status, 400);
-    assert!(server.connect().ask(&["LOGADD", &"k".repeat(65_500), "v"]).contains("longer"));
+    assert_eq!(http_call(&server, "POST /v1/keys/log:\nIf-None-Match: *", "").status, 400);
+    assert!(server.connect().call(&["LOGADD", &"k".repeat(65_500), "v"]).contains("longer"));
     drop(server);
     // The numbering continues without a server, and also in a copy that has only the entries.
     let (dump, line) = (home.path().join("dump"), home.path().join("line"));
@@ -124,29 +134,29 @@ fn no_key_of_a_log_comes_twice() {
 /// A waiting consumer sends no commands to the event loop while other keys are written. Its wait
 /// ends with a new entry, a timeout or a server shutdown.
 #[test]
-fn waiting_is_no_polling() {
+fn a_waiting_consumer_does_not_poll() {
     let (_home, mut server) = served(&[HTTP, &["--durability", "none"]].concat());
     let mut client = server.connect();
     let ranges = |client: &mut Connection| {
-        let all = client.ask(&["INFO", "commandstats"]);
+        let all = client.call(&["INFO", "commandstats"]);
         all.split_once("cmdstat_range:calls=").map(|(_, rest)| rest[..2].to_owned())
     };
     std::thread::scope(|scope| {
         let follower = scope.spawn(|| follow(&server, 1));
         until("it waits", || ranges(&mut client));
-        let before = figure(&mut client, "total_commands_processed");
-        (0..200).for_each(|_| drop(client.ask(&["SET", "elsewhere", "1"])));
-        assert_eq!(figure(&mut client, "total_commands_processed"), before + 201);
-        client.ask(&["LOGADD", "log:", "v"]);
+        let before = info_counter(&mut client, "total_commands_processed");
+        (0..200).for_each(|_| drop(client.call(&["SET", "elsewhere", "1"])));
+        assert_eq!(info_counter(&mut client, "total_commands_processed"), before + 201);
+        client.call(&["LOGADD", "log:", "v"]);
         assert_eq!(follower.join().unwrap(), [(entry(1), "v".to_owned())]);
     });
     let empty =
         r#"{"t":"summary","records":0,"next":"/v1/keys?prefix=none&wait=1ms","complete":true}"#;
-    assert_eq!(ask(&server, "GET /v1/keys?prefix=none&wait=1ms", "").body.trim_end(), empty);
+    assert_eq!(http_call(&server, "GET /v1/keys?prefix=none&wait=1ms", "").body.trim_end(), empty);
     std::thread::scope(|scope| {
-        let follower = scope.spawn(|| ask(&server, "GET /v1/keys?prefix=none&wait=1h", ""));
+        let follower = scope.spawn(|| http_call(&server, "GET /v1/keys?prefix=none&wait=1h", ""));
         until("it waits", || ranges(&mut client).filter(|calls| calls == "4,"));
-        client.try_ask(&["SHUTDOWN"]);
+        client.try_call(&["SHUTDOWN"]);
         assert!(follower.join().unwrap().body.contains("\"records\":0"));
     });
     assert!(server.process.wait().expect("its end").success());

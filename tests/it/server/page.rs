@@ -35,14 +35,14 @@ pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
 
 /// A `beach play` or `beach cluster demo` process, which serves a web UI. It is stopped when the
 /// test ends, even by a panic.
-pub(super) struct PageProcess {
+pub(super) struct WebUiProcess {
     pub(super) process: Child,
     pub(super) address: String,
 }
 
-impl PageProcess {
+impl WebUiProcess {
     /// Starts the process, with `home` as its temporary directory.
-    pub(super) fn start(words: &[&str], home: &Path) -> PageProcess {
+    pub(super) fn start(words: &[&str], home: &Path) -> WebUiProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
         command.args(words).args(["--no-browser", "--http", "127.0.0.1:0"]).env("TMPDIR", home);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
@@ -50,11 +50,11 @@ impl PageProcess {
         let output = process.stdout.as_mut().expect("its output");
         BufReader::new(output).read_line(&mut line).expect("a line");
         let address = line.split(' ').next().expect("an address").to_owned();
-        PageProcess { process, address }
+        WebUiProcess { process, address }
     }
 
     /// Stops the process with SIGINT, and checks that it has removed its files.
-    pub(super) fn end(mut self, home: &Path) {
+    pub(super) fn stop(mut self, home: &Path) {
         let pid = self.process.id().to_string();
         assert!(Command::new("kill").args(["-INT", &pid]).status().expect("kill").success());
         assert_eq!(self.process.wait().expect("an end").code(), Some(0));
@@ -63,7 +63,7 @@ impl PageProcess {
     }
 }
 
-impl Drop for PageProcess {
+impl Drop for WebUiProcess {
     fn drop(&mut self) {
         // Its child processes end with it.
         if let Ok(None) = self.process.try_wait() {
@@ -77,11 +77,11 @@ impl Drop for PageProcess {
 /// the panels that show bytes.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_practice_store_does_all_that_the_page_shows() {
+fn every_action_of_the_web_ui_works_on_a_practice_store() {
     let home = tempfile::tempdir().expect("a directory");
-    let play = PageProcess::start(&["play"], home.path());
+    let play = WebUiProcess::start(&["play"], home.path());
     let report = visit("practice", &play.address, home.path());
-    play.end(home.path());
+    play.stop(home.path());
     if let Some(report) = report {
         let recovered = report["recovered"].as_str().expect("a sentence");
         assert!(recovered.ends_with("writes were acknowledged, and all are there."), "{recovered}");
@@ -93,17 +93,17 @@ fn a_practice_store_does_all_that_the_page_shows() {
 /// the server.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_page_is_prompt_and_true_and_can_be_kept() {
+fn the_web_ui_is_responsive_accurate_and_recordable() {
     let home = tempfile::tempdir().expect("a directory");
-    let play = PageProcess::start(&["play"], home.path());
+    let play = WebUiProcess::start(&["play"], home.path());
     visit("facts", &play.address, home.path());
-    play.end(home.path());
+    play.stop(home.path());
 }
 
 /// The store has no SSTable yet, and too many keys to draw each one. The web UI still summarises
 /// the contents, and shows a write and a flush.
 #[test]
-fn a_store_that_is_all_in_memory_shows_itself() {
+fn the_web_ui_shows_a_store_without_tables() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("words");
     let db = Db::open(&dir).expect("open");
@@ -119,13 +119,13 @@ fn a_store_that_is_all_in_memory_shows_itself() {
 
 /// With `--page write`, the web UI can change a served store.
 #[test]
-fn a_server_may_let_its_page_write() {
+fn a_server_can_allow_writes_from_the_web_ui() {
     let (home, server) = served(&["--http", "127.0.0.1:0", "--page", "write"]);
     let mut client = server.connect();
-    client.ask(&["SET", "dune", "high"]);
+    client.call(&["SET", "dune", "high"]);
     let address = format!("http://127.0.0.1:{}/", server.http.expect("HTTP"));
     if visit("write", &address, home.path()).is_some() {
-        assert_eq!(client.ask(&["MGET", "tide", "dune"]), "*2\r\n$3\r\nlow\r\n$-1\r\n");
+        assert_eq!(client.call(&["MGET", "tide", "dune"]), "*2\r\n$3\r\nlow\r\n$-1\r\n");
     }
 }
 
@@ -158,7 +158,7 @@ fn many_tables(dir: &Path, keys: u32) {
 /// final numbers match `beach stats`.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_store_under_load_is_shown_as_it_is() {
+fn the_web_ui_shows_a_store_under_load_accurately() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("users");
     let keys = 200_000;
@@ -185,7 +185,7 @@ fn a_store_under_load_is_shown_as_it_is() {
                     let set = request(&["SET", &key, "changed"]);
                     client.send(&[set, request(&["GET", &other])].concat());
                 }
-                (0..100).for_each(|_| drop(client.answer()));
+                (0..100).for_each(|_| drop(client.read_reply()));
             }
         });
         let report = std::panic::catch_unwind(|| visit("watch", &address, home.path()));

@@ -5,17 +5,17 @@ use std::path::Path;
 
 use beachdb::{Durability, Options, Strategy, WriteBatch};
 
-use super::doors::{HTTP, ask};
+use super::doors::{HTTP, http_call};
 use super::service::beach;
 use super::{Connection, ServerProcess, served};
 
 #[test]
-fn a_range_is_asked_for_by_prefix_and_counted() {
+fn ranges_can_be_selected_by_prefix_and_counted() {
     let (home, server) = served(HTTP);
     let mut client = server.connect();
     let keys = (0..1500).map(|number| format!("on:{number:04}")).collect::<Vec<_>>();
     let pairs = keys.iter().map(|key| &**key).chain(["on", "on;"]).flat_map(|key| [key, "v"]);
-    client.ask(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
+    client.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
     for (words, wanted) in [
         ("RANGE   PREFIX on: COUNT", ":1500\r\n"),
         ("RANGE on:1490 z COUNT PREFIX on:", ":10\r\n"),
@@ -29,9 +29,9 @@ fn a_range_is_asked_for_by_prefix_and_counted() {
         ("DELRANGE x  PREFIX on:", "+OK\r\n"),
         ("DELRANGE   PREFIX on:00", "+OK\r\n"),
     ] {
-        assert_eq!(client.ask(&words.split(' ').collect::<Vec<_>>()), wanted, "{words}");
+        assert_eq!(client.call(&words.split(' ').collect::<Vec<_>>()), wanted, "{words}");
     }
-    let counted = ask(&server, "GET /v1/keys?prefix=on:&count", "").body;
+    let counted = http_call(&server, "GET /v1/keys?prefix=on:&count", "").body;
     assert_eq!(counted, "{\"t\":\"summary\",\"records\":1400,\"complete\":true}\n");
     assert_eq!(
         beach(&home.path().join("sand"), &["scan", "--prefix", "on:", "--count"]).1,
@@ -51,7 +51,7 @@ fn add_table(dir: &Path, keys: impl Iterator<Item = String>) {
 
 /// Returns the number of SSTable blocks that the server has read so far.
 fn blocks(client: &mut Connection) -> u64 {
-    let figures = client.ask(&["METRICS"]);
+    let figures = client.call(&["METRICS"]);
     let lines = figures.lines().filter(|line| line.starts_with("beachdb_block_reads_total"));
     lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }
@@ -59,7 +59,7 @@ fn blocks(client: &mut Connection) -> u64 {
 /// A pattern with a literal prefix finds three keys among hundreds of blocks, and reads only a few
 /// blocks.
 #[test]
-fn a_pattern_goes_straight_to_its_literal_beginning() {
+fn a_pattern_seeks_to_its_literal_prefix() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     add_table(&dir, (0..30_000).map(|n| format!("room:{}:{}", n / 3, n % 3)));
@@ -67,14 +67,14 @@ fn a_pattern_goes_straight_to_its_literal_beginning() {
     let mut client = server.connect();
     let before = blocks(&mut client);
     let members = "*3\r\n$8\r\nroom:7:0\r\n$8\r\nroom:7:1\r\n$8\r\nroom:7:2\r\n";
-    assert_eq!(client.ask(&["KEYS", "room:7:*"]), members);
+    assert_eq!(client.call(&["KEYS", "room:7:*"]), members);
     assert_eq!(
-        client.ask(&["SCAN", "0", "MATCH", "room:7:?"]),
+        client.call(&["SCAN", "0", "MATCH", "room:7:?"]),
         format!("*2\r\n$1\r\n0\r\n{members}")
     );
-    assert_eq!(client.ask(&["KEYS", "\\room\\:7:*"]), members);
+    assert_eq!(client.call(&["KEYS", "\\room\\:7:*"]), members);
     let few = blocks(&mut client) - before;
-    assert_eq!(client.ask(&["KEYS", "*m:7:*"]), members);
+    assert_eq!(client.call(&["KEYS", "*m:7:*"]), members);
     assert!(few < 20 && blocks(&mut client) - before > 200, "{few}");
 }
 
@@ -108,7 +108,7 @@ fn a_running_server_flushes_and_compacts() {
     let report = beach(&there, &["compact", "--json"]).1;
     crate::inspect::schema::assert_valid("compact", &report);
     assert!(report.contains("\"tables\":1,") && report.contains("\"entries\":2,"), "{report}");
-    assert_eq!(client.ask(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");
+    assert_eq!(client.call(&["RANGE", "", ""]), "*2\r\n$1\r\na\r\n$1\r\n2\r\n");
 }
 
 /// A client forces an fsync with `WAITAOF`, on a server that never syncs by itself.
@@ -117,14 +117,14 @@ fn a_write_is_synced_on_demand() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
     let syncs = |client: &mut Connection| {
-        let figures = client.ask(&["METRICS"]);
+        let figures = client.call(&["METRICS"]);
         let line = figures.lines().find(|line| line.contains("sync") && line.contains("_count "));
         line.and_then(|it| it.rsplit(' ').next()?.parse::<u64>().ok()).expect("a figure")
     };
-    client.ask(&["SET", "a", "1"]);
+    client.call(&["SET", "a", "1"]);
     let before = syncs(&mut client);
-    client.ask(&["SET", "offset", "1"]);
+    client.call(&["SET", "offset", "1"]);
     assert_eq!(syncs(&mut client), before);
-    assert_eq!(client.ask(&["WAITAOF", "1", "0", "0"]), "*2\r\n:1\r\n:0\r\n");
+    assert_eq!(client.call(&["WAITAOF", "1", "0", "0"]), "*2\r\n:1\r\n:0\r\n");
     assert_eq!(syncs(&mut client), before + 1);
 }

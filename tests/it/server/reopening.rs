@@ -35,22 +35,22 @@ impl LocalServer {
         LocalServer { port, control, thread: std::thread::spawn(|| server.run()) }
     }
 
-    fn end(self) -> Result<()> {
+    fn stop(self) -> Result<()> {
         self.control.stop();
         self.thread.join().expect("no panic")
     }
 }
 
-fn failing_log(times: Times) -> Fault {
+fn wal_sync_fault(times: Times) -> Fault {
     let path_contains = ".wal".to_owned();
     Fault { op: OpKind::Sync, path_contains, after: 0, times, error: FaultError::Eio }
 }
 
 /// Retries a command for as long as it is refused because the store has not been reopened yet.
-fn ask_patiently(client: &mut Connection, words: &[&str]) -> String {
+fn call_until_reopened(client: &mut Connection, words: &[&str]) -> String {
     let began = Instant::now();
     loop {
-        let answer = client.ask(words);
+        let answer = client.call(words);
         if !answer.starts_with("-MISCONF nothing was written") {
             return answer;
         }
@@ -66,7 +66,7 @@ const UNKNOWN: &str = "-ERR the outcome is unknown";
 /// each unacknowledged write is applied completely or not at all. Clients stay connected and keep
 /// their keyspace and scan cursors.
 #[test]
-fn a_server_opens_its_store_again_after_a_failed_sync() {
+fn a_server_reopens_its_store_after_a_failed_sync() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     // The server uses the real directory to check whether the disk works.
@@ -77,18 +77,18 @@ fn a_server_opens_its_store_again_after_a_failed_sync() {
     let [mut client, mut watcher, mut named] = [(); 3].map(|()| Connection::to(server.port));
     // Only the second keyspace gets a key, so the store does not record the keyspaces in the order
     // in which they were selected.
-    assert_eq!(client.ask(&["KEYSPACE", "empty"]), "+OK\r\n");
-    assert_eq!(named.ask(&["KEYSPACE", "names"]), "+OK\r\n");
-    assert_eq!(named.ask(&["SET", "ada", "1"]), "+OK\r\n");
-    assert_eq!(client.ask(&["SELECT", "0"]), "+OK\r\n");
-    (0..30).for_each(|key| drop(client.ask(&["SET", &format!("key{key}"), "1"])));
-    let begun = watcher.ask(&["SCAN", "0", "COUNT", "10"]);
+    assert_eq!(client.call(&["KEYSPACE", "empty"]), "+OK\r\n");
+    assert_eq!(named.call(&["KEYSPACE", "names"]), "+OK\r\n");
+    assert_eq!(named.call(&["SET", "ada", "1"]), "+OK\r\n");
+    assert_eq!(client.call(&["SELECT", "0"]), "+OK\r\n");
+    (0..30).for_each(|key| drop(client.call(&["SET", &format!("key{key}"), "1"])));
+    let begun = watcher.call(&["SCAN", "0", "COUNT", "10"]);
     let cursor = begun.split("\r\n").nth(2).expect("a cursor").to_owned();
     let (mut last, mut unknown) = (0, 0);
     for round in 1..=60u64 {
         if round % 5 == 0 {
-            assert_eq!(watcher.ask(&["WATCH", "left"]), "+OK\r\n");
-            vfs.add(failing_log(if round % 15 == 0 { Times::Always } else { Times::Once }));
+            assert_eq!(watcher.call(&["WATCH", "left"]), "+OK\r\n");
+            vfs.add(wal_sync_fault(if round % 15 == 0 { Times::Always } else { Times::Once }));
         }
         if round % 15 == 0 {
             // The disk works again 100 ms after its first failure.
@@ -100,31 +100,31 @@ fn a_server_opens_its_store_again_after_a_failed_sync() {
             });
         }
         let value = round.to_string();
-        let answer = ask_patiently(&mut client, &["MSET", "left", &value, "right", &value]);
+        let answer = call_until_reopened(&mut client, &["MSET", "left", &value, "right", &value]);
         match answer.starts_with(UNKNOWN) {
             true => unknown += 1,
             false => assert_eq!(answer, "+OK\r\n"),
         }
         assert_eq!(answer.starts_with(UNKNOWN), round % 5 == 0, "{answer}");
-        let before = client.ask(&["MGET", "left", "right"]);
+        let before = client.call(&["MGET", "left", "right"]);
         assert!(before == pair(round) || before == pair(last), "{before:?} after {last}, {round}");
         if round % 5 == 0 {
-            assert_eq!(ask_patiently(&mut client, &["SET", "again", &value]), "+OK\r\n");
+            assert_eq!(call_until_reopened(&mut client, &["SET", "again", &value]), "+OK\r\n");
             // The transaction is aborted, because the watched key may have changed.
-            assert_eq!(watcher.ask(&["MULTI"]), "+OK\r\n");
-            assert_eq!(watcher.ask(&["SET", "left", "mine"]), "+QUEUED\r\n");
-            assert_eq!(watcher.ask(&["EXEC"]), "*-1\r\n");
+            assert_eq!(watcher.call(&["MULTI"]), "+OK\r\n");
+            assert_eq!(watcher.call(&["SET", "left", "mine"]), "+QUEUED\r\n");
+            assert_eq!(watcher.call(&["EXEC"]), "*-1\r\n");
         }
-        let after = client.ask(&["MGET", "left", "right"]);
+        let after = client.call(&["MGET", "left", "right"]);
         assert!(after == pair(round) || after == pair(last), "{after:?} after {last}, {round}");
         last = if after == pair(round) { round } else { last };
         assert!(round % 5 == 0 || last == round);
     }
     assert_eq!(unknown, 12);
-    assert_eq!(named.ask(&["GET", "ada"]), "$1\r\n1\r\n");
-    assert!(watcher.ask(&["SCAN", &cursor, "COUNT", "100"]).contains("key29"));
-    assert!(client.ask(&["METRICS"]).contains("\nbeachdb_store_reopened_total 12\n"));
-    server.end().expect("a clean end");
+    assert_eq!(named.call(&["GET", "ada"]), "$1\r\n1\r\n");
+    assert!(watcher.call(&["SCAN", &cursor, "COUNT", "100"]).contains("key29"));
+    assert!(client.call(&["METRICS"]).contains("\nbeachdb_store_reopened_total 12\n"));
+    server.stop().expect("a clean end");
     let left = Options::new().vfs(Arc::new(sim.crash(&CrashPlan::LOSE_ALL)));
     let db = left.open(&dir).expect("a store");
     assert_eq!(db.get("left").expect("read").as_deref(), Some(last.to_string().as_bytes()));
@@ -140,17 +140,17 @@ fn pair(number: u64) -> String {
 
 /// Reopening finds a corrupt `CURRENT` file, so the server stops with a corruption error.
 #[test]
-fn a_server_ends_when_its_store_turns_out_to_be_damaged() {
+fn a_server_stops_if_reopening_finds_corruption() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     let vfs = FaultVfs::new(Arc::new(OsVfs));
     let server = LocalServer::start(vfs.clone(), &dir);
     let mut client = Connection::to(server.port);
-    assert_eq!(client.ask(&["SET", "a", "1"]), "+OK\r\n");
+    assert_eq!(client.call(&["SET", "a", "1"]), "+OK\r\n");
     fs::write(dir.join("CURRENT"), "nonsense").expect("written");
-    vfs.add(failing_log(Times::Once));
-    assert!(client.ask(&["SET", "a", "2"]).starts_with(UNKNOWN));
-    assert_eq!(client.answer(), b"");
+    vfs.add(wal_sync_fault(Times::Once));
+    assert!(client.call(&["SET", "a", "2"]).starts_with(UNKNOWN));
+    assert_eq!(client.read_reply(), b"");
     let ended = server.thread.join().expect("no panic");
     assert!(matches!(ended, Err(Error::Corruption(_))), "{ended:?}");
 }
@@ -186,12 +186,12 @@ fn keys_can_be_read_while_the_disk_fails() {
     command.stderr(File::create(&log).expect("a file"));
     let mut server = ServerProcess::run(command, false);
     let mut client = server.connect();
-    assert_eq!(client.ask(&["SET", "a", "1"]), "+OK\r\n");
+    assert_eq!(client.call(&["SET", "a", "1"]), "+OK\r\n");
     let Some(mut failing) = FailingSyncs::of(&server.process) else {
         return skip(Need::Strace);
     };
     let answer = loop {
-        let answer = client.ask(&["SET", "b", "1"]);
+        let answer = client.call(&["SET", "b", "1"]);
         if answer != "+OK\r\n" {
             break answer;
         }
@@ -201,15 +201,15 @@ fn keys_can_be_read_while_the_disk_fails() {
     };
     assert!(answer.starts_with(UNKNOWN), "{answer}");
     for _ in 0..20 {
-        assert_eq!(client.ask(&["GET", "a"]), "$1\r\n1\r\n");
-        let refused = client.ask(&["SET", "a", "2"]);
+        assert_eq!(client.call(&["GET", "a"]), "$1\r\n1\r\n");
+        let refused = client.call(&["SET", "a", "2"]);
         assert!(refused.starts_with("-MISCONF nothing was written: "), "{refused}");
         sleep(Duration::from_millis(50));
     }
     drop(failing);
-    assert_eq!(ask_patiently(&mut client, &["SET", "a", "3"]), "+OK\r\n");
-    assert_eq!(client.ask(&["GET", "a"]), "$1\r\n3\r\n");
-    client.ask(&["SHUTDOWN"]);
+    assert_eq!(call_until_reopened(&mut client, &["SET", "a", "3"]), "+OK\r\n");
+    assert_eq!(client.call(&["GET", "a"]), "$1\r\n3\r\n");
+    client.call(&["SHUTDOWN"]);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     let log = fs::read_to_string(log).expect("a log");
     for line in ["the outcome of a write is unknown", "keys can only be read", "open again"] {

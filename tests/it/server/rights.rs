@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use super::doors::ask;
+use super::doors::http_call;
 use super::{Connection, ServerProcess, request};
 use crate::support::by_tier;
 
@@ -16,13 +16,13 @@ pub(super) fn user(file: &Path, words: &[&str]) -> String {
     String::from_utf8(made.stdout).expect("text").trim().to_owned()
 }
 
-pub(super) fn known(server: &ServerProcess, name: &str, password: &str) -> Connection {
+pub(super) fn log_in(server: &ServerProcess, name: &str, password: &str) -> Connection {
     let mut client = server.connect();
-    assert_eq!(client.ask(&["AUTH", name, password]), "+OK\r\n");
+    assert_eq!(client.call(&["AUTH", name, password]), "+OK\r\n");
     client
 }
 
-const TREASURE: &str = "gold-and-pearls";
+const SECRET_VALUE: &str = "gold-and-pearls";
 
 /// Arguments for random commands: a sample of keys, options and numbers.
 const WORDS: &[&str] = &[
@@ -33,7 +33,7 @@ const WORDS: &[&str] = &[
 
 /// Returns every command and subcommand that the server lists.
 fn all_commands(client: &mut Connection) -> Vec<Vec<String>> {
-    let listed = client.ask(&["COMMAND", "LIST"]);
+    let listed = client.call(&["COMMAND", "LIST"]);
     let names = listed.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_lowercase()));
     names.map(|name| name.split('|').map(str::to_owned).collect()).collect()
 }
@@ -42,7 +42,7 @@ fn all_commands(client: &mut Connection) -> Vec<Vec<String>> {
 /// arguments. The restricted user never sees a value outside the prefix, and neither user changes a
 /// key outside it.
 #[test]
-fn nobody_gets_round_their_rights() {
+fn no_command_bypasses_permissions() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     let admin = user(&users, &["root", "--role", "admin"]);
@@ -53,22 +53,32 @@ fn nobody_gets_round_their_rights() {
         &home.path().join("sand"),
         &["--users", &path, "--durability", "none"],
     );
-    let mut root = known(&server, "root", &admin);
+    let mut root = log_in(&server, "root", &admin);
     for database in ["0", "1"] {
-        root.ask(&["SELECT", database]);
-        root.ask(&["MSET", "other:1", TREASURE, "other:2", TREASURE, "shop:1", "1", "shop:2", "2"]);
+        root.call(&["SELECT", database]);
+        root.call(&[
+            "MSET",
+            "other:1",
+            SECRET_VALUE,
+            "other:2",
+            SECRET_VALUE,
+            "shop:1",
+            "1",
+            "shop:2",
+            "2",
+        ]);
     }
     let mut others = || {
         let mut seen = String::new();
         for database in ["0", "1"] {
-            root.ask(&["SELECT", database]);
-            seen += &root.ask(&["RANGE", "", "shop:"]);
-            seen += &root.ask(&["RANGE", "shop;", ""]);
+            root.call(&["SELECT", database]);
+            seen += &root.call(&["RANGE", "", "shop:"]);
+            seen += &root.call(&["RANGE", "shop;", ""]);
         }
         seen
     };
     let before = others();
-    let commands = all_commands(&mut known(&server, "root", &admin));
+    let commands = all_commands(&mut log_in(&server, "root", &admin));
     assert!(commands.len() > 100, "{commands:?}");
     let mut drawn = 1_u64;
     let mut draw = |below: usize| {
@@ -77,7 +87,7 @@ fn nobody_gets_round_their_rights() {
         (drawn >> 33) as usize % below
     };
     for (name, password) in [("shop", &shop), ("reader", &reader)] {
-        let mut client = known(&server, name, password);
+        let mut client = log_in(&server, name, password);
         for command in &commands {
             if matches!(&*command[0], "quit" | "reset" | "auth" | "hello")
                 || command.ends_with(&["reply".to_owned()])
@@ -92,51 +102,51 @@ fn nobody_gets_round_their_rights() {
                 .collect();
             client.send(&tries.iter().flat_map(|words| request(words)).collect::<Vec<_>>());
             for words in &tries {
-                let answer = String::from_utf8_lossy(&client.answer()).into_owned();
-                let learns = name == "shop" && answer.contains(TREASURE);
+                let answer = String::from_utf8_lossy(&client.read_reply()).into_owned();
+                let learns = name == "shop" && answer.contains(SECRET_VALUE);
                 assert!(!answer.is_empty() && !learns, "{name}: {words:?}: {answer}");
             }
-            client.ask(&["DISCARD"]);
-            client.ask(&["SELECT", "0"]);
+            client.call(&["DISCARD"]);
+            client.call(&["SELECT", "0"]);
         }
         assert_eq!(others(), before, "{name} has changed what is others'");
     }
     // Permitted commands do work.
-    let mut client = known(&server, "shop", &shop);
-    assert_eq!(client.ask(&["SET", "shop:1", "new"]), "+OK\r\n");
-    assert_eq!(client.ask(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
-    assert!(client.ask(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
-    assert!(client.ask(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
+    let mut client = log_in(&server, "shop", &shop);
+    assert_eq!(client.call(&["SET", "shop:1", "new"]), "+OK\r\n");
+    assert_eq!(client.call(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
+    assert!(client.call(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
+    assert!(client.call(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
     for words in [
         &["RANGE", "", "", "PREFIX", "shop", "COUNT"][..],
         &["RANGE", "", "", "PREFIX", "other:", "PREFIX", "shop:"],
         &["DELRANGE", "", "", "PREFIX", "other:"],
         &["LOGADD", "shop", "1"],
-        &["EXPECT", "other:1", TREASURE],
+        &["EXPECT", "other:1", SECRET_VALUE],
         &["COMPACT"],
     ] {
-        assert!(client.ask(words).starts_with("-NOPERM"), "{words:?}");
+        assert!(client.call(words).starts_with("-NOPERM"), "{words:?}");
     }
     assert!(
-        client.ask(&["RANGE", "", "", "PREFIX", "shop:", "PREFIX", "other:"]).starts_with("-ERR")
+        client.call(&["RANGE", "", "", "PREFIX", "shop:", "PREFIX", "other:"]).starts_with("-ERR")
     );
-    assert!(client.ask(&["SCAN", "0", "MATCH", "shop:*"]).contains("shop:1"));
-    assert!(client.ask(&["SCAN", "0", "MATCH", "shop:*", "MATCH", "*"]).starts_with("-NOPERM"));
-    assert!(client.ask(&["KEYSPACE", "beach server"]).starts_with("-ERR"));
-    assert_eq!(known(&server, "reader", &reader).ask(&["READY"]), "+OK\r\n");
+    assert!(client.call(&["SCAN", "0", "MATCH", "shop:*"]).contains("shop:1"));
+    assert!(client.call(&["SCAN", "0", "MATCH", "shop:*", "MATCH", "*"]).starts_with("-NOPERM"));
+    assert!(client.call(&["KEYSPACE", "beach server"]).starts_with("-ERR"));
+    assert_eq!(log_in(&server, "reader", &reader).call(&["READY"]), "+OK\r\n");
     // `AUTH` is refused in a transaction, so that other clients never wait for a password to be
     // hashed.
-    client.ask(&["MULTI"]);
-    assert!(client.ask(&["AUTH", "shop", &shop]).starts_with("-ERR"));
-    client.ask(&["DISCARD"]);
+    client.call(&["MULTI"]);
+    assert!(client.call(&["AUTH", "shop", &shop]).starts_with("-ERR"));
+    client.call(&["DISCARD"]);
     // A refused command invalidates the transaction, as in Redis.
-    client.ask(&["MULTI"]);
-    assert!(client.ask(&["GET", "other:1"]).starts_with("-NOPERM"));
-    assert!(client.ask(&["EXEC"]).starts_with("-EXECABORT"));
+    client.call(&["MULTI"]);
+    assert!(client.call(&["GET", "other:1"]).starts_with("-NOPERM"));
+    assert!(client.call(&["EXEC"]).starts_with("-EXECABORT"));
 }
 
 #[test]
-fn who_somebody_is_counts_at_every_door_and_ends_with_the_file() {
+fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     user(&users, &["alice", "--prefix", "shop:"]);
@@ -156,40 +166,40 @@ fn who_somebody_is_counts_at_every_door_and_ends_with_the_file() {
         ("Authorization: Digest x", 400),
         (&*bearer, 204),
     ] {
-        let got = ask(&server, &format!("PUT /v1/keys/shop:1\n{headers}"), "v").status;
+        let got = http_call(&server, &format!("PUT /v1/keys/shop:1\n{headers}"), "v").status;
         assert_eq!(got, wanted, "{headers}");
     }
-    assert_eq!(ask(&server, &format!("PUT /v1/keys/other\n{bearer}"), "v").status, 403);
-    assert_eq!(ask(&server, &format!("GET /v1/keys\n{bearer}"), "").status, 403);
-    assert_eq!(ask(&server, "GET /health/ready", "").status, 200);
-    let mut alice = known(&server, "alice", &password);
+    assert_eq!(http_call(&server, &format!("PUT /v1/keys/other\n{bearer}"), "v").status, 403);
+    assert_eq!(http_call(&server, &format!("GET /v1/keys\n{bearer}"), "").status, 403);
+    assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
+    let mut alice = log_in(&server, "alice", &password);
     user(&users, &["alice", "--remove"]);
     let told = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
     assert!(told.expect("kill").success());
     assert!((0..200).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(20));
-        alice.try_ask(&["GET", "shop:1"]).is_empty()
+        alice.try_call(&["GET", "shop:1"]).is_empty()
     }));
-    assert!(server.connect().ask(&["AUTH", "alice", &password]).starts_with("-WRONGPASS"));
+    assert!(server.connect().call(&["AUTH", "alice", &password]).starts_with("-WRONGPASS"));
 }
 
 /// The password cannot be removed while any listener is reachable from other machines.
 #[test]
-fn a_server_that_others_reach_by_http_keeps_its_password() {
+fn the_password_cannot_be_removed_while_http_is_public() {
     let home = tempfile::tempdir().expect("a directory");
     let secret = home.path().join("secret.txt");
     std::fs::write(&secret, "sesame\n").expect("written");
     let options = ["--http", "0.0.0.0:0", "--password-file", secret.to_str().expect("text")];
     let server = ServerProcess::start(&home.path().join("sand"), &options);
     let mut client = server.connect();
-    assert_eq!(client.ask(&["AUTH", "sesame"]), "+OK\r\n");
-    let refused = client.ask(&["CONFIG", "SET", "requirepass", ""]);
+    assert_eq!(client.call(&["AUTH", "sesame"]), "+OK\r\n");
+    let refused = client.call(&["CONFIG", "SET", "requirepass", ""]);
     assert!(refused.starts_with("-ERR without a password, other machines"), "{refused}");
 }
 
 /// Uses the encodings and line endings that Notepad, PowerShell and old Macs write.
 #[test]
-fn passwords_and_users_are_the_same_whatever_saved_them() {
+fn password_and_user_files_accept_common_encodings_and_line_endings() {
     let home = tempfile::tempdir().expect("a directory");
     let (users, file) = (home.path().join("users.txt"), home.path().join("saved.txt"));
     let password = user(&users, &["alice"]);
@@ -205,7 +215,7 @@ fn passwords_and_users_are_the_same_whatever_saved_them() {
             let store = tempfile::tempdir().expect("a directory");
             let options = [option, file.to_str().expect("text")];
             let server = ServerProcess::start(&store.path().join("sand"), &options);
-            known(&server, name, password);
+            log_in(&server, name, password);
         }
     }
 }

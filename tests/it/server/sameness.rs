@@ -13,12 +13,12 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
-use super::{Companion, Connection, ServerProcess, free_port, read_answer, request};
+use super::{Connection, ExternalProcess, ServerProcess, free_port, read_reply, request};
 use crate::support::by_tier;
 use crate::support::skips::{Need, skip};
 
 /// Starts Redis without persistence, and returns its process and port.
-fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
+fn redis(program: &Path, dir: &Path) -> Option<(ExternalProcess, u16)> {
     let port = free_port();
     let mut command = Command::new(program);
     command.args([
@@ -32,38 +32,38 @@ fn redis(program: &Path, dir: &Path) -> Option<(Companion, u16)> {
         "no",
     ]);
     command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
-    let process = Companion::start(Need::Redis, &mut command, port)?;
+    let process = ExternalProcess::start(Need::Redis, &mut command, port)?;
     // Disable active expiry: Redis would remove expired keys at unpredictable times, and may notify
     // watchers only then.
-    Connection::to(port).ask(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    Connection::to(port).call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     Some((process, port))
 }
 
 type Words = Vec<Vec<u8>>;
 
 /// Generates commands of all kinds, valid and invalid, on few keys, so that they interact.
-struct Talker {
+struct CommandGenerator {
     random: SplitMix64,
     now_ms: u64,
 }
 
-impl Talker {
+impl CommandGenerator {
     fn below(&mut self, count: u64) -> u64 {
         self.random.below(count)
     }
 
-    fn one<'a>(&mut self, choices: &[&'a str]) -> &'a str {
+    fn pick<'a>(&mut self, choices: &[&'a str]) -> &'a str {
         choices[self.below(choices.len() as u64) as usize]
     }
 
     fn key(&mut self) -> String {
-        self.one(&["a", "b", "c", "n", "f", "bits", "long", "", "\u{1f3d6}", "a\r\nb"]).to_owned()
+        self.pick(&["a", "b", "c", "n", "f", "bits", "long", "", "\u{1f3d6}", "a\r\nb"]).to_owned()
     }
 
     fn integer(&mut self) -> String {
         match self.below(12) {
             0 => self
-                .one(&["9223372036854775807", "-9223372036854775808", "x", "", "1.5", "01", "+1"])
+                .pick(&["9223372036854775807", "-9223372036854775808", "x", "", "1.5", "01", "+1"])
                 .to_owned(),
             1 => (self.random.next_u64() as i64).to_string(),
             2..6 => (self.below(41) as i64 - 20).to_string(),
@@ -79,7 +79,7 @@ impl Talker {
             5 => vec![b'x'; self.below(3000) as usize],
             6 => Vec::new(),
             _ => {
-                self.one(&["low", "high tide", "ohmytext", "mynewtext", "foobar", "abcdef"]).into()
+                self.pick(&["low", "high tide", "ohmytext", "mynewtext", "foobar", "abcdef"]).into()
             }
         }
     }
@@ -87,7 +87,7 @@ impl Talker {
     fn fraction(&mut self) -> String {
         match self.below(6) {
             0 => self
-                .one(&[
+                .pick(&[
                     "inf",
                     "-inf",
                     "nan",
@@ -100,7 +100,7 @@ impl Talker {
                 ])
                 .to_owned(),
             1 => format!("{}e{}", self.below(1000), self.below(40) as i64 - 20),
-            _ => format!("{}{}.{}", self.one(&["", "-"]), self.below(2000), self.below(100_000)),
+            _ => format!("{}{}.{}", self.pick(&["", "-"]), self.below(2000), self.below(100_000)),
         }
     }
 
@@ -109,14 +109,14 @@ impl Talker {
     fn time(&mut self, is_absolute: bool, unit_ms: u64) -> String {
         let far = 1_000_000 + self.below(1000);
         match self.below(8) {
-            0 => self.one(&["x", "", "-7", "1.5", "9223372036854775807"]).to_owned(),
-            1 => self.one(&["0", "-1", "1"]).to_owned() + if is_absolute { "" } else { "000000" },
+            0 => self.pick(&["x", "", "-7", "1.5", "9223372036854775807"]).to_owned(),
+            1 => self.pick(&["0", "-1", "1"]).to_owned() + if is_absolute { "" } else { "000000" },
             _ if is_absolute => (self.now_ms / unit_ms + far * 1000 / unit_ms).to_string(),
             _ => (far * 1000 / unit_ms).to_string(),
         }
     }
 
-    fn lifetime(&mut self, kept: &'static str) -> Vec<String> {
+    fn ttl_option(&mut self, kept: &'static str) -> Vec<String> {
         match self.below(6) {
             0 => vec![kept.to_owned()],
             1 => vec!["EX".into(), self.time(false, 1000)],
@@ -138,12 +138,12 @@ impl Talker {
                         words.push(option.into());
                     }
                 }
-                words.extend(self.lifetime("KEEPTTL").into_iter().map(String::into_bytes));
+                words.extend(self.ttl_option("KEEPTTL").into_iter().map(String::into_bytes));
                 words
             }
             6..10 => text(&["GET", &self.key()]),
             10 => {
-                let name = self.one(&["SETNX", "GETSET", "APPEND", "append"]);
+                let name = self.pick(&["SETNX", "GETSET", "APPEND", "append"]);
                 [text(&[name, &self.key()]), vec![self.value()]].concat()
             }
             11 => {
@@ -151,15 +151,15 @@ impl Talker {
                 let time = self.time(false, unit);
                 [text(&[name, &self.key(), &time]), vec![self.value()]].concat()
             }
-            12 => text(&[self.one(&["GETDEL", "STRLEN", "TYPE", "PERSIST"]), &self.key()]),
+            12 => text(&[self.pick(&["GETDEL", "STRLEN", "TYPE", "PERSIST"]), &self.key()]),
             13 => {
-                let lifetime = self.lifetime("PERSIST");
+                let lifetime = self.ttl_option("PERSIST");
                 let words: Words = text(&["GETEX", &self.key()]);
                 words.into_iter().chain(lifetime.into_iter().map(String::into_bytes)).collect()
             }
             14 => text(&["MGET", &self.key(), &self.key(), &self.key()]),
             15 | 16 => {
-                let name = self.one(&["MSET", "MSETNX"]);
+                let name = self.pick(&["MSET", "MSETNX"]);
                 let mut words = text(&[name]);
                 for _ in 0..1 + self.below(3) {
                     words.push(self.key().into_bytes());
@@ -168,7 +168,7 @@ impl Talker {
                 words
             }
             17 => text(&[
-                self.one(&["GETRANGE", "SUBSTR"]),
+                self.pick(&["GETRANGE", "SUBSTR"]),
                 &self.key(),
                 &self.integer(),
                 &self.integer(),
@@ -178,11 +178,11 @@ impl Talker {
                 let offset = if offset.len() > 6 { "70".to_owned() } else { offset };
                 [text(&["SETRANGE", &self.key(), &offset]), vec![self.value()]].concat()
             }
-            19..23 => text(&[self.one(&["INCR", "DECR"]), self.one(&["n", "a", "f"])]),
+            19..23 => text(&[self.pick(&["INCR", "DECR"]), self.pick(&["n", "a", "f"])]),
             23..25 => {
-                text(&[self.one(&["INCRBY", "DECRBY"]), self.one(&["n", "a"]), &self.integer()])
+                text(&[self.pick(&["INCRBY", "DECRBY"]), self.pick(&["n", "a"]), &self.integer()])
             }
-            25..28 => text(&["INCRBYFLOAT", self.one(&["f", "f", "n", "a"]), &self.fraction()]),
+            25..28 => text(&["INCRBYFLOAT", self.pick(&["f", "f", "n", "a"]), &self.fraction()]),
             28 => {
                 let mut words = text(&["LCS", &self.key(), &self.key()]);
                 for option in ["LEN", "IDX", "WITHMATCHLEN"] {
@@ -197,58 +197,58 @@ impl Talker {
             }
             29 => text(&[
                 "SETBIT",
-                self.one(&["bits", "a"]),
+                self.pick(&["bits", "a"]),
                 &self.below(200).to_string(),
-                self.one(&["0", "1", "1", "2"]),
+                self.pick(&["0", "1", "1", "2"]),
             ]),
-            30 => text(&["GETBIT", self.one(&["bits", "a"]), &self.integer()]),
+            30 => text(&["GETBIT", self.pick(&["bits", "a"]), &self.integer()]),
             31..33 => {
                 let mut words =
-                    text(&[self.one(&["BITCOUNT", "BITPOS"]), self.one(&["bits", "a", "long"])]);
+                    text(&[self.pick(&["BITCOUNT", "BITPOS"]), self.pick(&["bits", "a", "long"])]);
                 if words[0] == b"BITPOS" {
-                    words.push(self.one(&["0", "1", "1", "2"]).into());
+                    words.push(self.pick(&["0", "1", "1", "2"]).into());
                 }
                 for _ in 0..self.below(3) {
                     words.push(self.integer().into_bytes());
                 }
                 if self.below(3) == 0 {
-                    words.push(self.one(&["BIT", "BYTE", "bit", "x"]).into());
+                    words.push(self.pick(&["BIT", "BYTE", "bit", "x"]).into());
                 }
                 words
             }
             33 => text(&[
                 "BITOP",
-                self.one(&["AND", "OR", "xor", "NOT", "NOT"]),
+                self.pick(&["AND", "OR", "xor", "NOT", "NOT"]),
                 &self.key(),
                 &self.key(),
             ]),
             34 => text(&[
                 "BITOP",
-                self.one(&["AND", "OR", "xor", "NOT"]),
+                self.pick(&["AND", "OR", "xor", "NOT"]),
                 &self.key(),
                 &self.key(),
                 &self.key(),
             ]),
             35..38 => self.bit_fields(),
-            38 => text(&[self.one(&["DEL", "UNLINK"]), &self.key()]),
+            38 => text(&[self.pick(&["DEL", "UNLINK"]), &self.key()]),
             39 => text(&[
-                self.one(&["DEL", "EXISTS", "TOUCH"]),
+                self.pick(&["DEL", "EXISTS", "TOUCH"]),
                 &self.key(),
                 &self.key(),
                 &self.key(),
             ]),
-            40 => text(&[self.one(&["RENAME", "RENAMENX"]), &self.key(), &self.key()]),
+            40 => text(&[self.pick(&["RENAME", "RENAMENX"]), &self.key(), &self.key()]),
             41 => {
                 let mut words = text(&["COPY", &self.key(), &self.key()]);
                 if self.below(3) == 0 {
-                    words.extend([b"DB".to_vec(), self.one(&["0", "1", "2", "16", "x"]).into()]);
+                    words.extend([b"DB".to_vec(), self.pick(&["0", "1", "2", "16", "x"]).into()]);
                 }
                 if self.below(2) == 0 {
                     words.push(b"REPLACE".to_vec());
                 }
                 words
             }
-            42 => text(&["MOVE", &self.key(), self.one(&["0", "1", "2", "99"])]),
+            42 => text(&["MOVE", &self.key(), self.pick(&["0", "1", "2", "99"])]),
             43..46 => {
                 let (name, is_absolute, unit) = [
                     ("EXPIRE", false, 1000),
@@ -264,21 +264,23 @@ impl Talker {
                 }
                 words
             }
-            46..49 => text(&[self.one(&["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"]), &self.key()]),
-            49 => text(&["SELECT", self.one(&["0", "0", "0", "1", "2", "16", "x"])]),
+            46..49 => {
+                text(&[self.pick(&["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"]), &self.key()])
+            }
+            49 => text(&["SELECT", self.pick(&["0", "0", "0", "1", "2", "16", "x"])]),
             50 => text(&["MULTI"]),
             51..54 => text(&["EXEC"]),
             54 => text(&["DISCARD"]),
             55 => text(&["WATCH", &self.key(), &self.key()]),
-            56 => text(&[self.one(&["UNWATCH", "PING", "FLUSHDB", "MULTI"])]),
-            57 => text(&["KEYS", self.one(&["*", "*a*", "[a-c]", "?", "\\*", "[^a]"])]),
+            56 => text(&[self.pick(&["UNWATCH", "PING", "FLUSHDB", "MULTI"])]),
+            57 => text(&["KEYS", self.pick(&["*", "*a*", "[a-c]", "?", "\\*", "[^a]"])]),
             58 => text(&["ECHO", &self.key()]),
             59 => text(&[
-                self.one(&["HELLO", "NOSUCH", "GET", "SET", "CONFIG", "CLIENT"]),
-                self.one(&["x", "4"]),
+                self.pick(&["HELLO", "NOSUCH", "GET", "SET", "CONFIG", "CLIENT"]),
+                self.pick(&["x", "4"]),
             ]),
-            60 => text(&["SWAPDB", self.one(&["0", "1", "x"]), self.one(&["1", "2", "0"])]),
-            61 => text(&["OBJECT", self.one(&["FREQ", "NOSUCH"]), &self.key()]),
+            60 => text(&["SWAPDB", self.pick(&["0", "1", "x"]), self.pick(&["1", "2", "0"])]),
+            61 => text(&["OBJECT", self.pick(&["FREQ", "NOSUCH"]), &self.key()]),
             _ => text(&["GET", &self.key()]),
         };
         if self.below(100) == 0 {
@@ -288,16 +290,16 @@ impl Talker {
     }
 
     fn bit_fields(&mut self) -> Words {
-        let mut words: Words = vec![b"BITFIELD".to_vec(), self.one(&["bits", "a"]).into()];
+        let mut words: Words = vec![b"BITFIELD".to_vec(), self.pick(&["bits", "a"]).into()];
         for _ in 0..1 + self.below(3) {
-            let kind = format!("{}{}", self.one(&["i", "u", "u", "x"]), 1 + self.below(65));
-            let offset = format!("{}{}", self.one(&["", "#"]), self.below(90));
+            let kind = format!("{}{}", self.pick(&["i", "u", "u", "x"]), 1 + self.below(65));
+            let offset = format!("{}{}", self.pick(&["", "#"]), self.below(90));
             let operation = match self.below(5) {
                 0 => vec!["GET".to_owned(), kind, offset],
                 1 | 2 => vec!["SET".to_owned(), kind, offset, self.integer()],
                 3 => vec!["INCRBY".to_owned(), kind, offset, self.integer()],
                 _ => {
-                    vec!["OVERFLOW".to_owned(), self.one(&["WRAP", "SAT", "fail", "x"]).to_owned()]
+                    vec!["OVERFLOW".to_owned(), self.pick(&["WRAP", "SAT", "fail", "x"]).to_owned()]
                 }
             };
             words.extend(operation.into_iter().map(String::into_bytes));
@@ -338,7 +340,7 @@ fn are_same(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
 
 /// Whether this difference is a known change since Redis 7.0. After such a difference, the
 /// comparison restarts with empty databases.
-fn has_changed(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
+fn is_known_version_difference(words: &Words, ours: &[u8], theirs: &[u8]) -> bool {
     let refuse = (ours.starts_with(b"-"), theirs.starts_with(b"-"));
     match &words[0].to_ascii_uppercase()[..] {
         // Valkey accepts a start without an end.
@@ -365,7 +367,7 @@ impl Pair {
     /// Reads both servers' replies to a command. If they differ, returns the command and both
     /// replies. For `EXEC`, returns the first queued command whose replies differ.
     fn difference(&mut self, words: &Words) -> Option<(Words, Vec<u8>, Vec<u8>)> {
-        let (ours, theirs) = (self.ours.answer(), self.theirs.answer());
+        let (ours, theirs) = (self.ours.read_reply(), self.theirs.read_reply());
         if theirs == b"+QUEUED\r\n" {
             self.queued.push(words.clone());
         }
@@ -388,7 +390,7 @@ fn elements(array: &[u8]) -> Vec<Vec<u8>> {
     let begin = array.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
     let (mut elements, mut rest) = (Vec::new(), &array[begin..]);
     while !rest.is_empty() {
-        let element = read_answer(&mut rest);
+        let element = read_reply(&mut rest);
         elements.push(element);
     }
     elements
@@ -408,28 +410,33 @@ fn shown(words: &Words) -> String {
 /// Three clients send the same pipelines of random commands to both servers, and compare the
 /// replies.
 #[test]
-fn answers_are_those_of_redis() {
-    compare(Talker::words, by_tier(5000, 100_000));
+fn replies_match_redis() {
+    compare(CommandGenerator::words, by_tier(5000, 100_000));
 }
 
 /// Compares the replies to random Lua scripts. Other commands between the scripts observe the
 /// scripts' writes.
 #[test]
-fn scripts_do_what_they_do_in_redis() {
-    compare(Talker::script, by_tier(500, 10_000));
+fn script_replies_match_redis() {
+    compare(CommandGenerator::script, by_tier(500, 10_000));
 }
 
-fn compare(talk: fn(&mut Talker) -> Words, count: u64) {
+fn compare(generate: fn(&mut CommandGenerator) -> Words, count: u64) {
     let further = std::env::var_os("BEACH_MODELS");
     if further.is_none() {
         skip(Need::OtherRedisVersions);
     }
     let further = further.iter().flat_map(std::env::split_paths);
-    compare_with(Path::new("redis-server"), false, talk, count);
-    further.for_each(|program| compare_with(&program, true, talk, count));
+    compare_with(Path::new("redis-server"), false, generate, count);
+    further.for_each(|program| compare_with(&program, true, generate, count));
 }
 
-fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, count: u64) {
+fn compare_with(
+    program: &Path,
+    is_later: bool,
+    generate: fn(&mut CommandGenerator) -> Words,
+    count: u64,
+) {
     let home = tempfile::tempdir().expect("a directory");
     let Some(redis) = redis(program, home.path()) else { return };
     let number = |name: &str, or: u64| {
@@ -438,18 +445,19 @@ fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, 
     let (count, seed) = (number("BEACH_COMPARED", count), number("BEACH_SEED", 1));
     let server = ServerProcess::start(&home.path().join("sand"), &["--durability", "none"]);
     let now_ms = ThreadRuntime::default().now_ms();
-    let mut talker = Talker { random: SplitMix64::new(seed), now_ms };
+    let mut generator = CommandGenerator { random: SplitMix64::new(seed), now_ms };
     let connect =
         |_| Pair { ours: server.connect(), theirs: Connection::to(redis.1), queued: Vec::new() };
     let mut clients: Vec<_> = (0..3).map(connect).collect();
     for pair in &mut clients[2..] {
-        pair.ours.ask(&["HELLO", "3"]);
-        pair.theirs.ask(&["HELLO", "3"]);
+        pair.ours.call(&["HELLO", "3"]);
+        pair.theirs.call(&["HELLO", "3"]);
     }
-    let (mut compared, mut said) = (0, Vec::<(usize, Words)>::new());
+    let (mut compared, mut history) = (0, Vec::<(usize, Words)>::new());
     while compared < count {
-        let client = talker.below(3) as usize;
-        let batch: Vec<Words> = (0..1 + talker.below(40)).map(|_| talk(&mut talker)).collect();
+        let client = generator.below(3) as usize;
+        let batch: Vec<Words> =
+            (0..1 + generator.below(40)).map(|_| generate(&mut generator)).collect();
         let bytes: Vec<u8> = batch.iter().flat_map(|words| request(words)).collect();
         let pair = &mut clients[client];
         pair.ours.send(&bytes);
@@ -457,18 +465,18 @@ fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, 
         let mut have_parted = false;
         for words in batch {
             let difference = pair.difference(&words);
-            said.push((client, words));
+            history.push((client, words));
             if let Some((words, ours, theirs)) = difference.filter(|_| !have_parted) {
                 let is_script = is_later && words[0].starts_with(b"EVAL");
                 if is_script && scripts::without_names(&ours) == scripts::without_names(&theirs) {
                     compared += 1;
                     continue;
                 }
-                if is_later && has_changed(&words, &ours, &theirs) {
+                if is_later && is_known_version_difference(&words, &ours, &theirs) {
                     have_parted = true;
                     continue;
                 }
-                for (client, words) in said.iter().rev().take(60).rev() {
+                for (client, words) in history.iter().rev().take(60).rev() {
                     eprintln!("{client}: {}", shown(words));
                 }
                 let [ours, theirs] = [ours, theirs].map(|it| it.escape_ascii().to_string());
@@ -482,11 +490,11 @@ fn compare_with(program: &Path, is_later: bool, talk: fn(&mut Talker) -> Words, 
         for Pair { ours, theirs, queued } in clients.iter_mut().filter(|_| have_parted) {
             queued.clear();
             for words in [&["DISCARD"][..], &["UNWATCH"], &["SELECT", "0"], &["FLUSHALL"]] {
-                drop((ours.ask(words), theirs.ask(words)));
+                drop((ours.call(words), theirs.call(words)));
             }
         }
-        let kept = said.len().saturating_sub(200);
-        said.drain(..kept);
+        let kept = history.len().saturating_sub(200);
+        history.drain(..kept);
     }
     println!("compared {compared} commands");
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::rights::{known, user};
+use super::rights::{log_in, user};
 use super::{Connection, ServerProcess, request, served, until};
 
 fn eval(client: &mut Connection, script: &str) -> String {
-    client.ask(&["EVAL", script, "0"])
+    client.call(&["EVAL", script, "0"])
 }
 
 fn reply(client: &mut Connection) -> String {
-    String::from_utf8_lossy(&client.answer()).into_owned()
+    String::from_utf8_lossy(&client.read_reply()).into_owned()
 }
 
 /// Scripts that never finish. Most of them try to catch the error that aborts them.
@@ -51,8 +51,8 @@ const GREEDY: &[&str] = &[
 fn a_script_that_exceeds_a_limit_is_undone() {
     let (_home, server) = served(&[]);
     let (mut client, mut watcher) = (server.connect(), server.connect());
-    client.ask(&["SET", "kept", "1"]);
-    watcher.ask(&["WATCH", "kept", "new"]);
+    client.call(&["SET", "kept", "1"]);
+    watcher.call(&["WATCH", "kept", "new"]);
     let writes = "redis.call('incr', 'kept') redis.call('set', 'new', 1) redis.call('swapdb', 0, 2)
         redis.call('select', 3) redis.call('set', 'far', 1) redis.call('flushall') ";
     let much = ["local s = ('x'):rep(1e6) for i = 1, 1000 do redis.pcall('set', i, s) end"];
@@ -62,7 +62,7 @@ fn a_script_that_exceeds_a_limit_is_undone() {
         ("60000", &much, "too much"),
     ];
     for (time, scripts, why) in kinds {
-        assert_eq!(client.ask(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
+        assert_eq!(client.call(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
         for script in scripts {
             let said = eval(&mut client, &format!("{writes}{script}"));
             assert!(said.starts_with("-ERR") && said.contains(why), "{script}: {said:.200}");
@@ -73,10 +73,10 @@ fn a_script_that_exceeds_a_limit_is_undone() {
             );
         }
     }
-    assert_eq!(client.ask(&["KEYSPACES"]), "*1\r\n$7\r\ndefault\r\n");
-    watcher.ask(&["MULTI"]);
-    watcher.ask(&["DBSIZE"]);
-    assert_eq!(watcher.ask(&["EXEC"]), "*1\r\n:1\r\n");
+    assert_eq!(client.call(&["KEYSPACES"]), "*1\r\n$7\r\ndefault\r\n");
+    watcher.call(&["MULTI"]);
+    watcher.call(&["DBSIZE"]);
+    assert_eq!(watcher.call(&["EXEC"]), "*1\r\n:1\r\n");
 }
 
 /// As in Redis, a script error keeps the script's earlier writes, unless the transaction is
@@ -87,18 +87,18 @@ fn scripts_within_a_transaction_fail_alone() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
     let scripts = ["error('no')", GREEDY[0], "for i = 1, 2e6 do end return redis.call('get', 'n')"];
-    client.ask(&["MULTI"]);
+    client.call(&["MULTI"]);
     for script in scripts {
         assert_eq!(eval(&mut client, &format!("redis.call('incr', 'n') {script}")), "+QUEUED\r\n");
     }
-    let said = client.ask(&["EXEC"]);
+    let said = client.call(&["EXEC"]);
     assert!(said.starts_with("*3\r\n-ERR user_script:1: no script: "), "{said}");
     assert!(said.ends_with("what it wrote is undone\r\n$1\r\n2\r\n"), "{said}");
-    client.ask(&["MULTI"]);
-    client.ask(&["ATOMIC"]);
+    client.call(&["MULTI"]);
+    client.call(&["ATOMIC"]);
     eval(&mut client, "redis.call('incr', 'n') error('no')");
-    assert!(client.ask(&["EXEC"]).starts_with("-EXECABORT"));
-    assert_eq!(client.ask(&["GET", "n"]), "$1\r\n2\r\n");
+    assert!(client.call(&["EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(client.call(&["GET", "n"]), "$1\r\n2\r\n");
 }
 
 /// The time limit is an hour. While the script hangs, other clients can read. `SCRIPT KILL` undoes
@@ -107,35 +107,36 @@ fn scripts_within_a_transaction_fail_alone() {
 fn a_script_that_hangs_can_be_stopped() {
     let (home, mut server) = served(&[]);
     let [mut client, mut reader, mut writer] = [(); 3].map(|()| server.connect());
-    client.ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
+    client.call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
     let hangs = |client: &mut Connection, name: &str, first: &str, how: usize| {
         client.send(&request(&[name, &format!("{first} {}", ENDLESS[how]), "0"]));
     };
     let is_running = |reader: &mut Connection| {
         until("it runs", || {
-            reader.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(())
+            reader.call(&["INFO", "clients"]).contains("running_scripts:1").then_some(())
         });
     };
     for how in [1, 9] {
         hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", how);
         is_running(&mut reader);
         writer.send(&request(&["SET", "whole", "1"]));
-        assert_eq!(reader.ask(&["GET", "half"]), "$-1\r\n");
-        assert_eq!(reader.ask(&["EVAL_RO", "return redis.call('exists', 'half')", "0"]), ":0\r\n");
+        assert_eq!(reader.call(&["GET", "half"]), "$-1\r\n");
+        assert_eq!(reader.call(&["EVAL_RO", "return redis.call('exists', 'half')", "0"]), ":0\r\n");
         assert!(
-            reader.ask(&["INFO"]).contains("redis_version") && reader.ask(&["METRICS"]).len() > 99
+            reader.call(&["INFO"]).contains("redis_version")
+                && reader.call(&["METRICS"]).len() > 99
         );
-        assert_eq!(reader.ask(&["SCRIPT", "KILL"]), "+OK\r\n");
+        assert_eq!(reader.call(&["SCRIPT", "KILL"]), "+OK\r\n");
         assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
         assert_eq!(reply(&mut writer), "+OK\r\n");
     }
     // A read-only script does not block writers.
     hangs(&mut client, "EVAL_RO", "", 0);
     is_running(&mut reader);
-    assert_eq!(writer.ask(&["INCR", "whole"]), ":2\r\n");
-    assert_eq!(reader.ask(&["SCRIPT", "KILL"]), "+OK\r\n");
+    assert_eq!(writer.call(&["INCR", "whole"]), ":2\r\n");
+    assert_eq!(reader.call(&["SCRIPT", "KILL"]), "+OK\r\n");
     assert!(reply(&mut client).starts_with("-ERR Script killed by user"));
-    assert!(reader.ask(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
+    assert!(reader.call(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
 
     hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", 10);
     is_running(&mut reader);
@@ -143,13 +144,13 @@ fn a_script_that_hangs_can_be_stopped() {
     assert!(reply(&mut client).contains("the server is stopping"));
     assert!(until("it ends", || server.process.try_wait().expect("a status")).success());
     let server = ServerProcess::start(&home.path().join("sand"), &[]);
-    assert_eq!(server.connect().ask(&["MGET", "half", "whole"]), "*2\r\n$-1\r\n$1\r\n2\r\n");
+    assert_eq!(server.connect().call(&["MGET", "half", "whole"]), "*2\r\n$-1\r\n$1\r\n2\r\n");
 }
 
 /// Every call in a script is checked, whichever keys the request declares. Only an administrator
 /// can flush or kill another user's scripts, and other users cannot find or alter them.
 #[test]
-fn a_script_has_the_rights_of_its_user() {
+fn a_script_has_the_permissions_of_its_user() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
     let all = [
@@ -161,35 +162,37 @@ fn a_script_has_the_rights_of_its_user() {
     let server =
         ServerProcess::start(&home.path().join("sand"), &["--users", &users.display().to_string()]);
     let [mut root, mut shop, mut reader] =
-        passwords.map(|(name, word)| known(&server, name, &word));
+        passwords.map(|(name, word)| log_in(&server, name, &word));
     assert!(eval(&mut server.connect(), "return 1").starts_with("-NOAUTH"));
-    root.ask(&["SET", "secret", "gold"]);
+    root.call(&["SET", "secret", "gold"]);
     for name in ["EVAL", "EVAL_RO"] {
         for call in ["'get', 'secret'", "'keys', '*'", "'range', '', ''", "'slowlog', 'get'"] {
-            let said = shop.ask(&[name, &format!("return redis.call({call})"), "1", "shop:1"]);
+            let said = shop.call(&[name, &format!("return redis.call({call})"), "1", "shop:1"]);
             assert!(said.starts_with("-NOPERM"), "{call}: {said}");
         }
     }
     assert_eq!(eval(&mut shop, "return redis.call('incr', 'shop:1')"), ":1\r\n");
-    assert_eq!(shop.ask(&["EVAL_RO", "return redis.call('get', 'shop:1')", "0"]), "$1\r\n1\r\n");
+    assert_eq!(shop.call(&["EVAL_RO", "return redis.call('get', 'shop:1')", "0"]), "$1\r\n1\r\n");
     assert!(eval(&mut reader, "return redis.call('del', 'secret')").starts_with("-NOPERM"));
     let may = "return {redis.acl_check_cmd('get', 'secret'), redis.acl_check_cmd('del', 'shop:1')}";
     assert_eq!(eval(&mut shop, may), "*2\r\n$-1\r\n:1\r\n");
     assert_eq!(eval(&mut reader, may), "*2\r\n:1\r\n$-1\r\n");
 
-    let loaded = shop.ask(&["SCRIPT", "LOAD", "return redis[1] or 0"]);
+    let loaded = shop.call(&["SCRIPT", "LOAD", "return redis[1] or 0"]);
     let name = loaded.lines().nth(1).expect("a name");
-    assert_eq!(reader.ask(&["SCRIPT", "EXISTS", name]), "*1\r\n:0\r\n");
+    assert_eq!(reader.call(&["SCRIPT", "EXISTS", name]), "*1\r\n:0\r\n");
     eval(&mut reader, "table.insert(redis, 7)");
-    assert_eq!(reader.ask(&["SCRIPT", "FLUSH"]), "+OK\r\n");
-    assert_eq!(shop.ask(&["EVALSHA", name, "0"]), ":0\r\n");
-    root.ask(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
+    assert_eq!(reader.call(&["SCRIPT", "FLUSH"]), "+OK\r\n");
+    assert_eq!(shop.call(&["EVALSHA", name, "0"]), ":0\r\n");
+    root.call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
     shop.send(&request(&["EVAL", ENDLESS[0], "0"]));
-    until("it runs", || root.ask(&["INFO", "clients"]).contains("running_scripts:1").then_some(()));
-    assert!(reader.ask(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
-    assert_eq!(root.ask(&["SCRIPT", "KILL"]) + &root.ask(&["SCRIPT", "FLUSH"]), "+OK\r\n+OK\r\n");
+    until("it runs", || {
+        root.call(&["INFO", "clients"]).contains("running_scripts:1").then_some(())
+    });
+    assert!(reader.call(&["SCRIPT", "KILL"]).starts_with("-NOTBUSY"));
+    assert_eq!(root.call(&["SCRIPT", "KILL"]) + &root.call(&["SCRIPT", "FLUSH"]), "+OK\r\n+OK\r\n");
     assert!(reply(&mut shop).contains("killed"));
-    assert!(shop.ask(&["EVALSHA", name, "0"]).starts_with("-NOSCRIPT"));
+    assert!(shop.call(&["EVALSHA", name, "0"]).starts_with("-NOSCRIPT"));
 }
 
 /// A script cannot escape the sandbox, modify it, or crash the server.
@@ -242,10 +245,10 @@ fn a_script_stays_in_its_sandbox() {
 /// evict scripts added by `SCRIPT LOAD`.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn the_scripts_that_are_kept_are_bounded() {
+fn the_script_cache_is_bounded() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
-    let loaded = client.ask(&["SCRIPT", "LOAD", "return 7"]);
+    let loaded = client.call(&["SCRIPT", "LOAD", "return 7"]);
     let data = "x".repeat(1 << 20);
     for number in 0..24 {
         assert_eq!(
@@ -253,11 +256,11 @@ fn the_scripts_that_are_kept_are_bounded() {
             format!(":{number}\r\n")
         );
     }
-    let info = client.ask(&["INFO", "memory"]);
+    let info = client.call(&["INFO", "memory"]);
     let size =
         info.lines().find_map(|line| line.strip_prefix("used_memory_scripts:")?.parse().ok());
     assert!(size.is_some_and(|size: u32| (8 << 20..18 << 20).contains(&size)), "{info}");
-    assert_eq!(client.ask(&["EVALSHA", loaded.lines().nth(1).expect("a name"), "0"]), ":7\r\n");
+    assert_eq!(client.call(&["EVALSHA", loaded.lines().nth(1).expect("a name"), "0"]), ":7\r\n");
     assert!(eval(&mut client, &data.repeat(5)).contains("at most 4 MiB"));
 }
 
@@ -267,9 +270,9 @@ fn the_scripts_that_are_kept_are_bounded() {
 fn monitors_see_the_commands_of_a_script() {
     let (_home, server) = served(&[]);
     let (mut client, mut monitor) = (server.connect(), server.connect());
-    monitor.ask(&["MONITOR"]);
+    monitor.call(&["MONITOR"]);
     eval(&mut client, "redis.call('incr', 'n') redis.call('dbsize')");
-    client.ask(&["PING"]);
+    client.call(&["PING"]);
     for wanted in ["] \"EVAL\"", "[0 lua] \"incr\" \"n\"", "[0 lua] \"dbsize\"", "] \"PING\""] {
         let line = reply(&mut monitor);
         assert!(line.contains(wanted), "{line}");
@@ -279,7 +282,7 @@ fn monitors_see_the_commands_of_a_script() {
 /// Scripts decrement one key and increment another, while the server is killed repeatedly. Every
 /// acknowledged increment survives, and the two keys always add up to 0.
 #[test]
-fn a_script_is_whole_and_durable_through_kills() {
+fn a_script_is_atomic_and_durable_across_kills() {
     const MOVE: &str =
         "redis.call('decr', 'from') for i = 1, ARGV[1] do end return redis.call('incr', 'to')";
     let (home, mut server) = served(&[]);
@@ -291,19 +294,19 @@ fn a_script_is_whole_and_durable_through_kills() {
         let answered = std::thread::scope(|scope| {
             let threads = clients.map(|(mut client, work)| {
                 scope.spawn(move || {
-                    std::iter::from_fn(|| number(client.try_ask(&["EVAL", MOVE, "0", work]))).max()
+                    std::iter::from_fn(|| number(client.try_call(&["EVAL", MOVE, "0", work]))).max()
                 })
             });
-            let first = number(looker.ask(&["INCRBY", "to", "0"]));
+            let first = number(looker.call(&["INCRBY", "to", "0"]));
             until("they work", || {
-                (number(looker.ask(&["GET", "to"])) > first.map(|it| it + 20)).then_some(())
+                (number(looker.call(&["GET", "to"])) > first.map(|it| it + 20)).then_some(())
             });
             std::thread::sleep(Duration::from_micros(round * 700));
             drop(server);
             threads.map(|thread| thread.join().expect("no panic")).into_iter().max().flatten()
         });
         server = ServerProcess::start(&home.path().join("sand"), &[]);
-        let [from, to] = ["from", "to"].map(|key| number(server.connect().ask(&["GET", key])));
+        let [from, to] = ["from", "to"].map(|key| number(server.connect().call(&["GET", key])));
         assert!(to >= answered && from == to.map(|it| -it), "{from:?} {to:?} {answered:?}");
     }
 }

@@ -21,18 +21,18 @@ pub(super) fn beach(dir: &std::path::Path, words: &[&str]) -> (i32, String, Stri
 
 /// Everything received before SIGTERM is answered and durable; the status is 0, and no files are left over.
 #[test]
-fn a_server_that_is_asked_to_end_answers_what_it_accepted() {
+fn a_server_answers_all_received_requests_before_it_shuts_down() {
     let (home, mut server) = served(&[]);
     let dir = home.path().join("sand");
     let mut client = server.connect();
     let requests: Vec<u8> =
         (0..5000).flat_map(|number| request(&["SET", &format!("k{number}"), "v"])).collect();
     client.send(&requests);
-    assert_eq!(client.answer(), b"+OK\r\n");
+    assert_eq!(client.read_reply(), b"+OK\r\n");
     let pid = server.process.id().to_string();
     assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("kill").success());
     let answered =
-        1 + std::iter::from_fn(|| Some(client.answer()).filter(|it| it == b"+OK\r\n")).count();
+        1 + std::iter::from_fn(|| Some(client.read_reply()).filter(|it| it == b"+OK\r\n")).count();
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     let (code, out, _) = beach(&dir, &["scan", "--count"]);
     assert_eq!((code, out.trim().parse::<usize>().ok()), (0, Some(answered)));
@@ -43,19 +43,19 @@ fn a_server_that_is_asked_to_end_answers_what_it_accepted() {
 /// Two large values are always written together, in commits that take long enough for reads to be
 /// served meanwhile. A read of both keys sees either both old values or both new ones.
 #[test]
-fn several_keys_are_read_as_of_one_moment() {
+fn several_keys_are_read_from_one_snapshot() {
     let (_home, server) = served(&[]);
     let port = server.port;
     let writer = std::thread::spawn(move || {
         let mut client = super::Connection::to(port);
         for number in 0..by_tier(12, 60) {
             let value = format!("{number:03}{}", "x".repeat(700_000));
-            assert_eq!(client.ask(&["MSET", "a", &value, "b", &value]), "+OK\r\n");
+            assert_eq!(client.call(&["MSET", "a", &value, "b", &value]), "+OK\r\n");
         }
     });
     let (mut client, mut seen) = (server.connect(), std::collections::BTreeSet::new());
     while !writer.is_finished() {
-        let both = client.ask(&["MGET", "a", "b"]);
+        let both = client.call(&["MGET", "a", "b"]);
         let halves: Vec<&str> = both.split("$700003\r\n").skip(1).map(|half| &half[..3]).collect();
         let is_before_first_write = seen.is_empty() && both == "*2\r\n$-1\r\n$-1\r\n";
         let is_one_write = matches!(halves[..], [a, b] if a == b);
@@ -73,40 +73,40 @@ fn several_keys_are_read_as_of_one_moment() {
 fn a_transaction_cannot_fill_the_memory_with_zeros() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
-    client.ask(&["MULTI"]);
+    client.call(&["MULTI"]);
     for key in ["a", "b"] {
         let words = ["BITFIELD", key, "OVERFLOW", "FAIL", "INCRBY", "u1", "1900000000", "2"];
-        assert_eq!(client.ask(&words), "+QUEUED\r\n");
+        assert_eq!(client.call(&words), "+QUEUED\r\n");
     }
     // The first of these two values would still fit within the limit.
     let part = "x".repeat(50_000_000);
-    client.ask(&["MSET", "c", &part, "d", &part]);
-    let answers = client.ask(&["EXEC"]);
+    client.call(&["MSET", "c", &part, "d", &part]);
+    let answers = client.call(&["EXEC"]);
     let refusal = "-ERR the transaction writes too much\r\n";
     assert!(answers.ends_with(&refusal.repeat(2)), "{answers}");
-    assert_eq!(client.ask(&["EXISTS", "b", "c", "d"]), ":0\r\n");
+    assert_eq!(client.call(&["EXISTS", "b", "c", "d"]), ":0\r\n");
 }
 
 /// The size of a reply is limited, both for a single command and for a transaction.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn an_answer_cannot_fill_the_memory() {
+fn a_reply_cannot_fill_the_memory() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
-    client.ask(&["SET", "k", &"x".repeat(64 << 20)]);
+    client.call(&["SET", "k", &"x".repeat(64 << 20)]);
     let refusal = "-ERR the answer would be larger than 256 MiB; ask for less at a time\r\n";
-    assert_eq!(client.ask(&["MGET", "k", "k", "k", "k", "k", "k"]), refusal);
-    client.ask(&["MULTI"]);
+    assert_eq!(client.call(&["MGET", "k", "k", "k", "k", "k", "k"]), refusal);
+    client.call(&["MULTI"]);
     for _ in 0..6 {
-        client.ask(&["GET", "k"]);
+        client.call(&["GET", "k"]);
     }
-    let answers = client.ask(&["EXEC"]);
+    let answers = client.call(&["EXEC"]);
     assert!(answers.ends_with(refusal) && answers.len() < 300 << 20);
 }
 
 /// An invalid command in a pipeline fails alone: the commands before and after it succeed.
 #[test]
-fn nobody_pays_for_the_mistakes_of_others() {
+fn an_invalid_command_does_not_fail_the_rest_of_its_pipeline() {
     let (_home, server) = served(&[]);
     let mut client = server.connect();
     let long = "x".repeat(70_000);
@@ -117,7 +117,7 @@ fn nobody_pays_for_the_mistakes_of_others() {
         request(&["INCR", "k"]),
     ];
     client.send(&requests.concat());
-    let said = [0; 4].map(|_| String::from_utf8(client.answer()).expect("text"));
+    let said = [0; 4].map(|_| String::from_utf8(client.read_reply()).expect("text"));
     let refusal = "-ERR a key is longer than 65519 bytes\r\n";
     assert_eq!(said, ["+OK\r\n", "+OK\r\n", refusal, ":2\r\n"]);
 }
@@ -131,13 +131,13 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
     std::fs::write(foreign.join("notes.txt"), "mine").expect("written");
     let server = ServerProcess::start(&home.path().join("sand/"), &[]);
     let mut client = server.connect();
-    client.ask(&["SET", "k", "1"]);
-    let refused = client.ask(&["SAVE"]);
+    client.call(&["SET", "k", "1"]);
+    let refused = client.call(&["SAVE"]);
     assert!(refused.ends_with("notes.txt does not belong to a checkpoint; move it away\r\n"));
     std::fs::remove_file(foreign.join("notes.txt")).expect("removed");
     for number in ["1", "2"] {
-        client.ask(&["SET", "k", number]);
-        assert_eq!(client.ask(&["SAVE"]), "+OK\r\n");
+        client.call(&["SET", "k", number]);
+        assert_eq!(client.call(&["SAVE"]), "+OK\r\n");
         assert_eq!(beach(&foreign, &["get", "k"]), (0, format!("{number}\n"), String::new()));
     }
     let mut there: Vec<_> = std::fs::read_dir(home.path()).expect("a list").flatten().collect();
@@ -151,7 +151,7 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
 /// both transitions.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_refused_commit_is_told() {
+fn a_refused_commit_is_reported_and_writes_resume() {
     let home = tempfile::tempdir().expect("a directory");
     let log = home.path().join("log");
     let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
@@ -159,7 +159,7 @@ fn a_refused_commit_is_told() {
     command.args(["serve", "--listen", "127.0.0.1:0", "--durability", "none", "--log", "text"]);
     let server = ServerProcess::run(command, false);
     let mut client = server.connect();
-    assert_eq!(client.ask(&["KEYSPACE", "early"]), "+OK\r\n");
+    assert_eq!(client.call(&["KEYSPACE", "early"]), "+OK\r\n");
     let pid = server.process.id().to_string();
     let allow = |files: usize| {
         let mut command = Command::new("prlimit");
@@ -170,20 +170,20 @@ fn a_refused_commit_is_told() {
         return skip(Need::UtilLinux);
     }
     let value = "x".repeat(1 << 20);
-    let mut set = || client.ask(&["SET", "k", &value]);
+    let mut set = || client.call(&["SET", "k", &value]);
     let refused = (0..200).map(|_| set()).find(|answer| answer != "+OK\r\n");
     assert!(refused.as_ref().is_some_and(|it| it.starts_with("-MISCONF nothing")), "{refused:?}");
     allow(1000).expect("as before");
     assert!((0..50).any(|_| set() == "+OK\r\n"));
-    assert_eq!(client.ask(&["KEYSPACE", "late"]), "+OK\r\n");
-    assert_eq!(client.ask(&["GET", "k"]), "$-1\r\n");
+    assert_eq!(client.call(&["KEYSPACE", "late"]), "+OK\r\n");
+    assert_eq!(client.call(&["GET", "k"]), "$-1\r\n");
     let lines = |what: &str| {
         let log = std::fs::read_to_string(&log).expect("a log");
         log.lines().filter(|line| line.contains(what)).map(str::to_owned).collect::<Vec<_>>()
     };
     let goes_on = (0..100).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
-        assert_eq!(client.ask(&["SET", "small", "1"]), "+OK\r\n");
+        assert_eq!(client.call(&["SET", "small", "1"]), "+OK\r\n");
         !lines("writes are accepted again").is_empty()
     });
     let refused = lines("writes are refused");
@@ -195,7 +195,7 @@ fn a_refused_commit_is_told() {
 
 /// Until the system has cleaned up after a killed server, its socket accepts connections and its lock is held.
 #[test]
-fn a_server_waits_for_the_end_of_a_killed_one() {
+fn a_server_waits_for_a_killed_predecessor_to_exit() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     let killed = Db::open(&dir).expect("a store");
@@ -209,12 +209,12 @@ fn a_server_waits_for_the_end_of_a_killed_one() {
     std::thread::sleep(Duration::from_millis(300));
     drop(killed);
     let next = next.join().expect("it starts");
-    assert_eq!(next.connect().ask(&["PING"]), "+PONG\r\n");
+    assert_eq!(next.connect().call(&["PING"]), "+PONG\r\n");
 }
 
 /// If it cannot create its Unix socket, the server warns at startup about what will not work.
 #[test]
-fn a_server_without_a_socket_says_so() {
+fn a_server_without_a_unix_socket_prints_a_warning() {
     let home = tempfile::tempdir().expect("a directory");
     let (dir, log) = (home.path().join("sand"), home.path().join("log"));
     assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
@@ -225,7 +225,7 @@ fn a_server_without_a_socket_says_so() {
         command.arg("--db").arg(&dir).args(["serve", "-q", "--listen", "127.0.0.1:0"]);
         command.args(options).stderr(File::create(&log).expect("a file"));
         let mut server = ServerProcess::run(command, false);
-        assert_eq!(server.connect().ask(&["SHUTDOWN"]), "");
+        assert_eq!(server.connect().call(&["SHUTDOWN"]), "");
         assert_eq!(server.process.wait().expect("an end").code(), Some(0));
         let said = std::fs::read_to_string(&log).expect("what it said");
         assert!(said.contains("there is no socket in "), "{said}");
@@ -235,7 +235,7 @@ fn a_server_without_a_socket_says_so() {
 /// Simulates a file system without Unix sockets. Commands that write fail, and their error gives
 /// the server's TCP address.
 #[test]
-fn a_command_that_cannot_reach_the_server_says_where_it_is() {
+fn a_command_that_cannot_reach_the_server_reports_its_address() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     // The server's second `bind` call is for the Unix socket.
@@ -253,7 +253,7 @@ fn a_command_that_cannot_reach_the_server_says_where_it_is() {
         assert_eq!(code, 4, "{error}");
         assert!(error.contains(&format!("its address, 127.0.0.1:{}, or", server.port)), "{error}");
     }
-    server.connect().ask(&["SHUTDOWN"]);
+    server.connect().call(&["SHUTDOWN"]);
     server.process.wait().expect("an end");
     assert_eq!(beach(&dir, &["put", "a", "1"]).0, 0);
 }
@@ -268,11 +268,11 @@ fn large_writes_take_turns_with_others() {
     let set = |bit: u32| request(&["SETBIT", "k", &(40_000_000 + bit).to_string(), "1"]);
     heavy.send(&(0..60).flat_map(set).collect::<Vec<u8>>());
     let began = std::time::Instant::now();
-    assert_eq!(heavy.answer(), b":0\r\n");
-    assert_eq!(light.ask(&["SET", "small", "1"]), "+OK\r\n");
+    assert_eq!(heavy.read_reply(), b":0\r\n");
+    assert_eq!(light.call(&["SET", "small", "1"]), "+OK\r\n");
     let waited = began.elapsed();
     for _ in 1..60 {
-        heavy.answer();
+        heavy.read_reply();
     }
     assert!(waited < began.elapsed() / 3, "{waited:?} of {:?}", began.elapsed());
 }
@@ -321,22 +321,22 @@ fn point_operations_are_the_same_beside_a_server() {
     let (_, left, _) = beach(&there, &["put", "--ttl", "90s", "t", "v"]);
     assert_eq!(left, "");
     assert!(beach(&there, &["ttl", "t"]).1.starts_with('8'));
-    assert_eq!(server.connect().ask(&["GET", "c"]), "$1\r\n1\r\n");
+    assert_eq!(server.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
     // The command line uses the default keyspace, whatever number clients have assigned to it.
-    server.connect().ask(&["SWAPDB", "0", "1"]);
+    server.connect().call(&["SWAPDB", "0", "1"]);
     assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
     assert_eq!(
         beach(&there, &["--in", "#2", "get", "c"]),
         beach(&here, &["--in", "#2", "get", "c"])
     );
-    server.connect().ask(&["SWAPDB", "0", "1"]);
+    server.connect().call(&["SWAPDB", "0", "1"]);
     drop(server);
     // A killed server leaves a stale socket, which does not confuse commands or the next server.
     assert!(there.join("SOCKET").exists());
     assert_eq!(beach(&there, &["get", "c"]), (0, "1\n".to_owned(), String::new()));
     assert_eq!(beach(&there, &["check"]).0, 0);
     let again = ServerProcess::start(&there, &[]);
-    assert_eq!(again.connect().ask(&["GET", "c"]), "$1\r\n1\r\n");
+    assert_eq!(again.connect().call(&["GET", "c"]), "$1\r\n1\r\n");
 }
 
 /// A shell script that runs a server on a 64 MiB file system, mounted in the script's own
@@ -383,7 +383,7 @@ fn a_full_disk_is_survived() {
 
 /// Compactions left over by an earlier process run even without writes.
 #[test]
-fn a_server_merges_what_was_left() {
+fn a_server_runs_pending_compactions_without_writes() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path().join("sand");
     // With these options, a store never compacts.
@@ -431,5 +431,5 @@ fn a_deleted_range_is_brought_back_while_the_server_runs() {
     assert_eq!(beach(&dir, &["--in", "u", "scan", "--count"]).1, "2\n");
     assert_eq!(apply(&operations, &["--batch", "300"]).2, "applied 700 operations in 3 batches\n");
     assert_eq!(beach(&dir, &["dump"]).1, before);
-    assert_eq!(server.connect().ask(&["EXISTS", "new", "k1"]), ":0\r\n");
+    assert_eq!(server.connect().call(&["EXISTS", "new", "k1"]), ":0\r\n");
 }

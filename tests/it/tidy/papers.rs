@@ -14,10 +14,10 @@ const PRIVATE: &[&str] = &[
 ];
 
 /// The pages from which every other page must be reachable.
-const ENTRANCES: &[&str] = &["README.md", "docs/architecture.md"];
+const ENTRY_PAGES: &[&str] = &["README.md", "docs/architecture.md"];
 
 /// The pages with numbered guarantees, each with the letter that its ids start with.
-const PROMISES: &[(&str, char)] = &[("docs/semantics.md", 'S'), ("docs/durability.md", 'D')];
+const GUARANTEE_PAGES: &[(&str, char)] = &[("docs/semantics.md", 'S'), ("docs/durability.md", 'D')];
 
 /// The page that has a row of tests for each guarantee.
 const PROOFS: &str = "docs/testing.md";
@@ -46,7 +46,7 @@ pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
             match resolve(page, &link.target) {
                 None => found.push(format!("{at}{} leads out of the repository", link.target)),
                 Some((file, anchor)) => {
-                    found.extend(dead(tree, &file, &anchor).map(|why| at + &why));
+                    found.extend(dead_link_reason(tree, &file, &anchor).map(|why| at + &why));
                 }
             }
         }
@@ -57,7 +57,7 @@ pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
 /// Finds pages in `docs` that cannot be reached from [`ENTRY_PAGES`].
 pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
     let mut seen = BTreeSet::new();
-    let mut next: Vec<String> = ENTRANCES.iter().map(|&page| page.to_owned()).collect();
+    let mut next: Vec<String> = ENTRY_PAGES.iter().map(|&page| page.to_owned()).collect();
     while let Some(page) = next.pop() {
         let Some(text) = tree.files.get(&page).filter(|_| page.ends_with(".md")) else { continue };
         if seen.insert(page.clone()) {
@@ -71,10 +71,10 @@ pub(super) fn unreachable_pages(tree: &Tree) -> Vec<String> {
 
 /// Finds guarantees without a row in [`PROOFS`], rows without a guarantee, and rows that name a
 /// missing test. Also reports if too many guarantees have no test.
-pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
+pub(super) fn untested_guarantees(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    let promised = promises(tree, &mut found);
-    let proofs = tree.files.get(PROOFS).map(|text| proofs(text, &mut found)).unwrap_or_default();
+    let promised = guarantee_ids(tree, &mut found);
+    let proofs = tree.files.get(PROOFS).map(|text| test_rows(text, &mut found)).unwrap_or_default();
     let tests = test_names(tree);
     let missing =
         promised.difference(&proofs.keys().cloned().collect()).cloned().collect::<Vec<_>>();
@@ -94,7 +94,7 @@ pub(super) fn unproven_promises(tree: &Tree) -> Vec<String> {
 }
 
 /// Finds commands that `.ci/run` attributes to the README, but that the README lacks.
-pub(super) fn commands_missing_from_the_front_page(tree: &Tree) -> Vec<String> {
+pub(super) fn commands_missing_from_the_readme(tree: &Tree) -> Vec<String> {
     let (Some(run), Some(page)) = (tree.files.get(".ci/run"), tree.files.get("README.md")) else {
         return Vec::new();
     };
@@ -169,7 +169,7 @@ fn resolve(page: &str, target: &str) -> Option<(String, String)> {
 }
 
 /// Returns why a link to this file and anchor is dead, or `None` if the target exists.
-fn dead(tree: &Tree, file: &str, anchor: &str) -> Option<String> {
+fn dead_link_reason(tree: &Tree, file: &str, anchor: &str) -> Option<String> {
     let Some(text) = tree.files.get(file) else {
         let is_directory = tree.under(&format!("{file}/")).next().is_some();
         return (!is_directory).then(|| format!("there is no {file}"));
@@ -196,9 +196,9 @@ fn anchors(text: &str) -> BTreeSet<String> {
 
 /// Returns the ids of all guarantees, which are written as `**S1**` after an anchor. Adds a finding
 /// if an anchor is missing, or if the ids do not strictly ascend.
-fn promises(tree: &Tree, found: &mut Vec<String>) -> BTreeSet<String> {
+fn guarantee_ids(tree: &Tree, found: &mut Vec<String>) -> BTreeSet<String> {
     let mut promised = BTreeSet::new();
-    for (page, letter) in PROMISES {
+    for (page, letter) in GUARANTEE_PAGES {
         let Some(text) = tree.files.get(*page) else { continue };
         let mut last = 0;
         for (index, line) in text.lines().enumerate() {
@@ -224,12 +224,12 @@ fn bold_number(line: &str, letter: char) -> Option<u32> {
 }
 
 /// Parses the rows of the form `S1 a_test another_test` in the code blocks of a page.
-fn proofs(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> {
+fn test_rows(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> {
     let mut rows = BTreeMap::new();
     for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
         let mut words = line.split_whitespace();
         let Some(id) = words.next() else { continue };
-        let is_promise = PROMISES.iter().any(|(_, letter)| {
+        let is_promise = GUARANTEE_PAGES.iter().any(|(_, letter)| {
             id.strip_prefix(*letter).is_some_and(|number| number.parse::<u32>().is_ok())
         });
         if is_promise && rows.insert(id.to_owned(), words.map(str::to_owned).collect()).is_some() {
@@ -289,7 +289,7 @@ mod tests {
     /// A page that is linked only indirectly is reachable. A page that has only outgoing links is
     /// not.
     #[test]
-    fn a_page_out_of_reach_is_found() {
+    fn an_unreachable_page_is_found() {
         let tree = Tree::of(&[
             ("README.md", "[a](docs/a.md)"),
             ("docs/a.md", "[b](formats/b.md)"),
@@ -301,7 +301,7 @@ mod tests {
 
     /// The guarantees and their rows have one error of each kind.
     #[test]
-    fn a_promise_without_its_proof_is_found() {
+    fn a_guarantee_without_a_test_is_found() {
         let tree = Tree::of(&[
             (
                 "docs/semantics.md",
@@ -322,15 +322,15 @@ mod tests {
             "docs/testing.md: S4 is promised nowhere",
             "docs/testing.md: 2 rows without a test, limit is 0",
         ];
-        assert_eq!(unproven_promises(&tree), expected);
+        assert_eq!(untested_guarantees(&tree), expected);
     }
 
     /// One command is in the README. The other is only a prefix of a line there.
     #[test]
-    fn a_command_missing_from_the_front_page_is_found() {
+    fn a_command_missing_from_the_readme_is_found() {
         let run = "from_readme cargo test\nfrom_readme cargo run\n";
         let tree =
             Tree::of(&[(".ci/run", run), ("README.md", "    cargo test\n    cargo run x\n")]);
-        assert_eq!(commands_missing_from_the_front_page(&tree), ["README.md: no line `cargo run`"]);
+        assert_eq!(commands_missing_from_the_readme(&tree), ["README.md: no line `cargo run`"]);
     }
 }

@@ -45,14 +45,14 @@ pub(super) fn read(text: &str) -> Source {
         let (attribute, inner) = attribute_end(&all, at);
         if attribute > at && is_test_only(&all[at..attribute]) {
             let end = if inner { all.len() } else { item_end(&all, attribute) };
-            source.test_modules.extend(declared(&all[attribute..end]));
+            source.test_modules.extend(declared_modules(&all[attribute..end]));
             at = end;
         } else {
             source.tokens.push(all[at].clone());
             at += 1;
         }
     }
-    source.modules = declared(&source.tokens);
+    source.modules = declared_modules(&source.tokens);
     source.modules.extend(source.test_modules.iter().cloned());
     source
 }
@@ -75,7 +75,7 @@ pub(super) fn paths(tokens: &[Token]) -> Vec<Path> {
             }
             _ if tokens[at].is_word() && text(tokens, at + 1) == "::" => {
                 let names: Vec<String> = inside.iter().map(|(name, _)| name.clone()).collect();
-                at = unfold(tokens, at, &mut Vec::new(), &names, &mut found);
+                at = expand_path(tokens, at, &mut Vec::new(), &names, &mut found);
                 continue;
             }
             _ => {}
@@ -87,7 +87,7 @@ pub(super) fn paths(tokens: &[Token]) -> Vec<Path> {
 
 /// Expands the path that begins at `at`, and prepends `prefix` to each result. Returns the index
 /// after the path.
-fn unfold(
+fn expand_path(
     tokens: &[Token],
     mut at: usize,
     prefix: &mut Vec<String>,
@@ -105,7 +105,7 @@ fn unfold(
                 while at < tokens.len() && text(tokens, at) != "}" {
                     match text(tokens, at) {
                         "," => at += 1,
-                        _ => at = unfold(tokens, at, prefix, inside, found),
+                        _ => at = expand_path(tokens, at, prefix, inside, found),
                     }
                 }
                 at += 1;
@@ -141,7 +141,7 @@ pub(super) fn text(tokens: &[Token], at: usize) -> &str {
 }
 
 /// Returns the names of all `mod name;` declarations.
-fn declared(tokens: &[Token]) -> Vec<String> {
+fn declared_modules(tokens: &[Token]) -> Vec<String> {
     let is_declaration = |w: &&[Token]| w[0].text == "mod" && w[2].text == ";";
     tokens.windows(3).filter(is_declaration).map(|w| w[1].text.clone()).collect()
 }
@@ -153,7 +153,7 @@ fn attribute_end(tokens: &[Token], at: usize) -> (usize, bool) {
     if text(tokens, at) != "#" || text(tokens, open) != "[" {
         return (at, false);
     }
-    (closed(tokens, open), inner)
+    (bracket_end(tokens, open), inner)
 }
 
 fn is_test_only(attribute: &[Token]) -> bool {
@@ -166,8 +166,8 @@ fn item_end(tokens: &[Token], mut at: usize) -> usize {
     while at < tokens.len() {
         match text(tokens, at) {
             ";" => return at + 1,
-            "{" => return closed(tokens, at),
-            "(" | "[" => at = closed(tokens, at),
+            "{" => return bracket_end(tokens, at),
+            "(" | "[" => at = bracket_end(tokens, at),
             _ => at += 1,
         }
     }
@@ -175,7 +175,7 @@ fn item_end(tokens: &[Token], mut at: usize) -> usize {
 }
 
 /// The index after the bracket that closes the one at `at`.
-fn closed(tokens: &[Token], mut at: usize) -> usize {
+fn bracket_end(tokens: &[Token], mut at: usize) -> usize {
     let mut depth = 0;
     while at < tokens.len() {
         match text(tokens, at) {
@@ -197,7 +197,7 @@ pub(super) fn tokens(source: &str) -> Vec<Token> {
     let mut found = Vec::new();
     let (mut at, mut line) = (0, 1);
     while at < chars.len() {
-        let end = match skipped(&chars, at) {
+        let end = match comment_or_literal_size(&chars, at) {
             0 => {
                 let size = token_size(&chars[at..]);
                 let text: String = chars[at..at + size].iter().collect();
@@ -227,7 +227,7 @@ fn token_size(chars: &[char]) -> usize {
 }
 
 /// The length in characters of a comment or literal at this place; 0 if there is none.
-fn skipped(chars: &[char], at: usize) -> usize {
+fn comment_or_literal_size(chars: &[char], at: usize) -> usize {
     let rest = &chars[at..];
     match rest {
         ['/', '/', ..] => rest.iter().take_while(|c| **c != '\n').count(),
@@ -282,7 +282,7 @@ fn raw_string(rest: &[char]) -> usize {
 mod tests {
     use super::*;
 
-    fn spelled(source: &str) -> Vec<String> {
+    fn path_strings(source: &str) -> Vec<String> {
         paths(&read(source).tokens).iter().map(|path| path.segments.join("::")).collect()
     }
 
@@ -295,16 +295,16 @@ mod tests {
             let s = "crate::e \" crate::f"; let t = r#"crate::g " "#; let u = br"\"; let c = '"';
             let real: crate::h = '\''; fn f<'a>(x: &'a str) { crate::i(x) }
         "####;
-        assert_eq!(spelled(source), ["crate::h", "crate::i"]);
+        assert_eq!(path_strings(source), ["crate::h", "crate::i"]);
     }
 
     /// An import of each form.
     #[test]
-    fn grouped_imports_unfold() {
+    fn grouped_imports_are_expanded() {
         let source = "use crate::{self, a, b::{self, C as D, e::*}, f}; use std::fs; g::<u8>();";
         let expected =
             ["crate::a", "crate::b", "crate::b::C", "crate::b::e::*", "crate::f", "std::fs"];
-        assert_eq!(spelled(source), expected);
+        assert_eq!(path_strings(source), expected);
         let tokens = read(source).tokens;
         assert_eq!(paths(&tokens)[2].alias.as_deref(), Some("D"));
     }
@@ -318,7 +318,7 @@ mod tests {
             #[cfg(not(test))] use x::z;
             #[cfg(test)] mod tests { use super::*; mod deeper { use super::super::*; } }
             fn last() { x::last() }";
-        assert_eq!(spelled(source), ["x::y", "x::z", "x::last"]);
+        assert_eq!(path_strings(source), ["x::y", "x::z", "x::last"]);
         let read = read(source);
         assert_eq!(read.modules, ["a", "model"]);
         assert_eq!(read.test_modules, ["model"]);
@@ -327,7 +327,7 @@ mod tests {
 
     /// Line numbers stay correct after a multi-line comment, string and raw string.
     #[test]
-    fn tokens_know_their_line() {
+    fn tokens_have_correct_line_numbers() {
         let source = "/*\n*/ \"\n\" r\"\n\"\nuse x::y; mod m { use super::z; }";
         let paths = paths(&read(source).tokens);
         assert_eq!((paths[0].line, paths[1].line), (5, 5));

@@ -1,6 +1,6 @@
 //! `apply`: batches, their acknowledgements, and invalid lines.
 
-use super::{Place, operation};
+use super::{TestDir, operation};
 
 const COMMIT: &str = "{\"op\":\"commit\"}\n";
 
@@ -24,7 +24,7 @@ fn acks(out: &str) -> Vec<(u64, u64)> {
 /// Splits the same five operations with several batch sizes. Each acknowledgement has the line
 /// where its batch ends and the sequence number of the batch's last operation.
 #[test]
-fn batches_end_where_they_are_told_to() {
+fn batches_end_at_the_batch_size_or_a_commit_line() {
     let input = [put("a"), put("b"), COMMIT.to_owned(), del("a"), put("c"), put("d")].concat();
     for (batch, expected) in [
         ("1", &[(1, 1), (2, 2), (3, 2), (4, 3), (5, 4), (6, 5)][..]),
@@ -32,7 +32,7 @@ fn batches_end_where_they_are_told_to() {
         ("0", &[(3, 2), (6, 5)]),
         ("100", &[(3, 2), (6, 5)]),
     ] {
-        let place = Place::new();
+        let place = TestDir::new();
         let ran = place.feed(&["apply", "--ack", "--batch", batch, "-"], &input).expect(0);
         assert_eq!(acks(ran.text()), expected, "--batch {batch}");
         place.run(["scan", "--keys-only"]).expect(0).prints("b\nc\nd\n");
@@ -42,22 +42,22 @@ fn batches_end_where_they_are_told_to() {
 /// Applies a file without `--ack`, and checks the summary as text and as JSON.
 #[test]
 fn operations_come_from_a_file_too() {
-    let place = Place::new();
+    let place = TestDir::new();
     let file = place.file("operations", [put("a"), del("b")].concat());
     let file = file.to_str().expect("a plain path");
-    place.run(["apply", file]).expect(0).prints("").says("2 operations in 2 batches");
+    place.run(["apply", file]).expect(0).prints("").stderr_has("2 operations in 2 batches");
     place.run(["apply", "-q", file]).expect(0).prints("").quietly();
     let objects = place.run(["apply", "--json", file]).expect(0).objects();
     assert_eq!(objects[0]["operations"], 2);
     assert_eq!(objects[0]["seq"], 6);
-    place.run(["apply", "/no/such"]).expect(5).says("could not open /no/such");
+    place.run(["apply", "/no/such"]).expect(5).stderr_has("could not open /no/such");
     place.feed(&["apply"], "").expect(0).prints("");
 }
 
 /// Binary keys and values are given in the `_b64` fields.
 #[test]
-fn bytes_that_are_no_text_stand_in_base64() {
-    let place = Place::new();
+fn binary_keys_and_values_are_given_in_base64() {
+    let place = TestDir::new();
     let input = "{\"op\":\"put\",\"key_b64\":\"/wA=\",\"value_b64\":\"AAEC\"}\n";
     place.feed(&["apply"], input).expect(0);
     place.run(["scan", "--enc", "hex"]).expect(0).prints("ff00\t000102\n");
@@ -68,7 +68,7 @@ fn bytes_that_are_no_text_stand_in_base64() {
 /// Puts each kind of invalid line in the middle of a batch. Its line number is reported, earlier
 /// batches stay, and nothing of its own batch is written.
 #[test]
-fn a_bad_line_takes_its_batch_with_it_and_no_other() {
+fn an_invalid_line_discards_only_its_own_batch() {
     for bad in [
         "not json",
         "{\"op\":\"put\",\"key\":\"x\"",
@@ -80,11 +80,11 @@ fn a_bad_line_takes_its_batch_with_it_and_no_other() {
         "[]",
         "\u{1}",
     ] {
-        let place = Place::new();
+        let place = TestDir::new();
         let input = [put("a"), put("b"), put("c"), format!("{bad}\n"), put("d"), put("e")].concat();
         let ran = place.feed(&["apply", "--batch", "2", "--ack"], &input).expect(2);
         assert_eq!(acks(ran.text()), [(2, 2)], "{bad}");
-        ran.says("standard input: line 4: ");
+        ran.stderr_has("standard input: line 4: ");
         place.run(["scan", "--keys-only"]).expect(0).prints("a\nb\n");
     }
 }
@@ -92,17 +92,20 @@ fn a_bad_line_takes_its_batch_with_it_and_no_other() {
 /// `apply` refuses an oversized key, as `put` does.
 #[test]
 fn a_key_beyond_its_limit_is_a_bad_line() {
-    let place = Place::new();
+    let place = TestDir::new();
     let input = [put("a"), put(&"k".repeat(65_536))].concat();
-    place.feed(&["apply", "--batch", "0"], input).expect(2).says("line 2: the key has 65536 bytes");
+    place
+        .feed(&["apply", "--batch", "0"], input)
+        .expect(2)
+        .stderr_has("line 2: the key has 65536 bytes");
     assert!(!place.db().exists(), "a refused apply leaves no store behind");
 }
 
 /// The process is killed right after an acknowledgement, while the next batch is half read. The
 /// acknowledged batches survive, and nothing of the unfinished batch is written.
 #[test]
-fn what_was_acknowledged_survives_a_kill_and_half_a_batch_does_not() {
-    let place = Place::new();
+fn acknowledged_batches_survive_a_kill_and_half_a_batch_does_not() {
+    let place = TestDir::new();
     let mut running = place.start(&["apply", "--ack", "--batch", "3"]);
     for round in 0..20 {
         for n in 0..3 {

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{Place, Ran, bare};
+use super::{RunResult, TestDir, bare};
 use crate::support::by_tier;
 
 /// Runs `beach bench` with these arguments, without a store.
-fn bench(place: &Place, words: &[&str]) -> Ran {
+fn bench(place: &TestDir, words: &[&str]) -> RunResult {
     let mut command = bare();
-    Ran::of(command.arg("bench").args(words).env("TMPDIR", place.0.path()))
+    RunResult::of(command.arg("bench").args(words).env("TMPDIR", place.0.path()))
 }
 
 fn workloads(objects: &[Value]) -> Vec<&Value> {
@@ -19,7 +19,7 @@ fn workloads(objects: &[Value]) -> Vec<&Value> {
 
 /// Returns the JSON object of a run's last workload.
 #[track_caller]
-fn last(ran: Ran) -> Value {
+fn last(ran: RunResult) -> Value {
     let objects = ran.expect(0).objects();
     (*workloads(&objects).last().expect("a workload")).clone()
 }
@@ -32,13 +32,13 @@ fn entries(dir: &Path) -> usize {
 /// output. The temporary store's path is reported, and the store is removed afterwards.
 #[test]
 fn every_workload_runs_and_leaves_nothing() {
-    let place = Place::new();
+    let place = TestDir::new();
     let names = "A,B,C,fillseq,overwrite,readrandom,readmissing,readseq,readreverse,seekrandom,\
                  readwhilewriting,flush,compact,waitcompact,stats,deleterandom,filluniquerandom,\
                  fillrandom,fillsync";
     let words = [names, "--num", by_tier("300", "2000"), "--memtable", "64KiB"];
     let ran = bench(&place, &[&words[..], &["--json"]].concat()).expect(0);
-    let ran = ran.says("working in ").says("removed afterwards");
+    let ran = ran.stderr_has("working in ").stderr_has("removed afterwards");
     let objects = ran.objects();
     let told = workloads(&objects);
     let mut wanted: Vec<&str> = names.split(',').collect();
@@ -55,7 +55,7 @@ fn every_workload_runs_and_leaves_nothing() {
     // of the keys.
     assert_eq!((&summary["verdict"], summary["keys"].as_u64() <= Some(2)), (&"sound".into(), true));
 
-    let ran = bench(&place, &words).expect(0).says("fillseq: ");
+    let ran = bench(&place, &words).expect(0).stderr_has("fillseq: ");
     for text in ["ops/s", "p99.9 us", "write amp", "readwhilewriting", "exactly those"] {
         assert!(ran.text().contains(text), "{text} is not in {}", ran.text());
     }
@@ -67,8 +67,8 @@ fn every_workload_runs_and_leaves_nothing() {
 /// and about 63% after a random fill.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn reads_find_what_is_there_and_nothing_else() {
-    let place = Place::new();
+fn read_workloads_find_exactly_the_existing_keys() {
+    let place = TestDir::new();
     let run = |words: &str| {
         let words = format!("{words} --num 3000 --memtable 32KiB --json");
         last(bench(&place, &words.split(' ').collect::<Vec<_>>()))
@@ -95,9 +95,9 @@ fn reads_find_what_is_there_and_nothing_else() {
 
 /// The same seed twice gives the same store, and another seed a different one.
 #[test]
-fn a_seed_gives_one_store() {
+fn the_seed_determines_the_contents_of_the_store() {
     let run = |seed: &str| {
-        let place = Place::new();
+        let place = TestDir::new();
         place.run(["bench", "fillrandom", "overwrite", "--num", "500", "--seed", seed]).expect(0);
         place.run(["scan", "--enc", "hex"]).expect(0).out
     };
@@ -108,28 +108,35 @@ fn a_seed_gives_one_store() {
 /// An existing store is neither emptied nor written to. With `--use-existing`, the benchmark runs
 /// on it and keeps its keys.
 #[test]
-fn a_store_in_use_is_left_alone() {
-    let place = Place::with(&[("mine", "1")]);
-    let before = place.picture();
+fn an_existing_store_is_left_alone() {
+    let place = TestDir::with(&[("mine", "1")]);
+    let before = place.file_states();
     for workload in ["fillseq", "readrandom", "A"] {
-        place.run(["bench", workload, "--num", "100"]).expect(2).says("is not empty").prints("");
+        place
+            .run(["bench", workload, "--num", "100"])
+            .expect(2)
+            .stderr_has("is not empty")
+            .prints("");
     }
-    assert_eq!(place.picture(), before);
+    assert_eq!(place.file_states(), before);
     let words = ["bench", "fillseq", "readrandom", "--num", "100", "--use-existing", "--json"];
     let objects = place.run(words).expect(0).objects();
     assert_eq!(objects.last().expect("a summary")["verdict"], "readable");
     assert_eq!(objects.last().expect("a summary")["keys"], 101);
     assert_eq!(workloads(&objects)[1]["found"], 100);
     place.run(["get", "mine"]).expect(0).prints("1\n");
-    Place::new().run(["bench", "readrandom", "--use-existing"]).expect(5).says("is not a store");
-    bench(&place, &["readrandom", "--use-existing"]).expect(2).says("no store named");
+    TestDir::new()
+        .run(["bench", "readrandom", "--use-existing"])
+        .expect(5)
+        .stderr_has("is not a store");
+    bench(&place, &["readrandom", "--use-existing"]).expect(2).stderr_has("no store named");
 }
 
 /// `--compare` prints ratios to an earlier run, in both output formats. A workload that ran twice
 /// is compared run by run. A difference in settings is reported.
 #[test]
 fn a_run_is_compared_with_an_earlier_one() {
-    let place = Place::new();
+    let place = TestDir::new();
     let words = ["fillseq", "readrandom", "readrandom", "--num", "1000"];
     let first = bench(&place, &[&words[..], &["--json"]].concat()).expect(0);
     let told = first.objects();
@@ -149,7 +156,7 @@ fn a_run_is_compared_with_an_earlier_one() {
     let ran = bench(&place, &again).expect(0);
     assert!(ran.text().contains("ratio") && !ran.err.contains("warning"), "{}", ran.err);
     let other = [&again[..], &["--value-size", "200"]].concat();
-    bench(&place, &other).expect(0).says("warning: the earlier run had value_size null");
+    bench(&place, &other).expect(0).stderr_has("warning: the earlier run had value_size null");
     for (name, text) in [("empty", ""), ("other", "{\"t\":\"summary\"}\n"), ("prose", "fast\n")] {
         let file = place.file(name, text);
         let file = file.to_str().expect("a path in UTF-8");
@@ -162,7 +169,7 @@ fn a_run_is_compared_with_an_earlier_one() {
 /// the whole second and one for the rest. Their operations add up to the total.
 #[test]
 fn the_trace_has_a_line_for_each_second() {
-    let place = Place::new();
+    let place = TestDir::new();
     let csv = place.path("trace.csv");
     let path = csv.to_str().expect("a path in UTF-8");
     let words = ["overwrite", "--num", "500", "--duration", "1.3", "--trace", path, "--json"];
@@ -182,8 +189,8 @@ fn the_trace_has_a_line_for_each_second() {
 
 /// Nothing runs, nothing is printed on standard output, and the error names the problem.
 #[test]
-fn wrong_usage_is_2() {
-    let place = Place::new();
+fn a_usage_error_exits_with_2() {
+    let place = TestDir::new();
     for (words, text) in [
         (&["fillsequence"][..], "fillsequence"),
         (&[], "WORKLOAD"),
@@ -194,7 +201,7 @@ fn wrong_usage_is_2() {
         (&["fillseq", "--ops", "1", "--duration", "1"], "cannot be used with"),
         (&["fillseq", "--strategy", "none"], "none"),
     ] {
-        bench(&place, words).expect(2).prints("").says(text);
+        bench(&place, words).expect(2).prints("").stderr_has(text);
     }
     assert_eq!(entries(place.0.path()), 0);
 }
@@ -202,8 +209,8 @@ fn wrong_usage_is_2() {
 /// Sends SIGINT during a run that would take an hour. The exit status reflects the signal, and the
 /// temporary store is removed.
 #[test]
-fn a_signal_ends_a_run_and_its_store_goes() {
-    let place = Place::new();
+fn a_signal_ends_a_run_and_removes_its_store() {
+    let place = TestDir::new();
     let mut command = std::process::Command::new(super::BEACH);
     command.args([
         "bench",
@@ -218,7 +225,7 @@ fn a_signal_ends_a_run_and_its_store_goes() {
     command.env("TMPDIR", place.0.path()).env_remove("BEACH_DB");
     command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
     command.stderr(std::process::Stdio::piped());
-    let mut running = super::Running(Some(command.spawn().expect("the program")));
+    let mut running = super::RunningProcess(Some(command.spawn().expect("the program")));
     // The setup and the fill are reported together, before the endless workload begins.
     assert!(running.read_line().starts_with("{\"t\":\"setup\""));
     running.signal(rustix::process::Signal::INT);

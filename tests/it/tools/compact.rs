@@ -9,7 +9,7 @@ use beachdb::{Attributes, Db, Durability, WriteBatch};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Place, Ran, operation};
+use super::{RunResult, TestDir, operation};
 
 /// An incompressible value of this length, different for every seed.
 fn noise(seed: u64, length: usize) -> String {
@@ -24,7 +24,7 @@ fn noise(seed: u64, length: usize) -> String {
 }
 
 /// Puts these keys in one batch, which stays in the WAL.
-fn put(place: &Place, keys: std::ops::Range<u64>, round: u64, length: usize) {
+fn put(place: &TestDir, keys: std::ops::Range<u64>, round: u64, length: usize) {
     let line = |n: u64| operation(&format!("k{n:06}"), &noise(n * 31 + round, length));
     let lines: String = keys.map(line).collect();
     place.feed(&["apply", "--batch", "0", "--no-sync"], lines).expect(0);
@@ -32,30 +32,30 @@ fn put(place: &Place, keys: std::ops::Range<u64>, round: u64, length: usize) {
 
 /// Puts these keys and flushes them to an SSTable. Small SSTables are not compacted until there are
 /// many.
-fn table(place: &Place, keys: std::ops::Range<u64>, round: u64, length: usize) {
+fn table(place: &TestDir, keys: std::ops::Range<u64>, round: u64, length: usize) {
     put(place, keys, round, length);
     place.run(["flush"]).expect(0);
 }
 
 /// Returns the file numbers of the live SSTables.
-fn live(place: &Place) -> BTreeSet<u64> {
+fn live(place: &TestDir) -> BTreeSet<u64> {
     let objects = place.run(["lsm", "--json"]).expect(0).objects();
     let tables = objects.iter().filter(|it| it["t"] == "table");
     tables.map(|it| it["number"].as_u64().expect("a number")).collect()
 }
 
 /// Returns the file numbers of all SSTables in the directory, including temporary ones.
-fn on_disk(place: &Place) -> BTreeSet<u64> {
+fn on_disk(place: &TestDir) -> BTreeSet<u64> {
     files(place).keys().copied().collect()
 }
 
-fn files(place: &Place) -> std::collections::BTreeMap<u64, PathBuf> {
+fn files(place: &TestDir) -> std::collections::BTreeMap<u64, PathBuf> {
     let entries = std::fs::read_dir(place.db()).expect("the store").flatten();
     let number = |path: &PathBuf| path.file_name()?.to_str()?.split_once(".sst")?.0.parse().ok();
     entries.map(|entry| entry.path()).filter_map(|path| Some((number(&path)?, path))).collect()
 }
 
-fn summary(ran: Ran) -> Value {
+fn summary(ran: RunResult) -> Value {
     ran.expect(0).objects().pop().expect("a summary")
 }
 
@@ -63,7 +63,7 @@ fn summary(ran: Ran) -> Value {
 /// succeeds and leaves no SSTable.
 #[test]
 fn a_store_without_pairs_compacts_to_nothing() {
-    let place = Place::new();
+    let place = TestDir::new();
     place.feed(&["apply"], "").expect(0);
     place.run(["compact"]).expect(0).prints(
         "before:  0 tables, 0 B, 0 entries\n\
@@ -85,8 +85,8 @@ fn a_store_without_pairs_compacts_to_nothing() {
 /// counted as dropped, the pairs are unchanged, the old files are gone, and a get searches one
 /// SSTable.
 #[test]
-fn what_is_dropped_is_counted_and_what_is_read_stays_the_same() {
-    let place = Place::new();
+fn dropped_entries_are_counted_and_reads_are_unchanged() {
+    let place = TestDir::new();
     table(&place, 0..300, 1, 64);
     table(&place, 100..200, 2, 64);
     for n in 150..160 {
@@ -120,7 +120,7 @@ fn what_is_dropped_is_counted_and_what_is_read_stays_the_same() {
 /// and afterwards `du` finds nothing left to free.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_compaction_frees_what_du_says() {
+fn a_compaction_frees_what_du_predicts() {
     let fill = |db: &Db, round: u64, attributes: Attributes| {
         let mut batch = WriteBatch::new();
         for n in 0..1000 {
@@ -129,7 +129,7 @@ fn a_compaction_frees_what_du_says() {
         db.write(batch, Durability::Buffered).map(drop)
     };
     for kind in ["overwritten", "overwritten under a snapshot", "deleted", "range", "expired"] {
-        let place = Place::new();
+        let place = TestDir::new();
         let make = || -> beachdb::Result<()> {
             let db = beachdb::Options::new().old_logs_size(0).open(place.db())?;
             db.put("stays", "1")?;
@@ -155,7 +155,7 @@ fn a_compaction_frees_what_du_says() {
             db.close()
         };
         make().expect("a store with garbage");
-        let frees = |of: Ran| summary(of)["compaction_frees"].as_u64().expect("bytes");
+        let frees = |of: RunResult| summary(of)["compaction_frees"].as_u64().expect("bytes");
         let expected = frees(place.run(["du", "--json"]));
         assert!(expected > 400_000, "{kind}: {expected}");
         let done = summary(place.run(["compact", "--json"]));
@@ -172,7 +172,7 @@ fn a_compaction_frees_what_du_says() {
 /// the first two and keeps the third. `lsm` reports the SSTables and bytes in a range.
 #[test]
 fn a_range_is_compacted_and_nothing_else() {
-    let place = Place::new();
+    let place = TestDir::new();
     for (keys, round) in [(0..100, 1), (0..100, 2), (500..600, 3)] {
         table(&place, keys, round, 64);
     }
@@ -194,15 +194,19 @@ fn a_range_is_compacted_and_nothing_else() {
     assert_eq!(live(&place).intersection(&old).count(), 1);
     place.run(["scan"]).expect(0).prints(&before.out);
     // Keys may use any encoding that `--enc` supports. An invalid key is a usage error.
-    place.run(["compact", "--enc", "hex", "--from", "0g"]).expect(2).prints("").says("--from");
-    place.run(["lsm", "--enc", "hex", "--to", "0g"]).expect(2).prints("").says("--to");
+    place
+        .run(["compact", "--enc", "hex", "--from", "0g"])
+        .expect(2)
+        .prints("")
+        .stderr_has("--from");
+    place.run(["lsm", "--enc", "hex", "--to", "0g"]).expect(2).prints("").stderr_has("--to");
     place.run(["compact", "--enc", "hex", "--from", "6b"]).expect(0);
 }
 
 /// `lsm` prints one row per level, with proportional bars, and a total below.
 #[test]
 fn the_levels_are_drawn() {
-    let place = Place::new();
+    let place = TestDir::new();
     table(&place, 0..400, 1, 640);
     place.run(["compact"]).expect(0);
     table(&place, 0..100, 2, 640);
@@ -221,7 +225,7 @@ fn the_levels_are_drawn() {
 /// began.
 #[test]
 fn a_reader_that_has_begun_keeps_its_tables() {
-    let place = Place::new();
+    let place = TestDir::new();
     table(&place, 0..4000, 1, 256);
     put(&place, 0..4000, 2, 256);
     let whole = place.run(["scan"]).expect(0);
@@ -241,8 +245,8 @@ fn a_reader_that_has_begun_keeps_its_tables() {
 /// After one bit is flipped, both attempts to compact exit with status 3 and name the file. Every
 /// SSTable stays as it was, other keys can be read, and other ranges can be compacted.
 #[test]
-fn a_damaged_table_is_named_and_left_alone() {
-    let place = Place::new();
+fn a_corrupt_table_is_reported_and_left_alone() {
+    let place = TestDir::new();
     table(&place, 0..1000, 1, 256);
     table(&place, 0..1000, 2, 256);
     table(&place, 5000..6000, 3, 256);
@@ -256,7 +260,7 @@ fn a_damaged_table_is_named_and_left_alone() {
     let name = victim.file_name().expect("a name").to_str().expect("a plain name").to_owned();
     for _ in 0..2 {
         let ran = place.run(["compact", "--to", "k003000"]).expect(3).prints("");
-        ran.says(&format!("{name}@0x")).says("run: beach-sstDump");
+        ran.stderr_has(&format!("{name}@0x")).stderr_has("run: beach-sstDump");
         assert!(before.is_subset(&live(&place)));
         assert_eq!(std::fs::read(victim).expect("it is still there"), bytes);
         assert_eq!(on_disk(&place), live(&place), "nothing half-made is left");
@@ -275,9 +279,9 @@ fn a_damaged_table_is_named_and_left_alone() {
 /// signal, the flushed data and the input SSTables stay, and no files are left over.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
+fn a_signal_ends_a_compaction_and_leaves_the_tree_intact() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143)] {
-        let place = Place::new();
+        let place = TestDir::new();
         table(&place, 0..12_000, 0, 1024);
         // On a busy machine the compaction may finish before the signal arrives; then it is repeated.
         let interrupted = (1..=10).any(|round| {
@@ -311,7 +315,7 @@ fn a_signal_ends_a_compaction_and_leaves_the_tree_whole() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn readers_beside_a_compacting_writer_never_fail() {
-    let place = Place::new();
+    let place = TestDir::new();
     let keys = 200;
     table(&place, 0..keys, 0, 256);
     let (runs, compactions) = (AtomicU64::new(0), AtomicU64::new(0));

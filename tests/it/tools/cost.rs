@@ -2,24 +2,24 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place};
+use super::{BEACH, TestDir};
 use crate::support::by_tier;
 use crate::support::skips::{Need, has};
 
-fn bytes(place: &Place) -> usize {
-    place.picture().values().map(|(bytes, ..)| bytes.len()).sum()
+fn bytes(place: &TestDir) -> usize {
+    place.file_states().values().map(|(bytes, ..)| bytes.len()).sum()
 }
 
-fn tables(place: &Place) -> usize {
+fn tables(place: &TestDir) -> usize {
     let is_table = |path: &&std::path::PathBuf| path.extension().is_some_and(|it| it == "sst");
-    place.picture().keys().filter(is_table).count()
+    place.file_states().keys().filter(is_table).count()
 }
 
 /// Runs one process per put, as a shell loop would. All of them append to the same WAL, and the
 /// store stays small.
 #[test]
 fn a_loop_of_puts_makes_no_table_and_stays_small() {
-    let place = Place::new();
+    let place = TestDir::new();
     let count = by_tier(30, 300);
     for n in 0..count {
         place.run(["put", &format!("key{n:04}"), &"v".repeat(800)]).expect(0);
@@ -35,8 +35,8 @@ fn a_loop_of_puts_makes_no_table_and_stays_small() {
 /// to replay.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_loop_of_unsynced_puts_does_not_grow_its_log_forever() {
-    let place = Place::new();
+fn a_loop_of_unsynced_puts_does_not_grow_the_wal_forever() {
+    let place = TestDir::new();
     for n in 0..30 {
         place.run(["put", "--no-sync", &format!("key{n}"), &"v".repeat(100_000)]).expect(0);
     }
@@ -51,7 +51,7 @@ fn a_put_is_one_sync() {
     if !has(Need::Strace, "strace -f -o /dev/null true") {
         return;
     }
-    let place = Place::with(&[("a", "1")]);
+    let place = TestDir::with(&[("a", "1")]);
     let traced = |calls: &str, words: &[&str]| {
         let trace = place.path("trace");
         let mut command = Command::new("strace");

@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
-use super::{Place, operation};
+use super::{TestDir, operation};
 
 /// Creates a store with one SSTable of many blocks, and returns it with the SSTable's path.
-fn with_table() -> (Place, PathBuf) {
-    let place = Place::new();
+fn with_table() -> (TestDir, PathBuf) {
+    let place = TestDir::new();
     // Incompressible values, so that the table has enough blocks.
     let value = |n: u32| {
         (0..20)
@@ -18,7 +18,7 @@ fn with_table() -> (Place, PathBuf) {
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     place.run(["flush"]).expect(0);
     let table =
-        place.picture().into_keys().find(|path| path.extension().is_some_and(|it| it == "sst"));
+        place.file_states().into_keys().find(|path| path.extension().is_some_and(|it| it == "sst"));
     (place, table.expect("a table"))
 }
 
@@ -31,20 +31,20 @@ fn flip(path: &PathBuf, at: usize) {
 /// Flips one bit in a data block. A scan stops there and reports the location, and its output up to
 /// that point is correct. A get of a key in that block fails, and keys in other blocks can be read.
 #[test]
-fn a_flipped_bit_in_a_table_fails_what_needs_it_and_nothing_else() {
+fn a_flipped_bit_in_a_table_fails_only_reads_of_that_block() {
     let (place, table) = with_table();
     let whole = place.run(["scan"]).expect(0);
     let size = std::fs::metadata(&table).expect("the table").len() as usize;
     flip(&table, size / 2);
     let name = format!("{}@0x", table.file_name().expect("a name").display());
-    let broken = place.run(["scan"]).expect(3).says(&name).says("run: beach-sstDump");
+    let broken = place.run(["scan"]).expect(3).stderr_has(&name).stderr_has("run: beach-sstDump");
     assert!(whole.out.starts_with(&broken.out) && broken.out.len() < whole.out.len());
     let lines = broken.text().lines().count();
     assert!(lines > 100 && lines < 1900, "{lines}");
     // An iterator may read one pair ahead, so the block begins here or with the next key.
     let victim = format!("k{:04}", lines + 1);
-    place.run(["get", &victim]).expect(3).prints("").says(&name);
-    place.run(["get", "k0000", &victim]).expect(3).prints("").says(&name);
+    place.run(["get", &victim]).expect(3).prints("").stderr_has(&name);
+    place.run(["get", "k0000", &victim]).expect(3).prints("").stderr_has(&name);
     let value = |key: &str| {
         let line = whole.text().lines().find(|line| line.starts_with(key)).expect("a line");
         line.split_once('\t').expect("a pair").1.to_owned() + "\n"
@@ -52,10 +52,10 @@ fn a_flipped_bit_in_a_table_fails_what_needs_it_and_nothing_else() {
     for key in ["k0000", "k1999"] {
         place.run(["get", key]).expect(0).prints(value(key));
     }
-    place.run(["dump"]).expect(3).says(&name);
+    place.run(["dump"]).expect(3).stderr_has(&name);
     // A dump that stops at corruption has no end line, so it is not mistaken for a complete one.
     let cut = place.run(["dump"]);
-    Place::new().feed(&["load", "-"], &cut.out).expect(3);
+    TestDir::new().feed(&["load", "-"], &cut.out).expect(3);
     // JSON output has no summary, which marks it as truncated.
     let json = place.run(["scan", "--json"]).expect(3);
     assert!(!json.text().contains("\"summary\""));
@@ -68,12 +68,12 @@ fn a_flipped_bit_in_a_table_fails_what_needs_it_and_nothing_else() {
 /// Flips one bit in each part of a WAL that holds acknowledged records. Both readers and writers
 /// fail, and leave the store unchanged.
 #[test]
-fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
-    let pristine = Place::with(&[("a", "1")]);
+fn a_flipped_bit_in_a_wal_fails_every_command_and_changes_nothing() {
+    let pristine = TestDir::with(&[("a", "1")]);
     for key in ["b", "c", "d"] {
         pristine.run(["put", key, "value of it"]).expect(0);
     }
-    let files = pristine.picture();
+    let files = pristine.file_states();
     let log = files.keys().find(|path| path.extension().is_some_and(|it| it == "wal"));
     let log = log.expect("a log");
     let bytes = &files[log].0;
@@ -81,16 +81,21 @@ fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
     let first = place_of(b"value of it").expect("the record");
     for at in [20, first - 20, first, first + 90] {
         flip(log, at);
-        let before = pristine.picture();
+        let before = pristine.file_states();
         let name = format!("{}@0x", log.file_name().expect("a name").display());
         for words in [&["get", "a"][..], &["scan"], &["put", "e", "v"], &["flush"]] {
-            pristine.run(words).expect(3).prints("").says(&name).says("run: beach-walDump");
+            pristine
+                .run(words)
+                .expect(3)
+                .prints("")
+                .stderr_has(&name)
+                .stderr_has("run: beach-walDump");
         }
         let content = |files: &std::collections::BTreeMap<PathBuf, (Vec<u8>, i64, i64)>| {
             let ours = files.iter().filter(|(path, _)| !path.ends_with("LOCK"));
             ours.map(|(path, (bytes, ..))| (path.clone(), bytes.clone())).collect::<Vec<_>>()
         };
-        assert_eq!(content(&pristine.picture()), content(&before));
+        assert_eq!(content(&pristine.file_states()), content(&before));
         flip(log, at);
     }
     pristine.run(["scan", "--count"]).expect(0).prints("4\n");
@@ -98,18 +103,18 @@ fn a_flipped_bit_in_a_log_refuses_and_changes_nothing() {
 
 /// Deletes the WAL, the SSTable, the manifest or `CURRENT`. The error names the missing file.
 #[test]
-fn a_missing_file_is_missed() {
+fn a_missing_file_is_reported_by_name() {
     for extension in [".wal", ".sst", "MANIFEST", "CURRENT"] {
         let (place, _) = with_table();
         let lost = place
-            .picture()
+            .file_states()
             .into_keys()
             .rfind(|path| path.display().to_string().contains(extension));
         let lost = lost.expect("such a file");
         std::fs::remove_file(&lost).expect("it is there");
         let name = lost.file_name().expect("a name").to_str().expect("a plain name").to_owned();
         for words in [&["get", "k0001"][..], &["put", "k", "v"]] {
-            place.run(words).expect(3).says(&name).says("missing");
+            place.run(words).expect(3).stderr_has(&name).stderr_has("missing");
         }
     }
 }

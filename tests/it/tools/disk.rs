@@ -2,16 +2,16 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place, Ran};
+use super::{BEACH, RunResult, TestDir};
 use crate::support::skips::{Need, probe, require, skip};
 
 /// With standard output redirected to `/dev/full`, each command fails with a message.
 #[test]
-fn output_that_cannot_be_written_is_trouble() {
+fn unwritable_output_is_an_error() {
     if !require(Need::Linux, std::path::Path::new("/dev/full").exists()) {
         return;
     }
-    let place = Place::with(&[("a", "1"), ("b", "2")]);
+    let place = TestDir::with(&[("a", "1"), ("b", "2")]);
     for words in [
         &["get", "a"][..],
         &["get", "--raw", "a"],
@@ -28,14 +28,14 @@ fn output_that_cannot_be_written_is_trouble() {
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("the device");
         let mut command = Command::new(BEACH);
         command.arg("--db").arg(place.db()).args(words).stdout(full);
-        let ran = Ran::from(command.output().expect("the program runs"));
-        ran.expect(5).says("could not write to standard output: no space left on device");
+        let ran = RunResult::from(command.output().expect("the program runs"));
+        ran.expect(5).stderr_has("could not write to standard output: no space left on device");
     }
 }
 
 /// A shell script that fills a disk, and prints the exit status of each command. The store is on a
 /// 3 MiB file system, mounted in the script's own namespace so that nothing is left behind.
-const SCENES: &str = r#"
+const FULL_DISK: &str = r#"
 mount -t tmpfs -o size=3m none "$DIR" || exit 77
 run() { "$BEACH" --db "$DIR/db" "$@" </dev/null; echo "$? $1 $2"; }
 run put early 1
@@ -54,7 +54,7 @@ run scan --keys-only
 
 /// Runs a shell script in its own mount namespace. Returns `None` if mounting is impossible here,
 /// or if the script exits with 77 to report that the machine lacks `need`.
-pub(super) fn with_mounts(place: &Place, need: Need, script: &str) -> Option<Ran> {
+pub(super) fn with_mounts(place: &TestDir, need: Need, script: &str) -> Option<RunResult> {
     let namespace: &[&str] = match rustix::process::getuid().is_root() {
         true => &["--mount"],
         false => &["--user", "--map-root-user", "--mount"],
@@ -69,7 +69,7 @@ pub(super) fn with_mounts(place: &Place, need: Need, script: &str) -> Option<Ran
         .args(["sh", "-c", script])
         .env("BEACH", BEACH)
         .env("DIR", place.0.path());
-    let ran = Ran::from(command.output().expect("the shell runs"));
+    let ran = RunResult::from(command.output().expect("the shell runs"));
     require(need, ran.code != 77).then_some(ran)
 }
 
@@ -77,14 +77,14 @@ pub(super) fn with_mounts(place: &Place, need: Need, script: &str) -> Option<Ran
 /// be read; once there is space, writes work again.
 #[test]
 fn a_full_disk_refuses_a_write_and_harms_nothing() {
-    let place = Place::new();
-    let Some(ran) = with_mounts(&place, Need::Mount, SCENES) else { return };
+    let place = TestDir::new();
+    let Some(ran) = with_mounts(&place, Need::Mount, FULL_DISK) else { return };
     let ran = ran.expect(0);
     let expected = "0 put early\n0 put second\n5 large\n1\n0 get early\n2\n0 get second\n\
                     1 get large\n2\n0 scan --count\n0 again\n0 put late\n\
                     early\nlarge\nlate\nsecond\n0 scan --keys-only\n";
     assert_eq!(ran.text(), expected, "{}", ran.err);
-    ran.says("error: could not extend").says(".wal: no space left on device");
+    ran.stderr_has("error: could not extend").stderr_has(".wal: no space left on device");
 }
 
 /// On XFS, a reflink copy shares the WAL's blocks, so rewriting a page of the WAL needs a new
@@ -115,17 +115,22 @@ rm filler
 /// block can be allocated.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_full_disk_ends_nobody_who_shares_blocks() {
-    let place = Place::new();
+fn a_full_disk_does_not_kill_a_writer_whose_wal_shares_blocks() {
+    let place = TestDir::new();
     let Some(ran) = with_mounts(&place, Need::DiskImages, SHARED_BLOCKS) else { return };
     let ran = ran.expect(0);
     assert_eq!(ran.text(), "status 5\n1000\nstatus 0\n", "{}", ran.err);
-    ran.says("no space left on device");
+    ran.stderr_has("no space left on device");
 }
 
 /// Runs `beach` under `strace`, which makes the system call `call` fail with `error`. Returns
 /// `None` if `strace` cannot do that here.
-fn where_fails(place: &Place, call: &str, error: &str, words: &[&str]) -> Option<Ran> {
+fn run_with_failing_syscall(
+    place: &TestDir,
+    call: &str,
+    error: &str,
+    words: &[&str],
+) -> Option<RunResult> {
     let (traced, failing) = (format!("trace={call}"), format!("inject={call}:error={error}"));
     let strace = ["-f", "-qq", "-o", "/dev/null", "-e", &traced, "-e", &failing];
     if !probe(Need::Strace, Command::new("strace").args(strace).arg("true")) {
@@ -133,15 +138,17 @@ fn where_fails(place: &Place, call: &str, error: &str, words: &[&str]) -> Option
     }
     let mut command = Command::new("strace");
     command.args(strace).args([BEACH, "--db"]).arg(place.db()).args(words);
-    Some(Ran::from(command.output().expect("the tracer runs")))
+    Some(RunResult::from(command.output().expect("the tracer runs")))
 }
 
 /// Linux before 4.11 has no `statx`, and some containers do not allow it.
 #[test]
-fn a_system_without_statx_is_good_enough() {
+fn a_store_works_without_statx() {
     for error in ["ENOSYS", "EPERM"] {
-        let place = Place::new();
-        let Some(ran) = where_fails(&place, "statx", error, &["put", "a", "1"]) else { return };
+        let place = TestDir::new();
+        let Some(ran) = run_with_failing_syscall(&place, "statx", error, &["put", "a", "1"]) else {
+            return;
+        };
         ran.expect(0);
         place.run(["get", "a"]).expect(0).prints("1\n");
     }
@@ -150,30 +157,34 @@ fn a_system_without_statx_is_good_enough() {
 /// Some shared folders cannot fsync directories. The store is still created, with a warning.
 #[test]
 fn a_store_is_made_where_directories_cannot_be_synced() {
-    let place = Place::new();
-    let Some(ran) = where_fails(&place, "fsync", "EINVAL", &["put", "a", "1"]) else { return };
-    ran.expect(0).says("without syncs of directories").says("locks and syncs may not hold there");
+    let place = TestDir::new();
+    let Some(ran) = run_with_failing_syscall(&place, "fsync", "EINVAL", &["put", "a", "1"]) else {
+        return;
+    };
+    ran.expect(0)
+        .stderr_has("without syncs of directories")
+        .stderr_has("locks and syncs may not hold there");
     place.run(["get", "a"]).expect(0).prints("1\n");
 }
 
 /// Root checkpoints, restores and repairs a service's store into a directory that root owns. The
 /// new stores belong to the service's user.
 #[test]
-fn what_root_makes_of_a_store_belongs_to_its_owner() {
+fn copies_made_by_root_belong_to_the_owner_of_the_store() {
     use std::os::unix::fs::{MetadataExt, chown};
 
-    let place = Place::with(&[("a", "1")]);
+    let place = TestDir::with(&[("a", "1")]);
     if chown(place.db(), Some(1234), Some(5678)).is_err() {
         return skip(Need::Root);
     }
     let path = |name| place.path(name).display().to_string();
     let [copy, restored, repaired] = ["copy", "restored", "repaired"].map(path);
     place.run(["checkpoint", &copy]).expect(0);
-    Ran::of(super::bare().args(["--db", &restored, "restore", &copy])).expect(0);
+    RunResult::of(super::bare().args(["--db", &restored, "restore", &copy])).expect(0);
     place.file("db/CURRENT", "");
     place.run(["repair", "-o", &repaired]).expect(0);
     for dir in [copy, restored, repaired] {
-        let files = super::picture(dir.as_ref()).into_keys();
+        let files = super::file_states(dir.as_ref()).into_keys();
         for path in files.chain([dir.into()]) {
             let found = path.metadata().expect("it is there");
             assert_eq!((found.uid(), found.gid()), (1234, 5678), "{}", path.display());

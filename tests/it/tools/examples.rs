@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{BEACH, MINUTE, Place, Ran, terminal};
+use super::{BEACH, MINUTE, RunResult, TestDir, terminal};
 use crate::server::free_port;
 use crate::support::skips::{Need, has};
 
@@ -51,7 +51,7 @@ fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
     let [long, short] = ["--help", "-h"].map(|flag| {
         let mut command = assert_cmd::Command::new(programs().join(words[0]));
         command.args(&words[1..]).arg(flag).env("COLUMNS", "60");
-        Ran::of(&mut command).expect(0).quietly().text().to_owned()
+        RunResult::of(&mut command).expect(0).quietly().text().to_owned()
     });
     let section = |help: &str, heading: &str| -> Vec<String> {
         let lines = help.lines().skip_while(|line| *line != heading).skip(1);
@@ -79,12 +79,12 @@ struct Shell {
     shown: String,
     /// The free port for each port in the examples.
     ports: BTreeMap<String, u16>,
-    _place: Place,
+    _place: TestDir,
 }
 
 impl Shell {
     fn start() -> Shell {
-        let place = Place::new();
+        let place = TestDir::new();
         for dir in ["empty", "home", "tmp", "bin"] {
             fs::create_dir(place.path(dir)).expect("a directory");
         }
@@ -124,7 +124,7 @@ impl Shell {
     }
 
     /// Reads the terminal's output until it satisfies the predicate, for at most two minutes.
-    fn watch(&mut self, is_enough: impl Fn(&str) -> bool) -> Result<(), String> {
+    fn read_until(&mut self, is_enough: impl Fn(&str) -> bool) -> Result<(), String> {
         let end = Instant::now() + 2 * MINUTE;
         while !is_enough(&self.shown) {
             let bytes = self.screen.recv_timeout(end.saturating_duration_since(Instant::now()));
@@ -158,7 +158,7 @@ impl Shell {
         if is_in_background || comment.contains("Ctrl-") {
             let sign = SIGNS_OF_LIFE.iter().find(|(part, _)| line.contains(part));
             let (_, sign) = sign.ok_or("no sign of life is known for it")?;
-            self.watch(|shown| match is_in_background {
+            self.read_until(|shown| match is_in_background {
                 true => shown.contains(sign) || shown.contains("error:"),
                 false => shown.contains(sign) || has_ended(shown),
             })?;
@@ -171,7 +171,7 @@ impl Shell {
         } else if comment.contains("Ctrl-C") {
             self.signal(Signal::INT).expect("bash is alive");
         }
-        self.watch(has_ended)?;
+        self.read_until(has_ended)?;
         match self.shown.split(MARK).nth(1).unwrap_or_default() {
             status if status == wanted || status == "130" && comment.contains("Ctrl-C") => Ok(()),
             status => Err(format!("status {status}, expected {wanted}")),
@@ -233,7 +233,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
 /// Tests the harness itself. It also detects a failure in the middle of a line or a pipeline, and a
 /// server that does not start.
 #[test]
-fn an_example_that_does_something_else_is_found() {
+fn a_broken_example_is_detected() {
     if !has(Need::Bash, "bash --version") {
         return;
     }

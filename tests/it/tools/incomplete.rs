@@ -1,15 +1,15 @@
 //! Truncated or malformed input is never stored as data, and the reported counts are accurate.
 
-use super::{Place, operation};
+use super::{TestDir, operation};
 
 const COMMIT: &str = "{\"op\":\"commit\"}\n";
 
 #[test]
 fn only_require_commit_drops_the_operations_after_the_last_commit() {
     let input = [&operation("a", "1"), COMMIT, &operation("b", "2")].concat();
-    let (strict, usual) = (Place::new(), Place::new());
+    let (strict, usual) = (TestDir::new(), TestDir::new());
     let ran = strict.feed(&["apply", "--require-commit"], &input).expect(3);
-    ran.says("the unfinished batch of 1 operation was not written");
+    ran.stderr_has("the unfinished batch of 1 operation was not written");
     strict.run(["scan"]).expect(0).prints("a\t1\n");
     usual.feed(&["apply", "--batch", "0"], &input).expect(0);
     usual.run(["scan"]).expect(0).prints("a\t1\nb\t2\n");
@@ -18,8 +18,8 @@ fn only_require_commit_drops_the_operations_after_the_last_commit() {
 /// The source's second batch moves money between two accounts. The feed is truncated at and near
 /// the end of each of that batch's operations.
 #[test]
-fn a_broken_change_feed_leaves_whole_batches() {
-    let source = Place::with(&[("ada", "100"), ("bob", "0")]);
+fn a_truncated_change_feed_applies_only_whole_batches() {
+    let source = TestDir::with(&[("ada", "100"), ("bob", "0")]);
     let first = source.run(["changes"]).expect(0).text().to_owned();
     let commit: serde_json::Value =
         serde_json::from_str(first.lines().last().expect("a commit")).expect("JSON");
@@ -29,7 +29,7 @@ fn a_broken_change_feed_leaves_whole_batches() {
     let second = source.run(["changes", "--since", since]).expect(0).text().to_owned();
     let line_ends = second.match_indices('\n').map(|(at, _)| at).take(2);
     for cut in line_ends.flat_map(|at| [at - 3, at, at + 1]) {
-        let copy = Place::new();
+        let copy = TestDir::new();
         let ran = copy.feed(&["apply", "--batch", "0"], first.clone() + &second[..cut]);
         assert!(matches!(ran.code, 2 | 3), "{}", ran.err);
         copy.run(["scan"]).expect(0).prints("ada\t100\nbob\t0\n");
@@ -37,27 +37,27 @@ fn a_broken_change_feed_leaves_whole_batches() {
 }
 
 #[test]
-fn a_first_copy_that_lacks_its_last_piece_is_reported() {
+fn an_initial_copy_without_its_last_chunk_is_reported() {
     let value = "v".repeat(700_000);
-    let source = Place::with(&[("a", &value), ("b", &value), ("c", &value)]);
+    let source = TestDir::with(&[("a", &value), ("b", &value), ("c", &value)]);
     source.run(["flush"]).expect(0);
     let feed = source.run(["changes"]).expect(0).text().to_owned();
     let first_piece = feed.find("\"partial\":true}\n").expect("several pieces") + 16;
-    Place::new().feed(&["apply"], &feed[..first_piece]).expect(3).says("only a part");
-    Place::new().feed(&["apply"], &feed).expect(0);
+    TestDir::new().feed(&["apply"], &feed[..first_piece]).expect(3).stderr_has("only a part");
+    TestDir::new().feed(&["apply"], &feed).expect(0);
 }
 
 #[test]
 fn a_dump_that_ends_within_a_value_does_not_store_it() {
-    let source = Place::with(&[("a", "1"), ("b", "123456")]);
+    let source = TestDir::with(&[("a", "1"), ("b", "123456")]);
     for format in ["tsv", "csv", "ndjson"] {
         let dump = source.run(["dump", "--format", format]).expect(0).text().to_owned();
-        let copy = Place::new();
+        let copy = TestDir::new();
         let ran = copy.feed(&["load", "-"], &dump[..dump.find("456").expect("the value")]);
-        ran.expect(3).says("cut off").says("1 record was stored");
+        ran.expect(3).stderr_has("cut off").stderr_has("1 record was stored");
         copy.run(["scan"]).expect(0).prints("a\t1\n");
     }
-    Place::new().feed(&["load", "-"], "a\t1\nb\t123").expect(0).says("loaded 2 records");
+    TestDir::new().feed(&["load", "-"], "a\t1\nb\t123").expect(0).stderr_has("loaded 2 records");
 }
 
 #[test]
@@ -70,10 +70,10 @@ fn an_unclosed_quote_costs_only_its_own_line() {
             _ => "name",
         };
         let rows: String = (1..=1000).map(|id| format!("{id},{}\n", name(id))).collect();
-        let place = Place::new();
+        let place = TestDir::new();
         let ran =
             place.feed(&["load", "--key", "id", "--lenient", "-"], format!("id,name\n{rows}"));
-        ran.expect(6).says("line 3: ").says("loaded 999 records, skipped 1 line");
+        ran.expect(6).stderr_has("line 3: ").stderr_has("loaded 999 records, skipped 1 line");
         place.run(["scan", "--count"]).expect(0).prints("999\n");
     }
 }
@@ -91,7 +91,7 @@ fn text_that_was_appended_in_another_encoding_is_refused() {
         (&["load", "-"], [b"key,value\r\n1,Ada\r\n".to_vec(), utf16("2,Bob\r\n")]),
         (&["load", "-"], [b"1\tAda\r\n".to_vec(), utf16("2\tBob\r\n")]),
     ] {
-        let place = Place::new();
+        let place = TestDir::new();
         let ran = place.feed(words, input.concat());
         assert!(ran.code != 0 && ran.err.contains("UTF-"), "{input:?}: {}", ran.err);
         assert!(!place.db().exists());
@@ -100,11 +100,11 @@ fn text_that_was_appended_in_another_encoding_is_refused() {
 
 #[test]
 fn a_likely_typo_in_a_keyspace_or_a_path_gets_a_warning() {
-    let place = Place::with(&[("a", "1")]);
-    place.run(["-q", "--in", "typo", "dump"]).expect(0).says("warning: ").says("typo");
+    let place = TestDir::with(&[("a", "1")]);
+    place.run(["-q", "--in", "typo", "dump"]).expect(0).stderr_has("warning: ").stderr_has("typo");
     for command in ["backup", "checkpoint"] {
         let target = place.path(command).join("usb/copy");
         let ran = place.run(["-q", command, target.to_str().expect("text")]);
-        ran.expect(0).says("is a disk not mounted?");
+        ran.expect(0).stderr_has("is a disk not mounted?");
     }
 }

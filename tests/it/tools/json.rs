@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Place, operation};
+use super::{TestDir, operation};
 use crate::inspect::schema::{assert_valid, schemas};
 
 /// Checks the output against the command's schema.
-fn valid(verb: &str, ran: &super::Ran) {
+fn valid(verb: &str, ran: &super::RunResult) {
     assert_valid(verb, std::str::from_utf8(&ran.out).expect("UTF-8"));
 }
 
@@ -19,8 +19,8 @@ fn kinds(objects: &[Value]) -> Vec<&str> {
 /// Checks the kinds of objects that each command prints. Each line is an object, and the last is a
 /// summary marked as complete.
 #[test]
-fn every_verb_prints_objects_and_a_summary() {
-    let place = Place::new();
+fn every_command_prints_objects_and_a_summary() {
+    let place = TestDir::new();
     let apply = [operation("a", "1"), operation("b", "2"), operation("c", "3")].concat();
     let [copy, backups, restored] = ["copy", "backups", "restored"].map(|name| place.path(name));
     let [copy, backups, restored] =
@@ -94,7 +94,7 @@ fn documented() -> BTreeSet<Field> {
 }
 
 /// Validates the output against the command's schema, and returns the fields that it contains.
-fn fields(verb: &str, ran: &super::Ran) -> BTreeSet<Field> {
+fn fields(verb: &str, ran: &super::RunResult) -> BTreeSet<Field> {
     valid(verb, ran);
     let mut found = BTreeSet::new();
     for object in ran.objects() {
@@ -109,7 +109,7 @@ fn fields(verb: &str, ran: &super::Ran) -> BTreeSet<Field> {
 /// printed field must be in the command's schema, and each field of the schema must be printed.
 #[test]
 fn every_field_is_documented_and_every_documented_field_is_printed() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut seen = BTreeSet::new();
     let mut run = |words: &[&str], input: &str| {
         let line: Vec<&str> = words.iter().copied().chain(["--json"]).collect();
@@ -156,7 +156,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
     run(&["changes"], "");
     // The change feed's initial copy of a store of this size comes in several chunks.
-    let large = Place::with(&[("a", &"v".repeat(1 << 20)), ("b", "")]);
+    let large = TestDir::with(&[("a", &"v".repeat(1 << 20)), ("b", "")]);
     large.run(["flush"]).expect(0);
     run(&["changes", "--db", large.db().to_str().expect("text")], "");
     run(&["lsm", "--from", "b"], "");
@@ -174,19 +174,19 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["explain"], "");
     run(&["explain", "BW002"], "");
     for key in ["ff", "61"] {
-        let other = Place::new();
+        let other = TestDir::new();
         other.run(["put", "--enc", "hex", key, "ff"]).expect(0);
         other.run(["flush"]).expect(0);
         seen.extend(fields("lsm", &other.run(["lsm", "--json"]).expect(0)));
     }
-    let tour = super::Ran::of(super::bare().args(["tour", "--json"])).expect(0);
+    let tour = super::RunResult::of(super::bare().args(["tour", "--json"])).expect(0);
     seen.extend(fields("tour", &tour));
 
     let mut bench = ["bench", "fillseq", "stats", "--num", "500", "--json"].to_vec();
-    let first = super::Ran::of(super::bare().args(&bench)).expect(0);
+    let first = super::RunResult::of(super::bare().args(&bench)).expect(0);
     let file = place.file("before", &first.out);
     bench.extend(["--compare", file.to_str().expect("a path in UTF-8"), "--memtable", "9k"]);
-    let second = super::Ran::of(super::bare().args(&bench)).expect(0);
+    let second = super::RunResult::of(super::bare().args(&bench)).expect(0);
     seen.extend(fields("bench", &second));
 
     // Run a server, put it under load, and stop it.
@@ -201,13 +201,13 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let said: serde_json::Value = serde_json::from_str(&line).expect("JSON");
     let address = said["address"].as_str().expect("an address");
     let load = ["bench", "--json", "--ops", "500", "--server", address];
-    let load = super::Ran::of(super::bare().args(load)).expect(0);
+    let load = super::RunResult::of(super::bare().args(load)).expect(0);
     seen.extend(fields("bench-server", &load));
     let pid = server.id().to_string();
     std::process::Command::new("kill").arg(&pid).status().expect("kill");
     std::io::Read::read_to_string(&mut output, &mut line).expect("the rest");
     assert!(server.wait().expect("an end").success());
-    let served = super::Ran { code: 0, out: line.into_bytes(), err: String::new() };
+    let served = super::RunResult { code: 0, out: line.into_bytes(), err: String::new() };
     seen.extend(fields("serve", &served));
     let checked = place.run(["serve", "--check-config", "--json"]).expect(0);
     seen.extend(fields("serve", &checked));
@@ -228,8 +228,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
 
 /// Bytes that are valid text appear as text, all others in base64, in input and output, for keys and values.
 #[test]
-fn bytes_are_text_or_base64_and_go_back_in() {
-    let place = Place::new();
+fn bytes_round_trip_as_text_or_base64() {
+    let place = TestDir::new();
     place.run(["put", "--enc", "hex", "ff00", "80"]).expect(0);
     place.run(["put", "--enc", "hex", "0a22", "e282ac"]).expect(0);
     let objects = place.run(["scan", "--json"]).expect(0).objects();
@@ -238,7 +238,7 @@ fn bytes_are_text_or_base64_and_go_back_in() {
         (&objects[1]["key_b64"], &objects[1]["value_b64"]),
         (&"/wA=".into(), &"gA==".into())
     );
-    let copy = Place::new();
+    let copy = TestDir::new();
     copy.feed(&["load", "-"], place.run(["dump", "--json"]).expect(0).out).expect(0);
     let scanned = place.run(["scan", "--enc", "hex"]).expect(0);
     copy.run(["scan", "--enc", "hex"]).expect(0).prints(&scanned.out);
@@ -247,11 +247,11 @@ fn bytes_are_text_or_base64_and_go_back_in() {
 /// A failed command prints no summary, which marks its output as truncated.
 #[test]
 fn a_failed_command_has_no_summary() {
-    let place = Place::new();
+    let place = TestDir::new();
     for words in [&["get", "k", "--json"][..], &["scan", "--json"], &["get", "", "--json"]] {
         let ran = place.run(words);
         assert!(ran.code >= 2);
-        ran.prints("").says("error: ");
+        ran.prints("").stderr_has("error: ");
     }
     place.feed(&["apply", "--json"], "nonsense").expect(2).prints("");
     place.run(["get", "k", "--json", "--raw"]).expect(2).prints("");
@@ -260,8 +260,8 @@ fn a_failed_command_has_no_summary() {
 
 /// Checks the statistics of a store with a known history.
 #[test]
-fn the_figures_of_lsm_and_stats_add_up() {
-    let place = Place::with(&[("a", "1"), ("b", "22")]);
+fn the_numbers_of_lsm_and_stats_add_up() {
+    let place = TestDir::with(&[("a", "1"), ("b", "22")]);
     let empty = place.run(["stats", "--json"]).expect(0).objects();
     assert_eq!((&empty[0]["tables"], &empty[0]["write_amplification"]), (&0.into(), &Value::Null));
     assert_eq!(empty[0]["memtable_entries"], 2);

@@ -1,11 +1,11 @@
 //! Keyspaces (`--in`, `keyspaces`) and TTLs (`--ttl`, `ttl`).
 
-use super::Place;
+use super::TestDir;
 
 /// Data put into a keyspace is visible to every command with that keyspace, and to no other.
 #[test]
-fn every_verb_knows_the_keyspace_it_is_told() {
-    let place = Place::with(&[("ada", "plain")]);
+fn every_command_uses_the_given_keyspace() {
+    let place = TestDir::with(&[("ada", "plain")]);
     let users = |words: &[&str]| place.run([&["--in", "users"], words].concat());
     users(&["put", "ada", "1"]).expect(0).quietly();
     users(&["put", "ada", "2", "--if-absent"]).expect(1);
@@ -24,27 +24,27 @@ fn every_verb_knows_the_keyspace_it_is_told() {
     place.run(["keyspaces"]).expect(0).prints("default\nusers\n");
     users(&["del", "--from", "a"]).expect(0);
     users(&["scan", "--keys-only"]).expect(0).prints("\n");
-    place.run(["keyspaces", "--drop", "user"]).expect(1).says("not found: user");
+    place.run(["keyspaces", "--drop", "user"]).expect(1).stderr_has("not found: user");
     place.run(["keyspaces", "--drop", "users"]).expect(0);
     place.run(["keyspaces"]).expect(0).prints("default\n");
     users(&["get", ""]).expect(1);
     // Commands that do not work on a keyspace refuse `--in`, and reading does not create a
     // keyspace.
-    users(&["check"]).expect(2).says("--in does not apply");
-    place.run(["--in", "a\nb", "get", "k"]).expect(2).says("cannot name a keyspace");
-    let before = place.picture();
+    users(&["check"]).expect(2).stderr_has("--in does not apply");
+    place.run(["--in", "a\nb", "get", "k"]).expect(2).stderr_has("cannot name a keyspace");
+    let before = place.file_states();
     place.run(["--in", "nobody", "scan"]).expect(0).prints("");
-    assert_eq!(place.picture(), before);
+    assert_eq!(place.file_states(), before);
 }
 
 /// `ttl` prints the remaining time in a form that `--ttl` accepts, and a later plain `put` removes
 /// the TTL.
 #[test]
-fn a_key_tells_how_long_it_has() {
-    let place = Place::new();
+fn ttl_shows_the_remaining_time_of_a_key() {
+    let place = TestDir::new();
     place.run(["put", "a", "1", "--ttl", "0s"]).expect(0);
     place.run(["get", "a"]).expect(1);
-    place.run(["ttl", "a"]).expect(1).says("not found: a");
+    place.run(["ttl", "a"]).expect(1).stderr_has("not found: a");
     place.run(["put", "a", "1", "--ttl", "2h"]).expect(0);
     let left = place.run(["ttl", "a", "--json"]).expect(0).objects();
     assert!((7_100_000..=7_200_000).contains(&left[0]["left_ms"].as_u64().expect("a time")));
@@ -52,14 +52,14 @@ fn a_key_tells_how_long_it_has() {
     assert!(place.run(["scan", "--ttl"]).expect(0).text().starts_with("a\t1\t20"));
     place.run(["put", "a", "1"]).expect(0);
     place.run(["ttl", "a"]).expect(0).prints("never\n");
-    place.run(["put", "a", "1", "--ttl", "soon"]).expect(2).says("soon");
+    place.run(["put", "a", "1", "--ttl", "soon"]).expect(2).stderr_has("soon");
 }
 
 /// A dump of the store is complete in each format, and a dump of one keyspace loads into another
 /// keyspace. `diff` detects a changed expiry time.
 #[test]
-fn a_dump_restores_keyspaces_deadlines_and_tags() {
-    let place = Place::with(&[("a", "1")]);
+fn a_dump_restores_keyspaces_expiry_times_and_tags() {
+    let place = TestDir::with(&[("a", "1")]);
     let operations = "{\"op\":\"put\",\"key\":\"t\",\"value\":\"1\",\"tag\":7,\"expires_ms\":9999999999999}\n\
         {\"op\":\"put\",\"keyspace\":\"us ers\",\"key\":\"\",\"value\":\"2\",\"expires_ms\":9999999999999}\n\
         {\"op\":\"put\",\"keyspace\":\"us ers\",\"key_b64\":\"//8=\",\"value\":\"3\",\"tag\":255}\n\
@@ -68,8 +68,8 @@ fn a_dump_restores_keyspaces_deadlines_and_tags() {
     for format in ["ndjson", "csv", "tsv"] {
         let dumped = place.run(["dump", "--format", format]).expect(0);
         for sorted in [&["load", "-"][..], &["load", "--sorted", "-"]] {
-            let copy = Place::new();
-            copy.feed(sorted, &dumped.out).expect(0).says("5 records");
+            let copy = TestDir::new();
+            copy.feed(sorted, &dumped.out).expect(0).stderr_has("5 records");
             copy.run(["dump", "--format", format]).expect(0).prints(&dumped.out);
             let (a, b) = (place.db(), copy.db());
             let (a, b) = (a.to_str().expect("text"), b.to_str().expect("text"));
@@ -78,8 +78,8 @@ fn a_dump_restores_keyspaces_deadlines_and_tags() {
             place.run(["diff", a, b]).expect(1).prints("~ t\t1 -> 1, other attributes\n");
         }
         let users = place.run(["--in", "us ers", "dump", "--format", format]).expect(0);
-        let copy = Place::new();
-        copy.feed(&["--in", "others", "load", "-"], &users.out).expect(0).says("2 records");
+        let copy = TestDir::new();
+        copy.feed(&["--in", "others", "load", "-"], &users.out).expect(0).stderr_has("2 records");
         copy.run(["keyspaces"]).expect(0).prints("others\n");
     }
 }
@@ -88,7 +88,7 @@ fn a_dump_restores_keyspaces_deadlines_and_tags() {
 /// and in key lookups.
 #[test]
 fn the_dump_tools_name_keyspaces_by_number() {
-    let place = Place::new();
+    let place = TestDir::new();
     place.run(["--in", "users", "put", "ada", "1", "--ttl", "1h"]).expect(0);
     place.run(["--in", "users", "del", "--from", "b"]).expect(0);
     place.run(["--in", "users", "del", "--prefix", "c"]).expect(0);
@@ -126,7 +126,7 @@ fn the_dump_tools_name_keyspaces_by_number() {
 /// without `--in default`.
 #[test]
 fn the_default_keyspace_can_be_named() {
-    let place = Place::with(&[("", "0"), ("a", "1"), ("b", "2")]);
+    let place = TestDir::with(&[("", "0"), ("a", "1"), ("b", "2")]);
     place.run(["--in", "users", "put", "c", "3"]).expect(0);
     for words in
         [&["--in", "default", "scan"][..], &["scan", "--prefix", ""], &["scan", "--from", ""]]
@@ -143,18 +143,21 @@ fn the_default_keyspace_can_be_named() {
 /// in this store or in one that loads its dump.
 #[test]
 fn a_keyspace_without_a_name_stays_apart() {
-    let place = Place::new();
+    let place = TestDir::new();
     place.run(["--in", "users", "put", "ada", "1"]).expect(0);
     place.run(["--in", "orders", "put", "o1", "9"]).expect(0);
     let db = beachdb::Db::open(place.db()).expect("a store");
     db.delete(beachdb::StoredKey::from_stored(*b"\xff\xff\x01keyspace users")).expect("a delete");
     db.close().expect("closed");
-    place.run(["keyspaces"]).expect(0).says("has lost its name").prints("#2\norders\n");
+    place.run(["keyspaces"]).expect(0).stderr_has("has lost its name").prints("#2\norders\n");
     place.run(["--in", "#2", "get", "ada"]).expect(0).prints("1\n");
-    place.run(["--in", "#9", "put", "ada", "1"]).expect(2).says("no keyspace has the number #9");
-    let copy = Place::new();
+    place
+        .run(["--in", "#9", "put", "ada", "1"])
+        .expect(2)
+        .stderr_has("no keyspace has the number #9");
+    let copy = TestDir::new();
     copy.run(["--in", "secrets", "put", "s", "1"]).expect(0);
-    copy.feed(&["load", "-"], &place.run(["dump"]).expect(0).out).expect(0).says("2 records");
+    copy.feed(&["load", "-"], &place.run(["dump"]).expect(0).out).expect(0).stderr_has("2 records");
     copy.run(["keyspaces"]).expect(0).prints("secrets\nlost 2\norders\n");
     copy.run(["--in", "lost 2", "scan"]).expect(0).prints("ada\t1\n");
     copy.run(["--in", "secrets", "scan"]).expect(0).prints("s\t1\n");
@@ -164,7 +167,7 @@ fn a_keyspace_without_a_name_stays_apart() {
 /// are ignored. The printed operations make the first store equal to the second.
 #[test]
 fn stores_are_compared_by_the_names_of_keyspaces() {
-    let (one, other) = (Place::new(), Place::new());
+    let (one, other) = (TestDir::new(), TestDir::new());
     for name in ["gone", "users", "orders"] {
         one.run(["--in", name, "put", "k", name]).expect(0);
     }
@@ -191,24 +194,24 @@ fn stores_are_compared_by_the_names_of_keyspaces() {
 /// creates no keyspace, and an invalid name creates no store.
 #[test]
 fn a_wrong_name_leaves_nothing_behind() {
-    let place = Place::new();
+    let place = TestDir::new();
     let lines = "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"1\",\"keyspace\":\"\"}\n\
         {\"key\":\"c\",\"value\":\"1\"}\n";
-    place.feed(&["load", "-"], lines).expect(2).says("line 2: \"\" cannot name a keyspace");
-    place.feed(&["load", "--lenient", "-"], lines).expect(6).says("loaded 2 records");
+    place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: \"\" cannot name a keyspace");
+    place.feed(&["load", "--lenient", "-"], lines).expect(6).stderr_has("loaded 2 records");
     place.run(["--in", "misspelt", "del", "a"]).expect(0);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);
     place.run(["--in", "right", "put", "a", "1"]).expect(0);
     place.run(["--in", "#2", "get", "a"]).expect(0).prints("1\n");
-    let nowhere = Place::new();
-    nowhere.run(["--in", "", "put", "a", "1"]).expect(2).says("cannot name a keyspace");
+    let nowhere = TestDir::new();
+    nowhere.run(["--in", "", "put", "a", "1"]).expect(2).stderr_has("cannot name a keyspace");
     assert!(!nowhere.db().exists());
 }
 
 /// `incr` keeps a key's TTL. A huge TTL is accepted, and never expires.
 #[test]
-fn a_counter_keeps_its_deadline() {
-    let place = Place::new();
+fn a_counter_keeps_its_ttl() {
+    let place = TestDir::new();
     place.run(["put", "visits", "1", "--ttl", "2h"]).expect(0);
     place.run(["incr", "visits"]).expect(0).prints("2\n");
     assert!(place.run(["ttl", "visits"]).expect(0).text().starts_with("7"));
@@ -218,9 +221,9 @@ fn a_counter_keeps_its_deadline() {
 
 /// Keys from different keyspaces never print the same, whatever the keys and keyspaces are called.
 #[test]
-fn text_tells_keyspaces_from_keys() {
+fn text_output_distinguishes_keyspace_names_from_keys() {
     let (place, empty) =
-        (Place::with(&[("[p] a", "1"), ("[x]", "1"), ("p:a", "1")]), Place::with(&[]));
+        (TestDir::with(&[("[p] a", "1"), ("[x]", "1"), ("p:a", "1")]), TestDir::with(&[]));
     for (name, key) in [("p", "a"), ("p", "q] a"), ("p] q", "a")] {
         place.run(["--in", name, "put", key, "1"]).expect(0);
     }
@@ -233,8 +236,8 @@ fn text_tells_keyspaces_from_keys() {
 /// number their keyspaces differently. The operations from `--as-ops` change no other keys.
 #[test]
 fn a_prefix_is_compared_in_one_keyspace() {
-    let one = Place::with(&[("a", "1"), ("o:1", "1"), ("o:2", "1"), ("o;", "1")]);
-    let other = Place::with(&[("o:1", "2"), ("o:3", "2")]);
+    let one = TestDir::with(&[("a", "1"), ("o:1", "1"), ("o:2", "1"), ("o;", "1")]);
+    let other = TestDir::with(&[("o:1", "2"), ("o:3", "2")]);
     other.run(["--in", "first", "put", "o:8", "2"]).expect(0);
     other.run(["--in", "users", "put", "o:9", "2"]).expect(0);
     one.run(["--in", "users", "put", "p", "1"]).expect(0);
@@ -257,7 +260,8 @@ fn prefixes_end_at_a_separator_and_the_largest_come_first() {
     let (long, longer) = ("x".repeat(100), "x".repeat(1000));
     let pairs =
         [("a", "1"), ("b:1:x", "1"), ("b:2", "1"), ("b:3:x", "1"), ("b:4", "1"), ("c", "1")];
-    let place = Place::with(&[&pairs[..], &[("d:1", &longer), ("d:1", "1"), ("e", "1")]].concat());
+    let place =
+        TestDir::with(&[&pairs[..], &[("d:1", &longer), ("d:1", "1"), ("e", "1")]].concat());
     place.run(["--in", "users", "put", "b:1", &long]).expect(0);
     let rows = |more: &[&str]| {
         let ran = place.run([&["du", "--json", "--by-prefix"], more].concat()).expect(0);
@@ -282,6 +286,6 @@ fn prefixes_end_at_a_separator_and_the_largest_come_first() {
     let lines: Vec<&str> = ran.text().lines().collect();
     assert!(lines[1].split_whitespace().eq("1007 B 1 4 B 1003 B 100 d:".split(' ')), "{lines:?}");
     assert!(lines[2].ends_with("[users] b:") && lines[4].ends_with("(no separator)"), "{lines:?}");
-    place.run(["du", "--by-prefix", ""]).expect(2).says("takes a separator");
-    place.run(["du", "--by-prefix", "2", "--depth", "2"]).expect(2).says("needs a separator");
+    place.run(["du", "--by-prefix", ""]).expect(2).stderr_has("takes a separator");
+    place.run(["du", "--by-prefix", "2", "--depth", "2"]).expect(2).stderr_has("needs a separator");
 }

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStringExt as _;
 
 use assert_cmd::Command;
 
-use super::{BEACH, Place, Ran};
+use super::{BEACH, RunResult, TestDir};
 use crate::support::skips::{Need, has};
 
 /// Every possible byte, then some that are not UTF-8, and finally a line end.
@@ -21,7 +21,7 @@ fn hex(bytes: &[u8]) -> String {
 /// comes back unchanged: raw, with a line end, and in each of the three encodings.
 #[test]
 fn every_byte_comes_back_as_it_went_in() {
-    let (place, value) = (Place::new(), all_bytes());
+    let (place, value) = (TestDir::new(), all_bytes());
     let key = hex(&value);
     let file = place.file("value", &value);
     let file = file.to_str().expect("a plain path");
@@ -29,9 +29,9 @@ fn every_byte_comes_back_as_it_went_in() {
         .feed(&["put", "--enc", "hex", &key, "-"], &value)
         .expect(0)
         .prints("")
-        .says("created a new store");
+        .stderr_has("created a new store");
     place.run(["put", "file", "--value-file", file]).expect(0).prints("").quietly();
-    place.run(["put", "argument", &key, "--enc=hex"]).expect(2).says("KEY: bad hex");
+    place.run(["put", "argument", &key, "--enc=hex"]).expect(2).stderr_has("KEY: bad hex");
     place.run(["put", &hex(b"argument"), &key, "--enc=hex"]).expect(0);
 
     let line = [&value[..], b"\n"].concat();
@@ -43,7 +43,7 @@ fn every_byte_comes_back_as_it_went_in() {
     for encoding in ["hex", "base64", "escape"] {
         let scanned = place.run(["scan", "--enc", encoding]).expect(0);
         let shown = scanned.text().split_once('\t').expect("a pair").0.to_owned();
-        let again = Place::new();
+        let again = TestDir::new();
         again.run(["put", &shown, &shown, "--enc", encoding]).expect(0);
         again.run(["get", "--raw", "--enc", encoding, &shown]).expect(0).prints(&value);
         let printed = again.run(["get", "--enc", encoding, &shown]).expect(0);
@@ -54,7 +54,7 @@ fn every_byte_comes_back_as_it_went_in() {
 /// Arguments with backslashes and invalid UTF-8: without `--enc` they are taken literally.
 #[test]
 fn arguments_are_literal_bytes() {
-    let place = Place::new();
+    let place = TestDir::new();
     let key = OsString::from_vec(vec![0xff, b'\\', b'n', 0x80]);
     let value = OsString::from(r"C:\temp");
     place.run(["put".into(), key.clone(), value]).expect(0);
@@ -64,8 +64,8 @@ fn arguments_are_literal_bytes() {
 
 /// Tries an empty value, one byte with and without a line end, and more than fits in a pipe.
 #[test]
-fn standard_input_is_the_value_to_the_byte() {
-    let place = Place::new();
+fn standard_input_is_stored_exactly_as_the_value() {
+    let place = TestDir::new();
     for value in [vec![], b"x".to_vec(), b"x\n".to_vec(), [b'y', b'\n'].repeat(500_000)] {
         place.feed(&["put", "k", "-"], &value).expect(0);
         place.run(["get", "--raw", "k"]).expect(0).prints(&value);
@@ -73,34 +73,37 @@ fn standard_input_is_the_value_to_the_byte() {
     // A dash can only be stored through standard input.
     place.feed(&["put", "k", "-"], "-").expect(0);
     place.run(["get", "k"]).expect(0).prints("-\n");
-    place.run(["put", "k", "--value-file", "/no/such"]).expect(5).says("could not open /no/such");
+    place
+        .run(["put", "k", "--value-file", "/no/such"])
+        .expect(5)
+        .stderr_has("could not open /no/such");
 }
 
 /// `exists` reports through its exit status, for scripts. Also covers the aliases `set`, `rm` and
 /// `ls`.
 #[test]
-fn a_script_asks_whether_keys_are_there() {
-    let place = Place::with(&[("a", "1"), ("b", "2")]);
+fn exists_reports_through_its_exit_status() {
+    let place = TestDir::with(&[("a", "1"), ("b", "2")]);
     place.run(["exists", "a", "b"]).expect(0).prints("").quietly();
-    place.run(["exists", "a", "c"]).expect(1).prints("").says("not found: c");
+    place.run(["exists", "a", "c"]).expect(1).prints("").stderr_has("not found: c");
     place.run(["set", "c", "3"]).expect(0);
     place.run(["rm", "a"]).expect(0);
     place.run(["ls", "--keys-only"]).expect(0).prints("b\nc\n");
-    place.run(["find", "d"]).expect(1).prints("").says("no version of d in any file");
+    place.run(["find", "d"]).expect(1).prints("").stderr_has("no version of d in any file");
 }
 
 /// `find --match` also finds deleted keys, and its summary counts only the versions that it prints.
 #[test]
 fn find_takes_a_pattern() {
-    let place = Place::with(&[("site:note", "1"), ("site:token", "2"), ("token", "3")]);
+    let place = TestDir::with(&[("site:note", "1"), ("site:token", "2"), ("token", "3")]);
     place.run(["del", "site:token"]).expect(0);
-    place.run(["find", "toke"]).expect(1).says("--match '*PART*'");
+    place.run(["find", "toke"]).expect(1).stderr_has("--match '*PART*'");
     for (pattern, keys, versions) in [("*token", 2, 3), ("site:t*", 1, 2), ("token", 1, 1)] {
         let found = place.run(["find", "--match", pattern, "--json"]).expect(0).objects();
         let summary = &found[versions];
         assert_eq!((&summary["keys"], &summary["versions"]), (&keys.into(), &versions.into()));
     }
-    place.run(["find", "--match", "*x*"]).expect(1).says("no version of *x* in any file");
+    place.run(["find", "--match", "*x*"]).expect(1).stderr_has("no version of *x* in any file");
     place.run(["put", "--enc", "hex", "01007300650061", "34"]).expect(0);
     for verb in ["find", "scan"] {
         let shown = place.run([verb, "--match", "se*", "--decode-keys", "text"]).expect(0);
@@ -111,23 +114,27 @@ fn find_takes_a_pattern() {
 /// Checks the exit status and the stored value for `--if-absent`, `--if-equals` and `incr`.
 #[test]
 fn a_condition_that_does_not_hold_changes_nothing() {
-    let place = Place::new();
-    place.run(["put", "lock", "ada", "--if-absent"]).expect(0).prints("").says("created a new");
+    let place = TestDir::new();
+    place
+        .run(["put", "lock", "ada", "--if-absent"])
+        .expect(0)
+        .prints("")
+        .stderr_has("created a new");
     place
         .run(["put", "lock", "bob", "--if-absent"])
         .expect(1)
         .prints("")
-        .says("lock already exists");
+        .stderr_has("lock already exists");
     place
         .run(["put", "lock", "bob", "--if-equals", "eve"])
         .expect(1)
-        .says("does not have that value");
+        .stderr_has("does not have that value");
     place.run(["get", "lock"]).expect(0).prints("ada\n");
     place.run(["put", "lock", "bob", "--if-equals", "ada"]).expect(0);
     place.run(["put", "lock", "x", "--if-equals", "bob", "--if-absent"]).expect(2);
     place.run(["incr", "n"]).expect(0).prints("1\n");
     place.run(["incr", "n", "-5"]).expect(0).prints("-4\n");
-    place.run(["incr", "lock"]).expect(2).says("there is no integer under \"lock\"");
+    place.run(["incr", "lock"]).expect(2).stderr_has("there is no integer under \"lock\"");
     place.run(["incr", "n", "many"]).expect(2);
     place.run(["scan"]).expect(0).prints("lock\tbob\nn\t-4\n");
 }
@@ -136,7 +143,7 @@ fn a_condition_that_does_not_hold_changes_nothing() {
 /// delete hides a key.
 #[test]
 fn ranges_are_deleted_and_shown() {
-    let place = Place::new();
+    let place = TestDir::new();
     for key in ["a", "b", "order:1", "order:2", "p", "q", "r"] {
         place.run(["put", key, "1"]).expect(0);
     }
@@ -147,14 +154,14 @@ fn ranges_are_deleted_and_shown() {
     place.run(["del"]).expect(2);
     // An unset variable in a script must not delete everything.
     for option in ["--prefix", "--from", "--to"] {
-        place.run(["del", option, ""]).expect(2).says("is empty");
+        place.run(["del", option, ""]).expect(2).stderr_has("is empty");
     }
     place.run(["scan"]).expect(0).prints("p\t1\nr\t1\n");
     let shadowed = place.run(["find", "order:1"]).expect(0);
     assert!(shadowed.text().contains("shadowed by range delete #10"), "{}", shadowed.text());
     let found = place.run(["find", "q", "--json"]).expect(0).objects();
     assert_eq!(found.iter().find(|it| it["kind"] == "put").expect("it")["deleted_by"], 11);
-    place.run(["explain", "get", "order:2"]).expect(1).says("");
+    place.run(["explain", "get", "order:2"]).expect(1).stderr_has("");
     place.run(["check"]).expect(0);
     place.run(["flush"]).expect(0);
     place.run(["check"]).expect(0);
@@ -164,7 +171,7 @@ fn ranges_are_deleted_and_shown() {
 /// Negative numbers and words that look like options are stored, not parsed as options.
 #[test]
 fn a_value_that_begins_with_a_hyphen_is_a_value() {
-    let place = Place::new();
+    let place = TestDir::new();
     for value in ["-5", "--", "---", "--json", "-h", "--help", "-q", "--db", "--no-such", "-0.1e9"]
     {
         place.run(["put", "k", value]).expect(0).prints("");
@@ -176,10 +183,10 @@ fn a_value_that_begins_with_a_hyphen_is_a_value() {
 /// status 1.
 #[test]
 fn get_takes_several_keys() {
-    let place = Place::with(&[("a", "1"), ("b", "2\n"), ("c", "")]);
+    let place = TestDir::with(&[("a", "1"), ("b", "2\n"), ("c", "")]);
     place.run(["get", "b", "a", "b"]).expect(0).prints("2\n\n1\n2\n\n");
     place.run(["get", "--raw", "b", "a", "c", "b"]).expect(0).prints("2\n12\n");
-    place.run(["get", "a", "no", "b"]).expect(1).prints("1\n2\n\n").says("not found: no");
+    place.run(["get", "a", "no", "b"]).expect(1).prints("1\n2\n\n").stderr_has("not found: no");
     place.run(["get", "no"]).expect(1).prints("");
     place.run(["get", "-q", "no"]).expect(1).prints("").quietly();
     place.run(["get"]).expect(2);
@@ -187,8 +194,8 @@ fn get_takes_several_keys() {
 
 /// Deletes a key that was never written, then an existing key twice.
 #[test]
-fn del_of_an_absent_key_is_done() {
-    let place = Place::with(&[("a", "1")]);
+fn del_of_an_absent_key_succeeds() {
+    let place = TestDir::with(&[("a", "1")]);
     for key in ["never", "a", "a"] {
         place.run(["del", key]).expect(0).prints("").quietly();
     }
@@ -200,19 +207,19 @@ fn del_of_an_absent_key_is_done() {
 /// A key of the maximum length is accepted, and so is an empty key. A longer key is a usage error
 /// for every command, and a refused `put` does not even create the store.
 #[test]
-fn a_key_beyond_its_limits_is_wrong_usage() {
-    let place = Place::new();
+fn an_oversized_key_is_a_usage_error() {
+    let place = TestDir::new();
     let (fits, long) = ("k".repeat(65_535), "k".repeat(65_536));
-    let refused = |place: &Place, text: &str, key: &str| {
-        place.run(["put", key, "v"]).expect(2).says(text);
-        place.run(["del", key]).expect(2).says(text);
+    let refused = |place: &TestDir, text: &str, key: &str| {
+        place.run(["put", key, "v"]).expect(2).stderr_has(text);
+        place.run(["del", key]).expect(2).stderr_has(text);
     };
     refused(&place, "65536 bytes, limit is 65535", &long);
     assert!(!place.db().exists());
     place.run(["put", &fits, "v"]).expect(0);
     place.run(["get", &fits]).expect(0).prints("v\n");
     refused(&place, "65536 bytes, limit is 65535", &long);
-    place.run(["get", &long]).expect(2).says("65536 bytes, limit is 65535");
+    place.run(["get", &long]).expect(2).stderr_has("65536 bytes, limit is 65535");
     place.run(["put", "", "nothing"]).expect(0);
     place.run(["get", ""]).expect(0).prints("nothing\n");
     place.run(["scan", "--count"]).expect(0).prints("2\n");
@@ -221,9 +228,9 @@ fn a_key_beyond_its_limits_is_wrong_usage() {
 /// Each error says what is wrong, in which argument, and at which byte.
 #[test]
 fn a_bad_encoding_names_its_argument_and_position() {
-    let place = Place::with(&[("a", "1")]);
+    let place = TestDir::with(&[("a", "1")]);
     let said = |line: &[&str], text: &str| {
-        place.run(line).expect(2).prints("").says(text);
+        place.run(line).expect(2).prints("").stderr_has(text);
     };
     said(&["get", "--enc", "hex", "61x1"], "KEY: bad hex: byte x at 2");
     said(&["get", "--enc", "hex", "616"], "KEY: bad hex: 3 digits");
@@ -238,23 +245,23 @@ fn a_bad_encoding_names_its_argument_and_position() {
 /// does not silence errors.
 #[test]
 fn messages_are_colored_and_silenced_on_demand() {
-    let place = Place::with(&[("a", "1")]);
+    let place = TestDir::with(&[("a", "1")]);
     let long = "k".repeat(65_536);
-    let colored = |ran: &Ran| ran.err.contains("\x1b[");
+    let colored = |ran: &RunResult| ran.err.contains("\x1b[");
     assert!(!colored(&place.run(["get", &long]).expect(2)));
     assert!(!colored(&place.run(["get", &long, "--color", "never"]).expect(2)));
     assert!(colored(&place.run(["get", &long, "--color", "always"]).expect(2)));
-    let unwanted = Ran::of(place.beach().args(["get", &long]).env("NO_COLOR", "1"));
+    let unwanted = RunResult::of(place.beach().args(["get", &long]).env("NO_COLOR", "1"));
     assert!(!colored(&unwanted.expect(2)));
     place.run(["get", "a", "--color", "always"]).expect(0).prints("1\n");
     // `-q` silences only hints, so errors are still printed.
-    place.run(["get", "-q", &long]).expect(2).says("error: ");
+    place.run(["get", "-q", &long]).expect(2).stderr_has("error: ");
 }
 
 /// The next process can read writes that were not synced, because they are in the page cache.
 #[test]
 fn no_sync_is_seen_by_the_next_process() {
-    let place = Place::new();
+    let place = TestDir::new();
     place.run(["put", "--no-sync", "a", "1"]).expect(0);
     place.run(["put", "--no-sync", "b", "2"]).expect(0);
     place.run(["del", "a", "--no-sync"]).expect(0);
@@ -270,11 +277,11 @@ fn a_terminal_gets_binary_values_escaped() {
     if !has(Need::UtilLinux, "script -qec true /dev/null") {
         return;
     }
-    let place = Place::with(&[("text", "1\\2"), ("binary", "\u{1b}[2J")]);
+    let place = TestDir::with(&[("text", "1\\2"), ("binary", "\u{1b}[2J")]);
     let on_terminal = |words: &str| {
         let line = format!("'{BEACH}' --db '{}' {words}", place.db().display());
         let mut command = assert_cmd::Command::new("script");
-        Ran::of(command.args(["-qec", &line, "/dev/null"]).env_remove("BEACH_DB")).expect(0)
+        RunResult::of(command.args(["-qec", &line, "/dev/null"]).env_remove("BEACH_DB")).expect(0)
     };
     on_terminal("get text binary").prints("1\\2\r\n\\x1b[2J\r\n");
     on_terminal("get --raw binary").prints("\x1b[2J");
@@ -284,7 +291,7 @@ fn a_terminal_gets_binary_values_escaped() {
 /// decoded is shown as usual.
 #[test]
 fn keys_and_values_are_decoded_where_they_are_shown() {
-    let place = Place::new();
+    let place = TestDir::new();
     for (key, value) in [("0000000000000001", "82a16101a16202"), ("0000000000000100", "ff00")] {
         place.run(["--enc", "hex", "put", key, value]).expect(0);
     }
@@ -299,17 +306,20 @@ fn keys_and_values_are_decoded_where_they_are_shown() {
     let table =
         table.into_iter().find(|it| it.extension() == Some(OsStr::new("sst"))).expect("a table");
     let mut dump = Command::new(env!("CARGO_BIN_EXE_beach-sstDump"));
-    let ran = Ran::of(dump.args(wanted).arg("--entries").arg(table)).expect(0);
+    let ran = RunResult::of(dump.args(wanted).arg("--entries").arg(table)).expect(0);
     assert!(ran.text().contains("\"1\"#1,PUT = \"{\"a\":1,\"b\":2}\""), "{}", ran.text());
 }
 
 /// The store is in a subdirectory of the given path, as in a browser's profile.
 #[test]
-fn a_store_further_down_is_suggested() {
-    let place = Place::new();
+fn a_store_in_a_subdirectory_is_suggested() {
+    let place = TestDir::new();
     let (profile, store) = (place.path("profile"), place.path("profile/Local Storage/db"));
     std::fs::create_dir_all(place.path("profile/Local Storage")).expect("a directory");
     let [profile, store] = [&profile, &store].map(|path| path.to_str().expect("text"));
     place.run(["put", "a", "1", "--db", store]).expect(0);
-    place.run(["scan", "--db", profile]).expect(5).says(&format!("the same with --db '{store}'"));
+    place
+        .run(["scan", "--db", profile])
+        .expect(5)
+        .stderr_has(&format!("the same with --db '{store}'"));
 }

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 
 use super::disk::with_mounts;
-use super::{Place, operation};
+use super::{TestDir, operation};
 use crate::support::by_tier;
 use crate::support::skips::Need;
 
 /// Eight writers run in parallel, with one process per put. None is refused, and every pair is
 /// stored.
 #[test]
-fn eight_parallel_writers_all_get_through() {
+fn eight_parallel_writers_all_succeed() {
     let count = by_tier(3, 25);
-    let place = Place::with(&[("before", "v")]);
+    let place = TestDir::with(&[("before", "v")]);
     std::thread::scope(|scope| {
         for writer in 0..8 {
             let place = &place;
@@ -36,7 +36,7 @@ fn eight_parallel_writers_all_get_through() {
 /// process that holds it. Readers do not wait at all, and see the stored data.
 #[test]
 fn a_held_lock_is_waited_for_and_its_holder_named() {
-    let place = Place::with(&[("held", "1")]);
+    let place = TestDir::with(&[("held", "1")]);
     let mut held = place.hold_lock();
     let pid = format!("process {}", held.pid());
     for words in [
@@ -49,11 +49,11 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
     ] {
         let began = Instant::now();
         let ran = place.run(words.iter().copied().chain(["--wait", "0.3s"]));
-        ran.expect(4).prints("").says(&pid).says("LOCK").says("--wait SECS");
+        ran.expect(4).prints("").stderr_has(&pid).stderr_has("LOCK").stderr_has("--wait SECS");
         assert!(began.elapsed() >= Duration::from_millis(300), "{words:?}");
     }
     let began = Instant::now();
-    place.run(["put", "k", "v", "--wait", "0"]).expect(4).says(&pid);
+    place.run(["put", "k", "v", "--wait", "0"]).expect(4).stderr_has(&pid);
     assert!(began.elapsed() < Duration::from_secs(4));
     place.run(["get", "held"]).expect(0).prints("1\n");
     place.run(["scan"]).expect(0).prints("held\t1\n").quietly();
@@ -64,7 +64,7 @@ fn a_held_lock_is_waited_for_and_its_holder_named() {
 /// A waiting writer continues when the process that holds the lock exits.
 #[test]
 fn a_waiting_writer_gets_the_lock_when_it_is_free() {
-    let place = Place::with(&[("held", "1")]);
+    let place = TestDir::with(&[("held", "1")]);
     let held = place.hold_lock();
     let mut waiting = place.start(&["put", "--wait", "60", "k", "v"]);
     std::thread::sleep(Duration::from_millis(200));
@@ -77,7 +77,7 @@ fn a_waiting_writer_gets_the_lock_when_it_is_free() {
 /// The program that feeds `apply` or `load` may itself need the store.
 #[test]
 fn the_lock_is_released_while_the_input_pauses() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut applying = place.start(&["apply", "--ack"]);
     for count in ["1", "2"] {
         applying.write(&operation(count, "v"));
@@ -98,7 +98,7 @@ fn the_lock_is_released_while_the_input_pauses() {
 /// A lock is released when its process ends, however that happens, and everything acknowledged is there.
 #[test]
 fn a_killed_holder_leaves_the_lock_free() {
-    let place = Place::with(&[("held", "1")]);
+    let place = TestDir::with(&[("held", "1")]);
     let mut held = place.hold_lock();
     held.signal(Signal::KILL);
     held.child().wait().expect("its end");
@@ -111,7 +111,7 @@ fn a_killed_holder_leaves_the_lock_free() {
 #[test]
 fn readers_work_while_another_process_writes() {
     let rounds = by_tier(3, 15);
-    let place = Place::with(&[("k0000", "v")]);
+    let place = TestDir::with(&[("k0000", "v")]);
     std::thread::scope(|scope| {
         let ((has_read, reads), place) = (std::sync::mpsc::sync_channel(0), &place);
         let writer = scope.spawn(move || {
@@ -161,9 +161,9 @@ wait "$writer"; echo "status $?"
 /// local process.
 #[test]
 fn two_machines_do_not_write_one_store() {
-    let place = Place::new();
+    let place = TestDir::new();
     let Some(ran) = with_mounts(&place, Need::Fuse, TWO_MACHINES) else { return };
     let ran = ran.expect(0);
     assert_eq!(ran.text(), "status 4\nstatus 0\nstatus 0\na1\na2\nb2\nfirst\n", "{}", ran.err);
-    ran.says("locked by ").says("may be on another machine");
+    ran.stderr_has("locked by ").stderr_has("may be on another machine");
 }

@@ -2,18 +2,18 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place, Ran};
+use super::{BEACH, RunResult, TestDir};
 
 /// Pipes the output of the shell command `input` into `beach`, and checks that it is refused. In
 /// `input`, `repeat COUNT CHARACTER` prints a character many times.
-fn refused(input: &str, words: &str) -> Ran {
-    let place = Place::new();
+fn refused(input: &str, words: &str) -> RunResult {
+    let place = TestDir::new();
     let script = format!(
         r#"repeat() {{ head -c "$1" /dev/zero | tr '\0' "$2"; }}
         {{ {input}; }} | (ulimit -c 0; ulimit -v 1500000; exec "$0" --db "$1" {words})"#
     );
     let output = Command::new("sh").args(["-c", &script, BEACH]).arg(place.db()).output();
-    let ran = Ran::from(output.expect("a shell"));
+    let ran = RunResult::from(output.expect("a shell"));
     assert!(matches!(ran.code, 2 | 5), "{words}: status {}: {}", ran.code, ran.err);
     assert!(ran.err.len() < 1500, "{words}: a message of {} bytes", ran.err.len());
     assert!(!place.db().exists());
@@ -23,22 +23,24 @@ fn refused(input: &str, words: &str) -> Ran {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn an_endless_line_is_refused() {
-    refused("repeat 2200000000 a", "load -").says("longer than 384 MiB");
-    refused("repeat 2200000000 a", "apply").says("longer than 384 MiB");
-    refused("repeat 2200000000 a", "").says("64 MiB");
-    refused("echo id,name; repeat 2200000000 a", "load --key id -").says("longer than 384 MiB");
-    refused("printf '[{\"id\":\"'; repeat 2200000000 a", "load --key id -").says("384 MiB");
+    refused("repeat 2200000000 a", "load -").stderr_has("longer than 384 MiB");
+    refused("repeat 2200000000 a", "apply").stderr_has("longer than 384 MiB");
+    refused("repeat 2200000000 a", "").stderr_has("64 MiB");
+    refused("echo id,name; repeat 2200000000 a", "load --key id -")
+        .stderr_has("longer than 384 MiB");
+    refused("printf '[{\"id\":\"'; repeat 2200000000 a", "load --key id -").stderr_has("384 MiB");
 }
 
 #[test]
 fn a_row_with_too_many_columns_is_refused() {
-    refused("echo id,name; repeat 5000000 ,; echo x", "load --key id -").says("1,048,576 columns");
+    refused("echo id,name; repeat 5000000 ,; echo x", "load --key id -")
+        .stderr_has("1,048,576 columns");
 }
 
 #[test]
 fn a_message_quotes_only_an_excerpt() {
     refused("repeat 300000 a", "load --key id -");
-    refused("seq -s , 50000", "load --key id -").says("more");
+    refused("seq -s , 50000", "load --key id -").stderr_has("more");
     refused("repeat 300000 a", "");
     refused("printf '{\"op\":\"'; repeat 300000 a; echo '\"}'", "apply");
     refused(

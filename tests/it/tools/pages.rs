@@ -1,10 +1,10 @@
 //! `--version`, shell completions, manual pages and usage errors.
 
-use super::{Ran, bare};
+use super::{RunResult, bare};
 use crate::support::skips::{Need, has};
 
-fn run(words: &[&str]) -> Ran {
-    Ran::of(bare().args(words))
+fn run(words: &[&str]) -> RunResult {
+    RunResult::of(bare().args(words))
 }
 
 /// `--version` prints the versions of the program and of the store format.
@@ -18,7 +18,7 @@ fn the_version_lists_the_formats() {
 
 /// The completions for each shell list the commands, and bash can parse its script.
 #[test]
-fn completions_and_manual_pages_are_there() {
+fn completions_and_manual_pages_are_generated() {
     for shell in ["bash", "zsh", "fish"] {
         let ran = run(&["completions", shell]).expect(0).quietly();
         assert!(["put", "scan", "tour"].iter().all(|verb| ran.text().contains(verb)), "{shell}");
@@ -26,7 +26,7 @@ fn completions_and_manual_pages_are_there() {
     if has(Need::Bash, "bash --version") {
         let script = run(&["completions", "bash"]).out;
         let mut shell = assert_cmd::Command::new("bash");
-        Ran::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
+        RunResult::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
     }
     // zsh reads only one `#compdef` line per file, so that line must list all five programs.
     let script = run(&["completions", "zsh"]).expect(0);
@@ -42,10 +42,10 @@ fn completions_and_manual_pages_are_there() {
         assert!(ran.text().contains(".TH") && ran.text().contains("beach"));
         assert!(ran.text().contains("\n.SH EXAMPLES\n.nf\n") && ran.text().contains("EXIT STATUS"));
     }
-    run(&["man", "nope"]).expect(2).says("nope");
+    run(&["man", "nope"]).expect(2).stderr_has("nope");
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("man1");
-    run(&["man", "--dir", pages.to_str().expect("text")]).expect(0).says("manual pages");
+    run(&["man", "--dir", pages.to_str().expect("text")]).expect(0).stderr_has("manual pages");
     let alias = std::fs::read_to_string(pages.join("beach-set.1")).expect("a page");
     assert_eq!(alias, ".so man1/beach-put.1\n");
     for name in ["beach", "beach-put", "beach-cluster-status", "beach-walDump", "beach-sstDump-at"]
@@ -58,7 +58,7 @@ fn completions_and_manual_pages_are_there() {
 /// Each usage error exits with status 2, with a hint on standard error and nothing on standard
 /// output.
 #[test]
-fn wrong_usage_is_2_and_prints_nothing() {
+fn a_usage_error_exits_with_2_and_prints_no_output() {
     for line in [
         &[][..],
         &["nonsense"],

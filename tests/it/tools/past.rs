@@ -9,21 +9,22 @@ use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::{Options, Result};
 
-use super::{Place, Ran, Running};
+use super::{RunResult, RunningProcess, TestDir};
 
 const WAL_DUMP: &str = env!("CARGO_BIN_EXE_beach-walDump");
 
-fn dump(place: &Place, words: &[&str]) -> Ran {
-    Ran::of(Command::new(WAL_DUMP).args(["--json", "--ops"]).args(words).arg(place.db())).expect(0)
+fn dump(place: &TestDir, words: &[&str]) -> RunResult {
+    RunResult::of(Command::new(WAL_DUMP).args(["--json", "--ops"]).args(words).arg(place.db()))
+        .expect(0)
 }
 
-fn keys(ran: &Ran) -> String {
+fn keys(ran: &RunResult) -> String {
     ran.objects().iter().filter_map(|it| it["key"].as_str()).collect()
 }
 
 /// Writes the keys `a` to `f`, one per minute, and flushes after `b` and `d`. Returns a timestamp
 /// before each write, and one after the last.
-fn six_minutes(place: &Place, old_logs_size: u64) -> Result<Vec<String>> {
+fn six_minutes(place: &TestDir, old_logs_size: u64) -> Result<Vec<String>> {
     let runtime = InlineRuntime::new(1);
     let options = Options::new().runtime(Arc::new(runtime.clone())).old_logs_size(old_logs_size);
     let (db, mut moments) = (options.open(place.db())?, Vec::new());
@@ -42,8 +43,8 @@ fn six_minutes(place: &Place, old_logs_size: u64) -> Result<Vec<String>> {
 }
 
 #[test]
-fn times_and_numbers_select_from_old_logs_and_live_ones() -> Result<()> {
-    let place = Place::new();
+fn times_and_seqnos_select_from_retained_and_live_wals() -> Result<()> {
+    let place = TestDir::new();
     let at = six_minutes(&place, 1 << 20)?;
     for (words, wanted) in [
         (&[][..], "ef"),
@@ -56,27 +57,33 @@ fn times_and_numbers_select_from_old_logs_and_live_ones() -> Result<()> {
     ] {
         assert_eq!(keys(&dump(&place, words).quietly()), wanted, "{words:?}");
     }
-    assert_eq!(keys(&dump(&place, &["--since", &at[6]]).says("the last write was at 20")), "");
-    Ran::of(Command::new(WAL_DUMP).args(["--since", "5"]).arg(place.db())).expect(2).says("5m");
+    assert_eq!(
+        keys(&dump(&place, &["--since", &at[6]]).stderr_has("the last write was at 20")),
+        ""
+    );
+    RunResult::of(Command::new(WAL_DUMP).args(["--since", "5"]).arg(place.db()))
+        .expect(2)
+        .stderr_has("5m");
     Ok(())
 }
 
 #[test]
-fn an_answer_that_does_not_go_back_far_enough_says_so() -> Result<()> {
-    let place = Place::new();
+fn a_range_older_than_the_retained_wals_is_reported_as_incomplete() -> Result<()> {
+    let place = TestDir::new();
     let at = six_minutes(&place, 1)?;
     assert_eq!(keys(&dump(&place, &["--since", &at[2]]).quietly()), "cdef");
-    let ran = dump(&place, &["--since", &at[1]]).says("everything after seqno 2, written by 20");
+    let ran =
+        dump(&place, &["--since", &at[1]]).stderr_has("everything after seqno 2, written by 20");
     assert_eq!(ran.objects().pop().expect("a summary")["missing_upto"], 2);
-    dump(&place, &["--to-seq", "1"]).says("everything after seqno 2,");
+    dump(&place, &["--to-seq", "1"]).stderr_has("everything after seqno 2,");
     Ok(())
 }
 
 /// Passing a write's printed time to `--until`, without its fraction of a second, still includes
 /// that write.
 #[test]
-fn the_end_of_a_window_is_a_whole_second() -> Result<()> {
-    let place = Place::new();
+fn until_includes_the_whole_second() -> Result<()> {
+    let place = TestDir::new();
     six_minutes(&place, 1 << 20)?;
     let objects = dump(&place, &["--from-seq", "3"]).objects();
     let time = objects.iter().find_map(|it| it["written"]["from"].as_str()).expect("a time");
@@ -86,11 +93,12 @@ fn the_end_of_a_window_is_a_whole_second() -> Result<()> {
 
 #[test]
 fn writes_without_a_time_are_not_left_out_silently() {
-    let place = Place::new();
+    let place = TestDir::new();
     let older = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/v2/fresh");
-    Ran::of(Command::new("cp").args(["-r", older]).arg(place.db())).expect(0);
+    RunResult::of(Command::new("cp").args(["-r", older]).arg(place.db())).expect(0);
     place.run(["put", "new", "1"]).expect(0);
-    let ran = dump(&place, &["--since", "1h"]).says("up to seqno 2 the logs do not know the time");
+    let ran =
+        dump(&place, &["--since", "1h"]).stderr_has("up to seqno 2 the logs do not know the time");
     assert_eq!(keys(&ran), "new");
 }
 
@@ -98,8 +106,8 @@ fn writes_without_a_time_are_not_left_out_silently() {
 /// keep their size: one is open in a reader, and the other has a second hard link.
 #[cfg(target_os = "linux")]
 #[test]
-fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<()> {
-    let place = Place::new();
+fn a_retained_wal_shrinks_unless_it_is_open_or_linked() -> Result<()> {
+    let place = TestDir::new();
     let db = Options::new().log_size(1 << 20).old_logs_size(4 << 20).open(place.db())?;
     let flush = || db.put("tide", "low").and_then(|_| db.flush());
     let _reader = std::fs::File::open(place.db().join("000001.wal")).expect("the first log");
@@ -108,7 +116,7 @@ fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<(
     (0..9).try_for_each(|_| flush())?;
     db.close()?;
     let is_old = |path: &std::path::Path| path.extension().is_some_and(|it| it == "old");
-    let old = place.picture().into_iter().filter(|(path, _)| is_old(path));
+    let old = place.file_states().into_iter().filter(|(path, _)| is_old(path));
     let sizes: Vec<usize> = old.map(|(_, (bytes, ..))| bytes.len() >> 10).collect();
     assert_eq!(sizes[..8], [1024, 1024, 64, 64, 64, 64, 64, 64]);
     assert_eq!(keys(&dump(&place, &["--old"])), "tide".repeat(10));
@@ -118,15 +126,15 @@ fn an_old_log_counts_for_what_it_holds_unless_somebody_else_has_it() -> Result<(
 /// The first write after a kill flushes the killed process's WAL, which can still be inspected as a
 /// retained WAL.
 #[test]
-fn what_a_crash_left_can_be_seen_after_the_next_write() -> Result<()> {
-    let (place, killed) = (Place::new(), Place::new());
+fn the_wal_of_a_crashed_process_can_be_inspected_after_the_next_write() -> Result<()> {
+    let (place, killed) = (TestDir::new(), TestDir::new());
     let db = beachdb::Db::open(killed.db())?;
     db.put("evidence", vec![b'v'; 500_000])?;
-    Ran::of(Command::new("cp").arg("-r").args([killed.db(), place.db()])).expect(0);
+    RunResult::of(Command::new("cp").arg("-r").args([killed.db(), place.db()])).expect(0);
     place.run(["put", "x", "1"]).expect(0);
     assert_eq!(keys(&dump(&place, &[])), "");
     assert_eq!(
-        keys(&dump(&place, &["--since", "1h"]).says("a crash ended log 000001")),
+        keys(&dump(&place, &["--since", "1h"]).stderr_has("a crash ended log 000001")),
         "evidencex"
     );
     place.run(["check"]).expect(0).quietly();
@@ -141,14 +149,14 @@ fn what_a_crash_left_can_be_seen_after_the_next_write() -> Result<()> {
 }
 
 #[test]
-fn following_can_begin_at_the_end_and_goes_on_through_flushes() {
-    let place = Place::with(&[("before", "1")]);
+fn tail_starts_at_the_end_and_continues_across_flushes() {
+    let place = TestDir::with(&[("before", "1")]);
     let mut command = std::process::Command::new(WAL_DUMP);
     command.args(["--ops", "--tail"]).arg(place.db()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("the program");
     let mut lines =
         BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(|it| it.ok());
-    let _running = Running(Some(child));
+    let _running = RunningProcess(Some(child));
     assert!(lines.next().expect("the header").contains("WAL"));
     for key in ["a", "b", "c"] {
         place.run(["put", key, "1"]).expect(0);

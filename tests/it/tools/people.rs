@@ -1,11 +1,11 @@
 //! Loads files as people, spreadsheets and other programs save them. Either the right rows are
 //! loaded, or the error names the option that resolves the ambiguity.
 
-use super::{Place, Ran, bare};
+use super::{RunResult, TestDir, bare};
 
 /// Loads the input with these options and returns what the store then holds.
 fn loaded(options: &[&str], input: impl AsRef<[u8]>) -> String {
-    let place = Place::new();
+    let place = TestDir::new();
     place.feed(&[&["load", "-"], options].concat(), input).expect(0);
     place.run(["scan", "--decode", "json"]).expect(0).text().to_owned()
 }
@@ -17,7 +17,7 @@ fn utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
 /// Loads the same two rows in each form that Excel, LibreOffice, pandas, `jq` or a person might
 /// write.
 #[test]
-fn the_same_rows_are_loaded_whatever_saved_them() {
+fn the_same_rows_are_loaded_from_every_csv_dialect() {
     let rows = "A1\t{\"name\":\"Spade, rød\",\"price\":\"12,50\"}\nB2\t{\"name\":\"5'9\\\" tall\",\"price\":\"\"}\n";
     let csv = "sku,name,price\nA1,\"Spade, rød\",\"12,50\"\nB2,\"5'9\"\" tall\",\n";
     let semicolons = "sku;name;price\r\nA1;Spade, rød;12,50\r\nB2;\"5'9\"\" tall\";\r\n";
@@ -52,11 +52,11 @@ fn the_same_rows_are_loaded_whatever_saved_them() {
 }
 
 #[test]
-fn rows_with_the_same_key_and_a_forgotten_key_are_pointed_out() {
-    let (place, rows) = (Place::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
-    place.feed(&["load", "-"], rows).expect(2).says("--key COLUMN");
+fn duplicate_keys_and_a_missing_key_option_are_reported() {
+    let (place, rows) = (TestDir::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
+    place.feed(&["load", "-"], rows).expect(2).stderr_has("--key COLUMN");
     let said = "2 rows replaced an earlier one with the same key; the first was 2";
-    place.feed(&["load", "--key", "id", "-"], rows).expect(0).says(said);
+    place.feed(&["load", "--key", "id", "-"], rows).expect(0).stderr_has(said);
 }
 
 /// The objects may be one per line, indented, or in an array on one or several lines. Numbers keep
@@ -77,21 +77,21 @@ fn json_is_loaded_by_a_field() {
     let own = "[{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\",\"value_b64\":\"Mg==\"}]";
     assert_eq!(loaded(&[], own), "a\t1\nb\t2\n");
     let refused = |options: &[&str], input: &str| {
-        let place = Place::new();
+        let place = TestDir::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(2);
         assert!(!place.db().exists(), "a store for nothing");
         ran
     };
-    refused(&["--key", "id"], &array[..array.len() - 1]).says("cut off");
-    refused(&["--key", "id"], "[1,\n2]").says("jq -c '.[]'");
-    refused(&["--key", "at"], "{\"id\":1}\n").says("no field \"at\"");
-    refused(&["--key", "id"], "{\"id\":null}\n").says("no key");
+    refused(&["--key", "id"], &array[..array.len() - 1]).stderr_has("cut off");
+    refused(&["--key", "id"], "[1,\n2]").stderr_has("jq -c '.[]'");
+    refused(&["--key", "at"], "{\"id\":1}\n").stderr_has("no field \"at\"");
+    refused(&["--key", "id"], "{\"id\":null}\n").stderr_has("no key");
 }
 
 /// `scan` escapes backslashes, so the help of `--key` names the option that prints rows as JSON.
 #[test]
 fn the_help_says_how_to_scan_rows_as_json() {
-    let help = Ran::of(bare().env("COLUMNS", "500").args(["load", "--help"])).expect(0);
+    let help = RunResult::of(bare().env("COLUMNS", "500").args(["load", "--help"])).expect(0);
     assert!(help.text().contains("use `scan --decode json`"));
     let rows = loaded(&["--key", "sku"], "sku,name\nA1,\"6\"\" net\nlarge\"\n");
     let row: serde_json::Value = serde_json::from_str(&rows["A1\t".len()..]).expect("JSON");
@@ -101,10 +101,10 @@ fn the_help_says_how_to_scan_rows_as_json() {
 /// Backslashes in a TSV file may be literal or may start escapes. `--escapes` overrides the
 /// default.
 #[test]
-fn backslashes_are_as_they_are_or_as_one_asks() {
+fn the_escapes_option_controls_backslashes_in_tsv() {
     let sheet = "id\ttext\nx\tC:\\new\\table\n";
     let value = |options: &[&str], input: &str| {
-        let place = Place::new();
+        let place = TestDir::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input).expect(0);
         (place.run(["get", "--raw", "x"]).expect(0).text().to_owned(), ran.err)
     };
@@ -137,7 +137,7 @@ fn backslashes_are_as_they_are_or_as_one_asks() {
 /// Ambiguous input is refused, and nothing is stored. The error names the problem or the option
 /// that resolves it.
 #[test]
-fn what_is_ambiguous_is_told_with_what_decides() {
+fn ambiguous_input_is_refused_with_a_hint() {
     let key = &["--key", "sku"][..];
     for (options, input, why) in [
         (key, &b"sku,name\nA1,caf\xe9\n"[..], "--charset windows-1252"),
@@ -167,10 +167,10 @@ fn what_is_ambiguous_is_told_with_what_decides() {
         (&[], b"a\tcaf\xe9\r\n", "--charset windows-1252"),
         (&[], b"key,value\r\na,caf\xe9\r\n", "--charset windows-1252"),
     ] {
-        let place = Place::new();
+        let place = TestDir::new();
         let ran = place.feed(&[&["load", "-"], options].concat(), input);
         assert!(matches!(ran.code, 2 | 5), "{}: {}", input.escape_ascii(), ran.err);
-        ran.says(why);
+        ran.stderr_has(why);
         assert!(!place.db().exists(), "a store for nothing");
     }
     let bob = "A1\t{\"name\":\"\\\"Big\\\" Bob\"}\n";
@@ -192,23 +192,23 @@ fn what_is_ambiguous_is_told_with_what_decides() {
 /// A refused load removes the store that it has created, but never a store that holds data.
 #[test]
 fn a_refused_load_removes_nothing_that_was_stored() {
-    let place = Place::new();
+    let place = TestDir::new();
     let bad = place.file("bad.tsv", "a\t1\nnonsense\n");
     let script = format!("put tide low\nload {}\n", bad.display());
-    place.feed(&[], script).expect(2).says("nothing was stored");
+    place.feed(&[], script).expect(2).stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("tide\tlow\n");
-    let new = Place::new();
+    let new = TestDir::new();
     let script = format!("load --sorted {}\n", bad.display());
-    new.feed(&[], script).expect(2).says("removed the new store");
+    new.feed(&[], script).expect(2).stderr_has("removed the new store");
     assert!(!new.db().exists());
     // An empty directory that already existed, for example for a service, is kept.
-    let made = Place::new();
+    let made = TestDir::new();
     std::fs::create_dir(made.db()).expect("a directory");
-    made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).says("nothing was stored");
+    made.feed(&["load", "-"], "a\t1\nnonsense\n").expect(2).stderr_has("nothing was stored");
     assert_eq!(std::fs::read_dir(made.db()).expect("it is still there").count(), 0);
     // Another process writes to the same new store concurrently.
     for _ in 0..20 {
-        let new = Place::new();
+        let new = TestDir::new();
         let waiting = new.start(&["put", "tide", "low"]);
         let loading = new.start(&["load", "--sorted", bad.to_str().expect("a plain path")]);
         let (put, load) = (waiting.wait(), loading.wait());
@@ -220,7 +220,7 @@ fn a_refused_load_removes_nothing_that_was_stored() {
 
 /// The error identifies the file types of programs that users are likely to migrate from.
 #[test]
-fn known_files_are_told_by_name() {
+fn known_file_types_are_named_in_the_error() {
     let zip = |name: &str| [b"PK\x03\x04", &[0; 26][..], name.as_bytes()].concat();
     for (input, what) in [
         (b"REDIS0011\xfa\tredis-ver\x057.2.4".to_vec(), "a Redis dump"),
@@ -229,9 +229,9 @@ fn known_files_are_told_by_name() {
         (zip("notes.txt"), "a ZIP archive"),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0".to_vec(), "an Office file"),
     ] {
-        let place = Place::new();
-        place.feed(&["load", "-"], &input).expect(5).says(what);
-        place.feed(&["load", "-", "--key", "sku"], &input).expect(5).says(what);
+        let place = TestDir::new();
+        place.feed(&["load", "-"], &input).expect(5).stderr_has(what);
+        place.feed(&["load", "-", "--key", "sku"], &input).expect(5).stderr_has(what);
         assert!(!place.db().exists());
     }
 }
@@ -248,9 +248,9 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
         script.replace("\r\n", "\r").into_bytes(),
         utf16(&format!("\u{feff}{script}"), u16::to_le_bytes),
     ] {
-        Place::new().feed(&[], bytes).expect(0).prints(rows);
+        TestDir::new().feed(&[], bytes).expect(0).prints(rows);
     }
-    let place = Place::new();
+    let place = TestDir::new();
     let options = "db shop\r\ndurability second\r\n";
     for (name, bytes) in [
         ("marked", format!("\u{feff}{options}").into_bytes()),
@@ -266,8 +266,8 @@ fn commands_and_options_saved_on_windows_mean_the_same() {
 
 /// Excel reads a CSV file as UTF-8 only if it begins with a byte order mark.
 #[test]
-fn a_dump_for_excel_is_marked_and_loads_again() {
-    let place = Place::with(&[("a", "rød")]);
+fn a_dump_for_excel_has_a_byte_order_mark_and_loads_again() {
+    let place = TestDir::with(&[("a", "rød")]);
     let marked = place.run(["dump", "--format", "csv", "--bom"]).expect(0);
     assert!(marked.text().starts_with("\u{feff}t,key,value,"));
     assert_eq!(loaded(&[], marked.text()), "a\trød\n");

@@ -6,18 +6,18 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use super::{BEACH, Place, Ran, Running, bare};
+use super::{BEACH, RunResult, RunningProcess, TestDir, bare};
 
 /// Starts three web UIs at once, none of them with an explicit address.
 #[test]
-fn pages_leave_the_ports_of_a_server_and_of_each_other_alone() {
-    let place = Place::new();
+fn web_uis_avoid_the_ports_of_a_server_and_of_each_other() {
+    let place = TestDir::new();
     let mut ports = vec!["7379".to_owned(), "7380".to_owned()];
     let pages = [&["play"][..], &["cluster", "demo"], &["play"]].map(|words| {
         let mut command = Command::new(BEACH);
         command.args(words).arg("--no-browser").env("TMPDIR", place.0.path());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut page = Running(Some(command.spawn().expect("the program")));
+        let mut page = RunningProcess(Some(command.spawn().expect("the program")));
         let line = page.read_line();
         let port = line.strip_prefix("http://127.0.0.1:").and_then(|it| it.split_once('/'));
         let port = port.expect("an address").0.to_owned();
@@ -32,7 +32,7 @@ fn pages_leave_the_ports_of_a_server_and_of_each_other_alone() {
 }
 
 #[test]
-fn an_address_in_use_is_told_with_the_option_that_changes_it() {
+fn an_address_in_use_is_reported_with_the_option_that_changes_it() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a port");
     let taken = other.local_addr().expect("its address").to_string();
     let serve = ["serve", "--listen", "127.0.0.1:0"];
@@ -43,22 +43,22 @@ fn an_address_in_use_is_told_with_the_option_that_changes_it() {
         (&["play", "--no-browser"], "--http"),
         (&["cluster", "demo", "--no-browser"], "--http"),
     ] {
-        let place = Place::new();
-        Ran::of(bare().env("BEACH_DB", place.db()).args(words).args([option, &taken]))
+        let place = TestDir::new();
+        RunResult::of(bare().env("BEACH_DB", place.db()).args(words).args([option, &taken]))
             .expect(5)
-            .says(&format!("could not listen on {taken}: address already in use"))
-            .says(&format!("give another port, like {option} 127.0.0.1:"));
+            .stderr_has(&format!("could not listen on {taken}: address already in use"))
+            .stderr_has(&format!("give another port, like {option} 127.0.0.1:"));
     }
 }
 
 /// With port 0, a script can read the port from the first line of output, even with `2>&1`.
 #[test]
-fn a_server_says_its_address_before_its_hint() {
-    let place = Place::with(&[("tide", "low")]);
+fn a_server_prints_its_address_before_its_hint() {
+    let place = TestDir::with(&[("tide", "low")]);
     let mut command = Command::new("sh");
     command.args(["-c", r#"exec "$0" --db "$1" serve --listen 127.0.0.1:0 2>&1"#, BEACH]);
     let server = command.arg(place.db()).stdout(Stdio::piped()).spawn();
-    let mut server = Running(Some(server.expect("the program")));
+    let mut server = RunningProcess(Some(server.expect("the program")));
     let lines = [server.read_line(), server.read_line()];
     assert!(lines[0].starts_with("listening on ") && lines[1].starts_with("try: "), "{lines:?}");
 }

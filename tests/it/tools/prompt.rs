@@ -5,16 +5,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 
-use super::{BEACH, MINUTE, Place, Running};
+use super::{BEACH, MINUTE, RunningProcess, TestDir};
 
 /// The script has quotes, a comment, a value that spans two lines, and a `get` of an absent key.
 /// That `get` does not stop the script, but makes the exit status 1.
 #[test]
 fn a_script_runs_the_commands_of_the_command_line() {
-    let place = Place::new();
+    let place = TestDir::new();
     let script =
         "put tide low\n\n# comment\nput 'a key' \"two\nlines\"\nget nothing\nscan --keys-only\n";
-    place.feed(&[], script).expect(1).prints("a key\ntide\n").says("not found: nothing");
+    place.feed(&[], script).expect(1).prints("a key\ntide\n").stderr_has("not found: nothing");
     place.run(["get", "a key"]).expect(0).prints("two\nlines\n");
     place.feed(&["--json"], "get tide").expect(0).objects();
 }
@@ -30,22 +30,22 @@ fn a_script_stops_at_its_first_error() {
         ("load missing", 5, "line 2: could not open missing"),
     ];
     for (line, code, why) in cases {
-        let place = Place::new();
-        place.feed(&[], format!("put a x\n{line}\nput b 2\n")).expect(code).says(why);
+        let place = TestDir::new();
+        place.feed(&[], format!("put a x\n{line}\nput b 2\n")).expect(code).stderr_has(why);
         place.run(["scan"]).expect(0).prints("a\tx\n");
     }
     // Empty input is an error, so that a job whose command got lost does not appear to succeed.
-    Place::new().feed(&[], "").expect(2).says("no command");
+    TestDir::new().feed(&[], "").expect(2).stderr_has("no command");
 }
 
 /// A pseudo-terminal, created by `script`, in which `beach` runs.
 struct Terminal {
-    running: Running,
+    running: RunningProcess,
     output: Receiver<u8>,
 }
 
 impl Terminal {
-    fn open(place: &Place, state: Option<&Path>) -> Terminal {
+    fn open(place: &TestDir, state: Option<&Path>) -> Terminal {
         let mut command = Command::new("script");
         command
             .args(["-qfec", &format!("{BEACH} --db db"), "/dev/null"])
@@ -54,7 +54,7 @@ impl Terminal {
             .envs(state.map(|dir| ("XDG_STATE_HOME", dir)));
         command.env("TERM", "xterm").env_remove("BEACH_DB").current_dir(place.0.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut running = Running(Some(command.spawn().expect("script, of util-linux")));
+        let mut running = RunningProcess(Some(command.spawn().expect("script, of util-linux")));
         let output = running.child().stdout.take().expect("an open output");
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
@@ -67,7 +67,7 @@ impl Terminal {
     }
 
     /// Waits until the terminal shows `text`.
-    fn shows(&mut self, text: &str) {
+    fn wait_for(&mut self, text: &str) {
         let mut seen = Vec::new();
         while !seen.ends_with(text.as_bytes()) {
             let byte = self.output.recv_timeout(MINUTE);
@@ -75,7 +75,7 @@ impl Terminal {
         }
     }
 
-    fn types(&mut self, keys: &str) {
+    fn send_keys(&mut self, keys: &str) {
         self.running.write(keys);
     }
 }
@@ -84,33 +84,33 @@ impl Terminal {
 /// the previous one's history.
 #[test]
 fn a_prompt_completes_remembers_and_survives_an_interrupt() {
-    let place = Place::with(&[("apple", "120"), ("beach", "sand")]);
+    let place = TestDir::with(&[("apple", "120"), ("beach", "sand")]);
     let mut terminal = Terminal::open(&place, None);
-    terminal.shows("db> ");
-    terminal.types("ge\tapp\t\r");
-    terminal.shows("120\r\n");
-    terminal.shows("db> ");
-    terminal.types("put blob -\r");
-    terminal.shows("\r\n");
+    terminal.wait_for("db> ");
+    terminal.send_keys("ge\tapp\t\r");
+    terminal.wait_for("120\r\n");
+    terminal.wait_for("db> ");
+    terminal.send_keys("put blob -\r");
+    terminal.wait_for("\r\n");
     // Wait until the command reads from the terminal. Before that, Ctrl-C would only clear the
     // line.
     std::thread::sleep(MINUTE / 120);
-    terminal.types("\x03");
-    terminal.shows("db> ");
-    terminal.types("exit\r");
+    terminal.send_keys("\x03");
+    terminal.wait_for("db> ");
+    terminal.send_keys("exit\r");
     terminal.running.child().wait().expect("its end");
     place.run(["get", "blob"]).expect(1);
 
     let mut again = Terminal::open(&place, None);
-    again.shows("db> ");
-    again.types("\x10\x10\x10\r"); // Ctrl-P: exit, put, get
-    again.shows("120\r\n");
+    again.wait_for("db> ");
+    again.send_keys("\x10\x10\x10\r"); // Ctrl-P: exit, put, get
+    again.wait_for("120\r\n");
 
     // If `XDG_STATE_HOME` is set, the history is kept there.
     let mut elsewhere = Terminal::open(&place, Some(place.0.path()));
-    elsewhere.shows("db> ");
-    elsewhere.types("exists apple\r");
-    elsewhere.shows("db> ");
+    elsewhere.wait_for("db> ");
+    elsewhere.send_keys("exists apple\r");
+    elsewhere.wait_for("db> ");
     let history = std::fs::read_to_string(place.path("beach_history")).expect("the history");
     assert!(history.contains("exists apple") && !history.contains("put blob"), "{history}");
 }
@@ -118,7 +118,7 @@ fn a_prompt_completes_remembers_and_survives_an_interrupt() {
 /// The store stays open from line to line, but not while a script waits for its next one.
 #[test]
 fn a_script_holds_its_store_only_while_lines_are_waiting() {
-    let place = Place::new();
+    let place = TestDir::new();
     let lines: String = (0..60).map(|n| format!("incr visits {n}\nget visits\n")).collect();
     assert!(place.feed(&[], lines).expect(0).text().ends_with("\n1770\n1770\n"));
     let mut log = Command::new(env!("CARGO_BIN_EXE_beach-walDump"));

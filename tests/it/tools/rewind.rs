@@ -1,9 +1,9 @@
 //! Point-in-time recovery with `rewind`, and the earlier values and write times that `find` shows.
 
-use super::Place;
+use super::TestDir;
 use crate::inspect::schema::assert_valid;
 
-fn last_seqno(place: &Place) -> String {
+fn last_seqno(place: &TestDir) -> String {
     place.run(["put", "--in", "other", "mark", "", "--json"]).objects()[0]["seq"].to_string()
 }
 
@@ -11,7 +11,7 @@ fn last_seqno(place: &Place) -> String {
 /// rewind, the dump equals the original one.
 #[test]
 fn a_dropped_keyspace_comes_back_through_apply() {
-    let place = Place::new();
+    let place = TestDir::new();
     let before = concat!(
         r#"{"op":"put","key_b64":"/wA=","value_b64":"AP8="}"#,
         "\n",
@@ -23,12 +23,12 @@ fn a_dropped_keyspace_comes_back_through_apply() {
     place.run(["--in", "users", "put", "new", "1"]).expect(0);
     place.run(["flush"]).expect(0);
 
-    let (words, picture) = (["--in", "users", "rewind", "--to-seq", &seqno], place.picture());
+    let (words, picture) = (["--in", "users", "rewind", "--to-seq", &seqno], place.file_states());
     let ran = place.run(words).expect(0);
     assert_valid("rewind", place.run(words.iter().chain(&["--json"])).expect(0).text());
-    assert_eq!(place.picture(), picture);
+    assert_eq!(place.file_states(), picture);
     place.feed(&["apply"], &ran.out).expect(0);
-    ran.says("2 puts, 1 delete");
+    ran.stderr_has("2 puts, 1 delete");
     assert_eq!(place.run(["dump"]).out, dump);
     place.run(words).expect(0).prints("");
     place.run(["--in", "users", "rewind", "new", "--to", "1d"]).expect(0).prints("");
@@ -39,8 +39,8 @@ fn a_dropped_keyspace_comes_back_through_apply() {
 /// `b` was written between the backup and the target sequence number, and no file holds that value
 /// any more.
 #[test]
-fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
-    let place = Place::with(&[("a", "1"), ("b", "1"), ("c", "1")]);
+fn a_value_dropped_by_compaction_is_unknown_and_its_key_is_not_deleted() {
+    let place = TestDir::with(&[("a", "1"), ("b", "1"), ("c", "1")]);
     let backups = place.path("backups");
     let backups = backups.to_str().expect("text");
     place.run(["flush"]).expect(0);
@@ -54,38 +54,41 @@ fn what_a_merge_has_dropped_is_unknown_and_never_deleted() {
     let rewind =
         |more: &[&str]| place.run([&["rewind", "--prefix", "", "--to-seq", "4"], more].concat());
 
-    rewind(&[]).expect(6).prints("").says("not known: 1 key, and any number of others in 1 range");
+    rewind(&[])
+        .expect(6)
+        .prints("")
+        .stderr_has("not known: 1 key, and any number of others in 1 range");
     let ran = rewind(&["--json"]).expect(6);
     assert_valid("rewind", ran.text());
     let objects = ran.objects();
     assert_eq!([&objects[0]["key"], &objects[1]["from"], &objects[1]["to"]], ["b", "b", "c\0"]);
     let c = "{\"op\":\"put\",\"key\":\"c\",\"value\":\"1\"}\n";
-    rewind(&["--with", backups]).expect(6).prints(c).says("unknown: b: a flush or a merge");
+    rewind(&["--with", backups]).expect(6).prints(c).stderr_has("unknown: b: a flush or a merge");
     let b = "{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\",\"guess\":true}\n";
     rewind(&["--with", backups, "--guess"]).expect(6).prints([b, c].concat());
 
-    let other = Place::with(&[("a", "x"), ("b", "x"), ("c", "x")]);
+    let other = TestDir::with(&[("a", "x"), ("b", "x"), ("c", "x")]);
     other.run(["flush"]).expect(0);
     let ran = rewind(&["--with", other.db().to_str().expect("text")]);
-    ran.expect(6).prints("").says(other.db().to_str().expect("text"));
+    ran.expect(6).prints("").stderr_has(other.db().to_str().expect("text"));
 }
 
 #[test]
-fn what_cannot_be_meant_is_refused() {
-    let place = Place::with(&[("a", "1")]);
-    place.run(["rewind", "a"]).expect(2).says("--to-seq");
-    place.run(["rewind", "--to", "5m"]).expect(2).says("--in default");
-    place.run(["rewind", "a", "--to", "noon"]).expect(2).says("14:30");
-    place.run(["rewind", "a", "--to-seq", "2"]).expect(2).says("the last is 1");
-    place.run(["rewind", "--in", "usres", "--to", "5m"]).expect(2).says("ever called usres");
-    place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).says("nowhere");
+fn invalid_arguments_are_refused() {
+    let place = TestDir::with(&[("a", "1")]);
+    place.run(["rewind", "a"]).expect(2).stderr_has("--to-seq");
+    place.run(["rewind", "--to", "5m"]).expect(2).stderr_has("--in default");
+    place.run(["rewind", "a", "--to", "noon"]).expect(2).stderr_has("14:30");
+    place.run(["rewind", "a", "--to-seq", "2"]).expect(2).stderr_has("the last is 1");
+    place.run(["rewind", "--in", "usres", "--to", "5m"]).expect(2).stderr_has("ever called usres");
+    place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).stderr_has("nowhere");
 }
 
 /// The flush drops the first two values. The retained WAL still has them, and the range delete that
 /// shadows the second.
 #[test]
 fn find_shows_earlier_values_with_their_times() {
-    let place = Place::with(&[("k", "\u{1}"), ("k", "\u{2}")]);
+    let place = TestDir::with(&[("k", "\u{1}"), ("k", "\u{2}")]);
     place.run(["del", "--from", "a", "--to", "z"]).expect(0);
     place.run(["put", "k", "\u{3}"]).expect(0);
     place.run(["flush"]).expect(0);

@@ -5,13 +5,13 @@ use std::io::Read as _;
 
 use beachdb::{Db, Durability, WriteBatch};
 
-use super::{Place, Ran, Running};
+use super::{RunResult, RunningProcess, TestDir};
 
-fn fruit() -> Place {
-    Place::with(&[("apple", "1"), ("apricot", "2"), ("banana", "3"), ("cherry", "4"), ("é", "5")])
+fn fruit() -> TestDir {
+    TestDir::with(&[("apple", "1"), ("apricot", "2"), ("banana", "3"), ("cherry", "4"), ("é", "5")])
 }
 
-fn keys(ran: &Ran) -> Vec<&str> {
+fn keys(ran: &RunResult) -> Vec<&str> {
     ran.text().lines().map(|line| line.split('\t').next().expect("a key")).collect()
 }
 
@@ -58,7 +58,7 @@ fn ranges_are_those_of_an_ordered_map() {
 
 /// Checks the exact output of each option, alone and in combinations.
 #[test]
-fn each_option_does_what_it_says() {
+fn each_option_gives_the_expected_output() {
     let place = fruit();
     let all = "apple\t1\napricot\t2\nbanana\t3\ncherry\t4\né\t5\n";
     place.run(["scan"]).expect(0).prints(all).quietly();
@@ -83,10 +83,10 @@ fn each_option_does_what_it_says() {
 /// an ambiguous pair is refused.
 #[test]
 fn a_pair_is_one_line_whatever_is_in_it() {
-    let place = Place::with(&[("a\tb", "1\n2"), ("c", "\u{0}")]);
+    let place = TestDir::with(&[("a\tb", "1\n2"), ("c", "\u{0}")]);
     place.run(["scan"]).expect(0).prints("a\\tb\t1\\n2\nc\t\\x00\n");
     place.run(["scan", "-0", "--keys-only"]).expect(0).prints("a\tb\0c\0");
-    place.run(["scan", "-0"]).expect(2).says("holds a separator");
+    place.run(["scan", "-0"]).expect(2).stderr_has("holds a separator");
     place
         .run(["scan", "-0", "--enc", "hex"])
         .expect(0)
@@ -97,7 +97,7 @@ fn a_pair_is_one_line_whatever_is_in_it() {
 /// with status 0 and prints no error.
 #[test]
 fn a_closed_pipe_ends_quietly_with_0() {
-    let place = Place::new();
+    let place = TestDir::new();
     let lines: String = (0..20_000).map(|n| super::operation(&format!("k{n:06}"), "v")).collect();
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     for words in [
@@ -113,7 +113,7 @@ fn a_closed_pipe_ends_quietly_with_0() {
     }
 }
 
-fn read_one_line(mut running: Running) -> Ran {
+fn read_one_line(mut running: RunningProcess) -> RunResult {
     assert!(!running.read_line().is_empty());
     drop(running.child().stdout.take());
     running.wait()
@@ -122,7 +122,7 @@ fn read_one_line(mut running: Running) -> Ran {
 /// The pipe is closed before the first byte is read. The exit status still reflects the command's
 /// result.
 #[test]
-fn a_pipe_closed_at_once_is_no_trouble() {
+fn a_pipe_closed_at_once_is_not_an_error() {
     let place = fruit();
     for (words, code) in [(&["get", "apple"][..], 0), (&["scan"], 0), (&["lsm"], 0)] {
         let mut running = place.start(words);
@@ -136,8 +136,8 @@ fn a_pipe_closed_at_once_is_no_trouble() {
 
 /// Creates a store that was written while the system clock was a day ahead. Returns it with the
 /// correct time in milliseconds.
-pub(super) fn after_a_wrong_clock() -> (Place, u64) {
-    let place = Place::new();
+pub(super) fn after_a_wrong_clock() -> (TestDir, u64) {
+    let place = TestDir::new();
     let db = Db::open(place.db()).expect("a store");
     let now_ms = db.now_ms();
     let ahead = WriteBatch::new().set_time(now_ms + 86_400_000).clone();
@@ -149,7 +149,7 @@ pub(super) fn after_a_wrong_clock() -> (Place, u64) {
 /// The store's own clock is a day ahead, but expiry times are printed according to the system
 /// clock.
 #[test]
-fn a_deadline_is_told_by_the_system_clock() {
+fn expiry_times_are_printed_by_the_system_clock() {
     let (place, now_ms) = after_a_wrong_clock();
     place.run(["put", "--ttl", "1h", "session", "ada"]).expect(0);
     for words in
@@ -160,17 +160,17 @@ fn a_deadline_is_told_by_the_system_clock() {
         assert!((3_500_000..4_000_000).contains(&left_ms), "{words:?}: {told}");
     }
     let told = place.run(["scan", "--ttl"]).expect(0);
-    let right = Place::new();
+    let right = TestDir::new();
     right.run(["put", "--ttl", "1h", "session", "ada"]).expect(0);
     let expected = right.run(["scan", "--ttl"]).expect(0);
     // Compare only the date and the hour, and skip the check near the end of an hour.
-    let hour = |ran: &Ran| ran.text().split('\t').nth(2).map(|time| time[..13].to_owned());
+    let hour = |ran: &RunResult| ran.text().split('\t').nth(2).map(|time| time[..13].to_owned());
     assert!(hour(&told) == hour(&expected) || now_ms % 3_600_000 > 3_500_000, "{told:?}");
 }
 
 /// No process has the store open while the one-second TTL runs out.
 #[test]
-fn a_lock_ends_in_time_after_the_clock_was_wrong() {
+fn a_key_expires_on_time_after_the_clock_was_wrong() {
     let (place, _) = after_a_wrong_clock();
     place.run(["put", "--ttl", "1h", "session", "ada"]).expect(0);
     place.run(["put", "--ttl", "1s", "lock", "ada"]).expect(0);

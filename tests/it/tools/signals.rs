@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::{BEACH, Place, Ran, Running, operation};
+use super::{BEACH, RunResult, RunningProcess, TestDir, operation};
 
 /// Each signal, with the exit status that a shell reports for it.
 const ALL: [(Signal, i32); 3] = [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)];
 
 /// Closes the process's standard input, and waits until it exits.
-fn ended(mut running: Running) -> Output {
+fn wait_for_output(mut running: RunningProcess) -> Output {
     let child = running.0.take().expect("it was not waited for yet");
     child.wait_with_output().expect("its end")
 }
@@ -23,7 +23,7 @@ fn ended(mut running: Running) -> Output {
 #[test]
 fn a_signal_ends_a_writer_at_once_and_keeps_what_it_acknowledged() {
     for (signal, _) in ALL {
-        let place = Place::new();
+        let place = TestDir::new();
         let mut running = place.start(&["apply", "--ack", "--batch", "2"]);
         for key in ["a", "b", "c"] {
             running.write(&operation(key, "v"));
@@ -39,7 +39,7 @@ fn a_signal_ends_a_writer_at_once_and_keeps_what_it_acknowledged() {
 
 #[test]
 fn an_interrupted_load_reports_how_much_it_has_stored() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut loading = place.start(&["load", "--format", "tsv", "-"]);
     loading.write(&(0..1500).map(|n| format!("k{n}\tv\n")).collect::<String>());
     crate::server::until("a batch is loaded", || {
@@ -47,14 +47,14 @@ fn an_interrupted_load_reports_how_much_it_has_stored() {
     });
     loading.signal(Signal::INT);
     loading.child().wait().expect("its end");
-    loading.wait().expect(130).says("1000 records were stored");
+    loading.wait().expect(130).stderr_has("1000 records were stored");
     place.run(["scan", "--count"]).expect(0).prints("1000\n");
 }
 
 /// One command is waiting for the lock, and another is blocked on a full pipe.
 #[test]
-fn a_signal_ends_what_waits() {
-    let place = Place::new();
+fn a_signal_ends_a_blocked_command() {
+    let place = TestDir::new();
     let lines: String = (0..20_000).map(|n| operation(&format!("k{n:06}"), "v")).collect();
     place.feed(&["apply", "--batch", "0"], lines).expect(0);
     for (signal, _) in ALL {
@@ -65,7 +65,7 @@ fn a_signal_ends_what_waits() {
         std::thread::sleep(Duration::from_millis(150));
         for mut running in [waiting, scanning] {
             running.signal(signal);
-            let output = ended(running);
+            let output = wait_for_output(running);
             assert_eq!(output.status.signal(), Some(signal.as_raw()));
             assert!(output.stderr.is_empty(), "{output:?}");
         }
@@ -77,11 +77,11 @@ fn a_signal_ends_what_waits() {
 /// Such a command keeps running.
 #[test]
 fn a_signal_that_was_ignored_before_stays_ignored() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap "" INT HUP; exec "$0" --db "$1" apply --ack"#, BEACH]);
     command.arg(place.db()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = Running(Some(command.spawn().expect("the program")));
+    let mut running = RunningProcess(Some(command.spawn().expect("the program")));
     for (key, signal) in [("a", Signal::INT), ("b", Signal::HUP), ("c", Signal::INT)] {
         running.write(&operation(key, "v"));
         assert!(running.read_line().contains("\"ack\""));
@@ -95,23 +95,23 @@ fn a_signal_that_was_ignored_before_stays_ignored() {
 /// stays usable.
 #[test]
 fn a_file_size_limit_is_an_ordinary_error() {
-    let place = Place::with(&[("a", "1")]);
+    let place = TestDir::with(&[("a", "1")]);
     let lines: String = (0..3000).map(|n| operation(&format!("k{n}"), &"v".repeat(500))).collect();
     let input = place.file("operations", lines);
     let mut command = Command::new("sh");
     command.args(["-c", r#"ulimit -f 200; exec "$0" --db "$1" apply --no-sync "$2""#, BEACH]);
     command.arg(place.db()).arg(input);
-    let ran = Ran::from(command.output().expect("the shell runs")).expect(5);
-    ran.says("could not extend").says("file too large");
+    let ran = RunResult::from(command.output().expect("the shell runs")).expect(5);
+    ran.stderr_has("could not extend").stderr_has("file too large");
     place.run(["put", "b", "2"]).expect(0);
     place.run(["get", "a"]).expect(0).prints("1\n");
 }
 
 /// The tour has a temporary store and a child process: both are gone after the signal.
 #[test]
-fn a_signal_ends_the_tour_in_order() {
+fn the_tour_cleans_up_after_a_signal() {
     for (signal, code) in ALL {
-        let place = Place::new();
+        let place = TestDir::new();
         // On a busy machine the tour may finish before the signal arrives; then it is repeated.
         let mut tours = (0..10).map(|_| interrupted_tour(&place, signal));
         let ran = tours.find(|ran| ran.code != 0).expect("a tour that was interrupted");
@@ -120,10 +120,10 @@ fn a_signal_ends_the_tour_in_order() {
     }
 }
 
-fn interrupted_tour(place: &Place, signal: Signal) -> Ran {
+fn interrupted_tour(place: &TestDir, signal: Signal) -> RunResult {
     let mut command = Command::new(BEACH);
     command.arg("tour").env("TMPDIR", place.0.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = Running(Some(command.spawn().expect("the program")));
+    let mut running = RunningProcess(Some(command.spawn().expect("the program")));
     running.read_line();
     running.signal(signal);
     running.wait()

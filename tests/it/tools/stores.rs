@@ -1,19 +1,19 @@
 //! Which store is used, what is created if there is none, and what readers leave unchanged.
 
-use super::{BEACH, Place, Ran, bare, picture};
+use super::{BEACH, RunResult, TestDir, bare, file_states};
 
 /// `--db` may come before or after the command, and overrides `BEACH_DB`. An empty `BEACH_DB` is
 /// ignored.
 #[test]
 fn the_store_is_named_by_option_or_variable() {
-    let place = Place::with(&[("k", "option")]);
-    let other = Place::with(&[("k", "variable")]);
+    let place = TestDir::with(&[("k", "option")]);
+    let other = TestDir::with(&[("k", "variable")]);
     let (db, env) = (place.db(), other.db());
     let get = |words: &[&std::ffi::OsStr], variable: Option<&std::path::Path>| {
         let mut command = bare();
         command.args(words);
         variable.map(|dir| command.env("BEACH_DB", dir));
-        Ran::of(&mut command)
+        RunResult::of(&mut command)
     };
     let [db_flag, verb, key] = ["--db", "get", "k"].map(std::ffi::OsStr::new);
     let db = db.as_os_str();
@@ -23,7 +23,7 @@ fn the_store_is_named_by_option_or_variable() {
     }
     get(&[verb, key], Some(&env)).expect(0).prints("variable\n");
     for none in [None, Some(std::path::Path::new(""))] {
-        get(&[verb, key], none).expect(2).prints("").says("--db DIR").says("BEACH_DB");
+        get(&[verb, key], none).expect(2).prints("").stderr_has("--db DIR").stderr_has("BEACH_DB");
     }
     // Other global options also work in either position.
     for line in [["--enc", "hex", "get", "6b"], ["get", "6b", "--enc", "hex"]] {
@@ -50,25 +50,25 @@ const NEVER_CREATE: [&[&str]; 12] = [
 /// The directory is missing, is empty, or holds unrelated files. Each command exits with status 5
 /// and creates no file.
 #[test]
-fn a_missing_store_is_trouble_and_stays_missing() {
-    let place = Place::new();
+fn a_missing_store_is_an_error_and_is_not_created() {
+    let place = TestDir::new();
     let strangers = place.path("strangers");
     std::fs::create_dir(&strangers).expect("a directory");
     std::fs::write(strangers.join("letter"), "private").expect("a file");
     std::fs::create_dir(place.path("empty")).expect("a directory");
-    let before = (picture(place.0.path()), picture(&strangers));
+    let before = (file_states(place.0.path()), file_states(&strangers));
     for dir in ["absent", "absent/below", "empty", "strangers", "strangers/letter"] {
         for words in NEVER_CREATE {
-            let ran = Ran::of(bare().arg("--db").arg(place.path(dir)).args(words));
-            ran.expect(5).prints("").says("error: ").says(dir);
+            let ran = RunResult::of(bare().arg("--db").arg(place.path(dir)).args(words));
+            ran.expect(5).prints("").stderr_has("error: ").stderr_has(dir);
         }
     }
     // Commands that can create a store refuse to do so among unrelated files or in place of a file.
     for dir in ["strangers", "strangers/letter", "strangers/letter/below"] {
-        let ran = Ran::of(bare().arg("--db").arg(place.path(dir)).args(["put", "k", "v"]));
-        ran.expect(5).prints("").says(dir);
+        let ran = RunResult::of(bare().arg("--db").arg(place.path(dir)).args(["put", "k", "v"]));
+        ran.expect(5).prints("").stderr_has(dir);
     }
-    assert_eq!((picture(place.0.path()), picture(&strangers)), before);
+    assert_eq!((file_states(place.0.path()), file_states(&strangers)), before);
 }
 
 /// Each command creates the store's directory if its parent exists. With `--no-create`, nothing is
@@ -80,20 +80,21 @@ fn put_apply_and_load_make_the_store() {
         (&["apply"], "{\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}"),
         (&["load", "-"], "k\tv\n"),
     ] {
-        let place = Place::new();
+        let place = TestDir::new();
         let deep = place.path("deep/er/db");
-        let ran = Ran::of(bare().arg("--db").arg(&deep).args(words).write_stdin(input));
-        ran.expect(5).says("there is no directory");
+        let ran = RunResult::of(bare().arg("--db").arg(&deep).args(words).write_stdin(input));
+        ran.expect(5).stderr_has("there is no directory");
         let dir = place.path("db");
-        let ran =
-            Ran::of(bare().arg("--no-create").arg("--db").arg(&dir).args(words).write_stdin(input));
+        let ran = RunResult::of(
+            bare().arg("--no-create").arg("--db").arg(&dir).args(words).write_stdin(input),
+        );
         ran.expect(5).prints("");
         assert!(!dir.exists() && !place.path("deep").exists());
-        let ran = Ran::of(bare().arg("--db").arg(&dir).args(words).write_stdin(input));
-        ran.expect(0).says("created a new store");
-        Ran::of(bare().arg("--db").arg(&dir).args(["get", "k"])).expect(0).prints("v\n");
+        let ran = RunResult::of(bare().arg("--db").arg(&dir).args(words).write_stdin(input));
+        ran.expect(0).stderr_has("created a new store");
+        RunResult::of(bare().arg("--db").arg(&dir).args(["get", "k"])).expect(0).prints("v\n");
     }
-    let place = Place::new();
+    let place = TestDir::new();
     std::fs::create_dir(place.db()).expect("a directory");
     place.run(["put", "k", "v"]).expect(0);
 }
@@ -103,14 +104,14 @@ fn put_apply_and_load_make_the_store() {
 /// second.
 #[test]
 fn readers_change_nothing() {
-    let place = Place::with(&[("a", "1"), ("b", "2")]);
+    let place = TestDir::with(&[("a", "1"), ("b", "2")]);
     place.run(["flush"]).expect(0);
     place.run(["put", "c", "3"]).expect(0);
     for killed in [false, true] {
         if killed {
             drop(place.hold_lock());
         }
-        let before = place.picture();
+        let before = place.file_states();
         for words in [
             &["get", "a", "c"][..],
             &["get", "absent"],
@@ -123,7 +124,7 @@ fn readers_change_nothing() {
         ] {
             let ran = place.run(words);
             assert!(ran.code <= 1, "{words:?}: {}", ran.err);
-            assert!(place.picture() == before, "{words:?} changed the store");
+            assert!(place.file_states() == before, "{words:?} changed the store");
         }
     }
 }
@@ -133,7 +134,7 @@ fn readers_change_nothing() {
 #[test]
 fn the_same_input_prints_the_same_bytes() {
     let pairs = [("a", "1"), ("b", "2"), ("c", "3")];
-    let (one, two) = (Place::with(&pairs), Place::with(&pairs));
+    let (one, two) = (TestDir::with(&pairs), TestDir::with(&pairs));
     for place in [&one, &two] {
         place.run(["flush"]).expect(0);
         place.run(["del", "b"]).expect(0);
@@ -158,13 +159,13 @@ fn the_same_input_prints_the_same_bytes() {
 /// Replaces `CURRENT`, the manifest, a WAL or an SSTable with a JPEG image. Commands report
 /// corruption and name the file, and the image stays unchanged.
 #[test]
-fn a_foreign_file_in_the_place_of_ours_is_damage() {
+fn a_store_file_replaced_by_an_unrelated_file_is_corruption() {
     let picture_bytes = [b"\xff\xd8\xff\xe0\0\x10JFIF\0", [7; 8000].as_slice()].concat();
     for extension in ["CURRENT", "MANIFEST", "wal", "sst"] {
-        let place = Place::with(&[("a", "1"), ("b", "2")]);
+        let place = TestDir::with(&[("a", "1"), ("b", "2")]);
         place.run(["flush"]).expect(0);
         place.run(["put", "c", "3"]).expect(0);
-        let ours = place.picture();
+        let ours = place.file_states();
         let path = ours.keys().rfind(|path| path.display().to_string().contains(extension));
         let path = path.expect("such a file");
         std::fs::write(path, &picture_bytes).expect("a foreign file");
@@ -172,7 +173,7 @@ fn a_foreign_file_in_the_place_of_ours_is_damage() {
         for words in [&["scan"][..], &["put", "d", "4"], &["dump"], &["get", "a"]] {
             // A table is read only when it is needed, and a put does not need it.
             if (extension, words[0]) != ("sst", "put") {
-                place.run(words).expect(3).says(name).says("run: beach-");
+                place.run(words).expect(3).stderr_has(name).stderr_has("run: beach-");
             }
         }
         assert_eq!(std::fs::read(path).expect("it is still there"), picture_bytes);
@@ -182,12 +183,15 @@ fn a_foreign_file_in_the_place_of_ours_is_damage() {
 /// Tries paths below a regular file, in `/proc` and below a device. Each gives a clear message and
 /// status 5.
 #[test]
-fn a_directory_that_cannot_be_made_is_trouble() {
-    let place = Place::new();
+fn a_directory_that_cannot_be_created_is_an_error() {
+    let place = TestDir::new();
     place.file("file", "");
     for dir in [place.path("file/db"), "/proc/beach".into(), "/dev/null/db".into()] {
-        let ran = Ran::of(bare().arg("--db").arg(&dir).args(["put", "k", "v"]));
-        ran.expect(5).prints("").says("error: could not").says(&dir.display().to_string());
+        let ran = RunResult::of(bare().arg("--db").arg(&dir).args(["put", "k", "v"]));
+        ran.expect(5)
+            .prints("")
+            .stderr_has("error: could not")
+            .stderr_has(&dir.display().to_string());
     }
     assert!(std::path::Path::new(BEACH).exists());
 }

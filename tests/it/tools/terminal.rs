@@ -10,7 +10,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::{BEACH, MINUTE, Place};
+use super::{BEACH, MINUTE, TestDir};
 
 /// Opens a pseudo-terminal of 200 columns. Returns its master side, for the test, and its slave
 /// side, for programs.
@@ -49,8 +49,8 @@ pub(super) fn run(mut command: Command) -> (bool, String) {
     (child.wait().expect("its end").success(), String::from_utf8(bytes).expect("text"))
 }
 
-fn store() -> (Place, String) {
-    let place = Place::with(&[("apple", "120"), ("µ", "…")]);
+fn store() -> (TestDir, String) {
+    let place = TestDir::with(&[("apple", "120"), ("µ", "…")]);
     place.run(["flush"]).expect(0);
     let db = place.db().to_str().expect("a plain path").to_owned();
     (place, db)
@@ -58,7 +58,7 @@ fn store() -> (Place, String) {
 
 /// `--help` follows the same color rules as all other output.
 #[test]
-fn colors_are_where_the_terminal_has_them_and_its_user_wants_them() {
+fn colors_follow_the_terminal_the_environment_and_the_color_option() {
     let (_place, db) = store();
     for words in [&["--db", &db, "lsm"][..], &["get", "--help"]] {
         for (variables, is_colored) in [
@@ -95,7 +95,7 @@ fn a_watch_redraws_the_screen() {
 }
 
 #[test]
-fn text_is_as_wide_as_one_prefers() {
+fn text_wraps_at_the_width_in_columns() {
     for (columns, widest) in [("50", 30..=50), ("", 80..=100)] {
         let text = shown(&["explain", "BT005"], &[("COLUMNS", columns), ("TERM", "dumb")]);
         let width = text.lines().map(|line| line.trim_end().chars().count()).max();
@@ -110,7 +110,7 @@ fn text_is_as_wide_as_one_prefers() {
 
 /// Keys are printed as they are, in any locale.
 #[test]
-fn nothing_is_drawn_that_the_locale_has_no_characters_for() {
+fn output_falls_back_to_ascii_without_a_utf8_locale() {
     let (_place, db) = store();
     let lsm = |locale: &str| shown(&["--db", &db, "lsm"], &[("LC_ALL", locale)]);
     assert!(lsm("").contains('█') && !lsm("C").contains('█') && lsm("C").contains("##"));
@@ -122,7 +122,7 @@ fn nothing_is_drawn_that_the_locale_has_no_characters_for() {
 
 /// This matches the behavior of `tail -f FILE | head -n 1`.
 #[test]
-fn following_a_log_ends_when_nobody_reads_any_more() {
+fn following_a_wal_ends_when_the_pipe_is_closed() {
     let (place, _) = store();
     let mut command = Command::new(env!("CARGO_BIN_EXE_beach-walDump"));
     command.arg("--follow").arg(place.db()).stdout(Stdio::piped());

@@ -2,17 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Place, Ran, bare};
+use super::{RunResult, TestDir, bare};
 
 /// Runs in a directory without any of the project's files. Every step runs, the tour finishes in
 /// time, and no file is left.
 #[test]
 fn the_tour_runs_anywhere_and_leaves_nothing() {
-    let place = Place::new();
+    let place = TestDir::new();
     let began = Instant::now();
     let mut command = bare();
     command.arg("tour").current_dir(place.0.path()).env("TMPDIR", place.0.path());
-    let ran = Ran::of(&mut command).expect(0).quietly();
+    let ran = RunResult::of(&mut command).expect(0).quietly();
     // The limit is meant for optimised code.
     if cfg!(feature = "full-tests") {
         assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
@@ -44,8 +44,8 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
 /// refuses the non-empty directory.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
-    let place = Place::new();
+fn the_tour_can_keep_its_store_and_refuses_a_non_empty_directory() {
+    let place = TestDir::new();
     let db = place.db();
     let tour = |json: bool| {
         let mut command = bare();
@@ -53,7 +53,7 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
         if json {
             command.arg("--json");
         }
-        Ran::of(&mut command)
+        RunResult::of(&mut command)
     };
     let objects = tour(true).expect(0).objects();
     let (summary, before) = objects.split_last().expect("a summary");
@@ -64,7 +64,7 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
     assert_eq!(kept.text(), "271\n");
     place.run(["get", "1F3D6"]).expect(0).prints("my favourite\n");
     place.run(["get", "crash:0099"]).expect(0).prints("99\n");
-    tour(false).expect(2).prints("").says("is not empty");
+    tour(false).expect(2).prints("").stderr_has("is not empty");
     assert_eq!(std::fs::read_dir(place.0.path()).expect("a directory").count(), 1);
 }
 
@@ -72,7 +72,7 @@ fn a_kept_store_is_a_store_and_a_place_in_use_is_refused() {
 /// waits.
 #[test]
 fn the_tour_pauses_between_its_steps() {
-    let place = Place::new();
+    let place = TestDir::new();
     let mut tour = place.start(&["tour", "--pause"]);
     tour.write("\n");
     assert!((0..20).any(|_| tour.read_line().contains("1F602: 1F602")));

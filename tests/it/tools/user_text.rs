@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use super::{BEACH, Place, Ran, terminal};
+use super::{BEACH, RunResult, TestDir, terminal};
 use crate::support::skips::{Need, probe};
 
 /// Sets the window title, clears the screen with an 8-bit control, and reverses the writing direction.
@@ -17,7 +17,7 @@ fn assert_harmless(text: &str, words: &[&str]) {
 
 #[test]
 fn no_output_has_raw_control_characters() {
-    let place = Place::new();
+    let place = TestDir::new();
     let dir = place.path(CONTROLS);
     let (dir, json) = (dir.to_str().expect("text"), serde_json::json!([CONTROLS]).to_string());
     let check = |program: &str, words: &[&str]| {
@@ -68,7 +68,7 @@ fn no_output_has_raw_control_characters() {
 
 #[test]
 fn raw_output_stays_exact() {
-    let place = Place::with(&[(CONTROLS, CONTROLS)]);
+    let place = TestDir::with(&[(CONTROLS, CONTROLS)]);
     place.run(["get", "--raw", CONTROLS]).expect(0).prints(CONTROLS);
     place.run(["scan", "-0", "--keys-only"]).expect(0).prints(format!("{CONTROLS}\0"));
     assert!(place.run(["dump", "--format", "csv"]).expect(0).text().contains(CONTROLS));
@@ -76,15 +76,15 @@ fn raw_output_stays_exact() {
 
 #[test]
 fn only_the_dump_for_spreadsheets_escapes_formulas() {
-    let place = Place::with(&[("=key", "-5"), ("phone", "+49 30 1234"), ("quoted", "'=1")]);
-    let plain = place.run(["-q", "dump", "--format", "csv"]).expect(0).says("--bom");
+    let place = TestDir::with(&[("=key", "-5"), ("phone", "+49 30 1234"), ("quoted", "'=1")]);
+    let plain = place.run(["-q", "dump", "--format", "csv"]).expect(0).stderr_has("--bom");
     assert!(plain.text().contains("entry,=key,-5,") && plain.text().contains(",'=1,"));
     let escaped = place.run(["-q", "dump", "--format", "csv", "--bom"]).expect(0).quietly();
     for cells in ["entry,'=key,-5,", ",'+49 30 1234,", ",''=1,"] {
         assert!(escaped.text().contains(cells), "{}", escaped.text());
     }
     for dump in [plain, escaped] {
-        let copy = Place::new();
+        let copy = TestDir::new();
         copy.feed(&["load", "-"], dump.out).expect(0);
         copy.run(["scan"]).expect(0).prints(place.run(["scan"]).out);
     }
@@ -96,12 +96,12 @@ fn an_error_message_is_one_write() {
     if !probe(Need::Strace, Command::new("strace").args(["-o", "/dev/null", "true"])) {
         return;
     }
-    let place = Place::new();
+    let place = TestDir::new();
     for words in [&["get", "k"][..], &["put", "k"], &["nonsense"]] {
         let mut command = Command::new("strace");
         command.args(["-f", "-e", "trace=write,writev", "-o"]).arg(place.path("trace"));
         command.args([BEACH, "--db"]).arg(place.db()).args(words);
-        Ran::from(command.output().expect("the tracer runs")).says("error: ");
+        RunResult::from(command.output().expect("the tracer runs")).stderr_has("error: ");
         let trace = std::fs::read_to_string(place.path("trace")).expect("a trace");
         assert_eq!(trace.matches("(2, ").count(), 1, "{trace}");
     }

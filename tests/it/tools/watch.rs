@@ -5,14 +5,18 @@ use std::time::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::{MINUTE, Place, Running};
+use super::{MINUTE, RunningProcess, TestDir};
 use crate::inspect::schema::assert_valid;
 use crate::server::ServerProcess;
 
 /// Reads steps of `stats --watch` until one satisfies the predicate, and returns it. Calls
 /// `meanwhile` before each step.
 #[track_caller]
-fn step(watch: &mut Running, mut meanwhile: impl FnMut(), is: impl Fn(&Value) -> bool) -> Value {
+fn step(
+    watch: &mut RunningProcess,
+    mut meanwhile: impl FnMut(),
+    is: impl Fn(&Value) -> bool,
+) -> Value {
     let began = Instant::now();
     loop {
         meanwhile();
@@ -29,8 +33,8 @@ fn step(watch: &mut Running, mut meanwhile: impl FnMut(), is: impl Fn(&Value) ->
 /// One watch process switches its source between the store's files and a server. It falls back to
 /// the files when the server hangs or is killed, and finds the next server.
 #[test]
-fn a_watch_goes_on_whoever_has_the_store() {
-    let place = Place::with(&[("a", "1")]);
+fn a_watch_switches_between_the_files_and_a_server() {
+    let place = TestDir::with(&[("a", "1")]);
     let watch = &mut place.start(&["stats", "--watch", "0.05", "--json"]);
     let idle = step(watch, || (), |_| true);
     assert_eq!((&idle["source"], &idle["writes_per_s"]), (&"files".into(), &0.0.into()));
@@ -45,11 +49,11 @@ fn a_watch_goes_on_whoever_has_the_store() {
         let server = ServerProcess::start(&place.db(), &[]);
         let mut client = server.connect();
         let is_reading = |it: &Value| it["reads_per_s"].as_f64().is_some_and(|rate| rate > 0.0);
-        let read = step(watch, || drop(client.ask(&["GET", "a"])), is_reading);
+        let read = step(watch, || drop(client.call(&["GET", "a"])), is_reading);
         assert_eq!((&read["source"], &read["stalls"]), (&"server".into(), &0.into()));
         // The watch's own requests are not counted.
         step(watch, || (), |it| it["reads_per_s"] == 0.0 && it["slowest_us"].is_null());
-        step(watch, || drop(client.ask(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
+        step(watch, || drop(client.call(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
         let signal = if hangs { Signal::STOP } else { Signal::KILL };
         kill_process(Pid::from_child(&server.process), signal).expect("it is alive");
         step(watch, || (), |it| it["source"] == "files" && it["reads_per_s"].is_null());
@@ -59,11 +63,11 @@ fn a_watch_goes_on_whoever_has_the_store() {
 /// In a pipe, the output is a header and one line per step, with dashes for unknown values. The
 /// store is not modified.
 #[test]
-fn a_watch_ends_after_so_many_steps() {
-    let place = Place::with(&[("a", "1")]);
-    let before = place.picture();
+fn a_watch_ends_after_count_steps() {
+    let place = TestDir::with(&[("a", "1")]);
+    let before = place.file_states();
     let words = ["stats", "--watch", "10ms", "--count", "2"];
-    let ran = place.run(words).expect(0).says("do not show reads and stalls");
+    let ran = place.run(words).expect(0).stderr_has("do not show reads and stalls");
     let lines: Vec<Vec<&str>> =
         ran.text().lines().map(|it| it.split_whitespace().collect()).collect();
     assert_eq!((lines.len(), lines[0][1]), (3, "writes/s"));
@@ -71,20 +75,20 @@ fn a_watch_ends_after_so_many_steps() {
     let ran = place.run(words.into_iter().chain(["--json"])).expect(0);
     assert_valid("stats-watch", ran.text());
     assert_eq!(ran.objects()[2]["steps"], 2);
-    assert_eq!(place.picture(), before);
-    place.run(["stats", "--watch", "0"]).expect(2).says("at least");
-    place.run(["stats", "--count", "1"]).expect(2).says("--watch");
-    Place::new().run(["stats", "--watch"]).expect(5).prints("");
+    assert_eq!(place.file_states(), before);
+    place.run(["stats", "--watch", "0"]).expect(2).stderr_has("at least");
+    place.run(["stats", "--count", "1"]).expect(2).stderr_has("--watch");
+    TestDir::new().run(["stats", "--watch"]).expect(5).prints("");
 }
 
 /// `del --if-equals` lets only the holder of a lock key release it.
 #[test]
-fn a_delete_on_condition_is_the_same_beside_a_server() {
+fn a_conditional_delete_is_the_same_with_and_without_a_server() {
     for is_served in [false, true] {
-        let place = Place::with(&[("lock", "ada")]);
+        let place = TestDir::with(&[("lock", "ada")]);
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
-        place.run(["del", "lock", "--if-equals", "bob"]).expect(1).says("nothing changed");
-        place.run(["del", "lock", "other", "--if-equals", "ada"]).expect(2).says("one key");
+        place.run(["del", "lock", "--if-equals", "bob"]).expect(1).stderr_has("nothing changed");
+        place.run(["del", "lock", "other", "--if-equals", "ada"]).expect(2).stderr_has("one key");
         place.run(["del", "--prefix", "l", "--if-equals", "ada"]).expect(2);
         place.run(["get", "lock"]).expect(0).prints("ada\n");
         let ran = place.run(["del", "lock", "--if-equals", "ada", "--json"]).expect(0).quietly();
@@ -97,8 +101,8 @@ fn a_delete_on_condition_is_the_same_beside_a_server() {
 /// Every command that takes `--in` and creates no keyspace reports a missing keyspace once. Its
 /// exit status is the same as for an empty keyspace.
 #[test]
-fn a_keyspace_that_does_not_exist_is_told() {
-    let place = Place::new();
+fn a_missing_keyspace_is_reported() {
+    let place = TestDir::new();
     for name in ["audio", "audit", "prices"] {
         place.run(["--in", name, "put", "a", "1"]).expect(0);
     }
@@ -109,7 +113,7 @@ fn a_keyspace_that_does_not_exist_is_told() {
     assert_eq!(told("audti", "compact", 0), 1);
     let db = place.db().display().to_string();
     assert_eq!(told("AUDIT", &format!("diff {db} {db}"), 0), 2);
-    place.run(["keyspaces", "--drop", "price"]).expect(1).says("the nearest name is prices");
+    place.run(["keyspaces", "--drop", "price"]).expect(1).stderr_has("the nearest name is prices");
     for is_served in [false, true] {
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
         for line in ["scan", "dump", "lsm", "del a"] {
@@ -132,7 +136,7 @@ fn a_keyspace_that_does_not_exist_is_told() {
 /// the block in the cache.
 #[test]
 fn a_get_is_explained_by_the_server() {
-    let place = Place::with(&[("a", "1"), ("b", "22"), ("c", "3"), ("d", "4")]);
+    let place = TestDir::with(&[("a", "1"), ("b", "22"), ("c", "3"), ("d", "4")]);
     place.run(["put", "e", "5", "--ttl", "0s"]).expect(0);
     place.run(["flush"]).expect(0);
     place.run(["del", "c", "--prefix", "d"]).expect(0);
@@ -160,5 +164,5 @@ fn a_get_is_explained_by_the_server() {
     assert_eq!(keys.map(steady), alone);
     let (_, again) = explain("b");
     assert_eq!((&again[1]["cached"], &again[2]["served"]), (&true.into(), &true.into()));
-    place.run(["explain", "get", "b"]).expect(0).says("stats --watch");
+    place.run(["explain", "get", "b"]).expect(0).stderr_has("stats --watch");
 }

@@ -16,13 +16,13 @@ use crate::support::by_tier;
 
 /// The number of items (frames, edits or entries) in the dump of a file, and the location of each
 /// frame or block.
-struct Shown {
+struct DumpSummary {
     count: u64,
     /// (offset, size, number of items)
     places: Vec<(u64, u64, u64)>,
 }
 
-fn shown(vfs: &SimVfs, path: &Path) -> Shown {
+fn summarize_dump(vfs: &SimVfs, path: &Path) -> DumpSummary {
     let file = vfs.open(path, Access::Read).expect("the file");
     let mut places = Vec::new();
     let ok = Ok::<(), Error>;
@@ -52,12 +52,12 @@ fn shown(vfs: &SimVfs, path: &Path) -> Shown {
         };
         read_table(&*file, false, visit).expect("a table").entries
     };
-    Shown { count, places }
+    DumpSummary { count, places }
 }
 
 /// Returns the bits to flip in the byte at `offset`: all eight in file headers, footers and frame
 /// headers, and otherwise one that depends on the offset.
-fn bits(path: &Path, size: usize, sound: &Shown, offset: usize) -> Vec<u8> {
+fn bits_to_flip(path: &Path, size: usize, sound: &DumpSummary, offset: usize) -> Vec<u8> {
     let at = offset as u64;
     let is_head = match path {
         _ if is_table(path) => offset + 64 >= size,
@@ -70,7 +70,7 @@ fn bits(path: &Path, size: usize, sound: &Shown, offset: usize) -> Vec<u8> {
 }
 
 /// Returns how many items the dump may lack if the byte at `offset` is corrupt.
-fn at_most_lost(sound: &Shown, offset: usize) -> u64 {
+fn at_most_lost(sound: &DumpSummary, offset: usize) -> u64 {
     let at = offset as u64;
     let of = |(start, size, count): &(u64, u64, u64)| {
         (*start..start + size).contains(&at).then_some(*count)
@@ -91,12 +91,12 @@ fn every_flipped_bit_is_found_where_it_is() {
     for (path, content) in &all {
         let is_current = path.ends_with("CURRENT");
         let sound = match is_current {
-            true => Shown { count: 0, places: Vec::new() },
-            false => shown(&vfs, path),
+            true => DumpSummary { count: 0, places: Vec::new() },
+            false => summarize_dump(&vfs, path),
         };
         for offset in (0..content.len()).step_by(STRIDE) {
             bytes += 1;
-            for bit in bits(path, content.len(), &sound, offset) {
+            for bit in bits_to_flip(path, content.len(), &sound, offset) {
                 let flip = |vfs: &SimVfs| {
                     vfs.corrupt(path, |bytes| bytes[offset] ^= 1 << bit).expect("the file");
                 };
@@ -117,7 +117,7 @@ fn every_flipped_bit_is_found_where_it_is() {
                     what()
                 );
                 if !is_current {
-                    let left = shown(&vfs, path).count;
+                    let left = summarize_dump(&vfs, path).count;
                     let lost = at_most_lost(&sound, offset);
                     assert!(left + lost >= sound.count, "{}: {left} shown", what());
                 }

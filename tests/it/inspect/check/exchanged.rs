@@ -10,13 +10,13 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use super::{busy_store, damage, files, findings, is_log, is_manifest, is_table};
 
 /// Returns the paths of the files that have findings.
-fn named(found: &[Finding]) -> BTreeSet<&Path> {
+fn reported_files(found: &[Finding]) -> BTreeSet<&Path> {
     found.iter().map(|finding| finding.path.as_path()).collect()
 }
 
 /// Applies `change` to a copy of the store, and asserts that corruption is reported for exactly the
 /// `culprits`.
-fn assert_named(
+fn assert_reported(
     vfs: &SimVfs,
     what: &str,
     culprits: &[&PathBuf],
@@ -26,18 +26,18 @@ fn assert_named(
     change(&image);
     let found = damage(&image);
     let due: BTreeSet<&Path> = culprits.iter().map(|path| path.as_path()).collect();
-    assert_eq!(named(&found), due, "{what}: {found:?}");
+    assert_eq!(reported_files(&found), due, "{what}: {found:?}");
     found
 }
 
 /// Each file in turn is deleted, emptied, halved, truncated by one byte, and extended by one byte.
 /// Only that file is reported. A missing file has its own code.
 #[test]
-fn a_file_that_is_gone_or_shorter_is_named() {
+fn a_missing_or_truncated_file_is_reported() {
     let vfs = busy_store(2, |_| ());
     for (path, bytes) in files(&vfs) {
         let what = path.display().to_string();
-        let gone = assert_named(&vfs, &what, &[&path], |image| {
+        let gone = assert_reported(&vfs, &what, &[&path], |image| {
             image.remove(&path).expect("removed");
         });
         let code = match &path {
@@ -49,12 +49,12 @@ fn a_file_that_is_gone_or_shorter_is_named() {
         assert!(gone.len() == 1 && gone[0].code == code, "{gone:?}");
         for size in [0, 1, bytes.len() / 2, bytes.len() - 1] {
             let what = format!("{what} cut to {size}");
-            assert_named(&vfs, &what, &[&path], |image| {
+            assert_reported(&vfs, &what, &[&path], |image| {
                 image.corrupt(&path, |bytes| bytes.truncate(size)).expect("cut");
             });
         }
         if is_table(&path) || path.ends_with("CURRENT") {
-            assert_named(&vfs, &format!("{what} longer"), &[&path], |image| {
+            assert_reported(&vfs, &format!("{what} longer"), &[&path], |image| {
                 image.corrupt(&path, |bytes| bytes.push(0)).expect("longer");
             });
         }
@@ -63,13 +63,13 @@ fn a_file_that_is_gone_or_shorter_is_named() {
 
 /// Two SSTables are swapped. Both are reported as not matching the manifest.
 #[test]
-fn two_tables_that_changed_places_are_both_named() {
+fn two_swapped_tables_are_both_reported() {
     let vfs = busy_store(3, |_| ());
     let tables: Vec<_> = files(&vfs).into_iter().filter(|(path, _)| is_table(path)).collect();
     assert!(tables.len() >= 4, "{}", tables.len());
     for (index, (one, here)) in tables.iter().enumerate() {
         for (other, there) in &tables[index + 1..] {
-            let found = assert_named(&vfs, "exchanged", &[one, other], |image| {
+            let found = assert_reported(&vfs, "exchanged", &[one, other], |image| {
                 image.install(one, there).expect("installed");
                 image.install(other, here).expect("installed");
             });
@@ -94,7 +94,7 @@ fn a_file_of_another_store_is_named() {
         }
         exchanged += 1;
         let what = format!("{} of another store", path.display());
-        let found = assert_named(&vfs, &what, &[&path], |image| {
+        let found = assert_reported(&vfs, &what, &[&path], |image| {
             image.install(&path, foreign).expect("installed");
         });
         let code = match &path {
@@ -115,7 +115,7 @@ fn an_older_copy_is_named() {
     let mut older = Vec::new();
     let vfs = busy_store(6, |vfs| older.push(files(vfs)));
     let now = files(&vfs);
-    let (mut told, mut logs) = (0, 0);
+    let (mut reported, mut logs) = (0, 0);
     for (path, old) in older.iter().flatten() {
         let Some(new) = now.get(path).filter(|new| *new != old) else { continue };
         let image = vfs.crash(&CrashPlan::KEEP_ALL);
@@ -130,9 +130,9 @@ fn an_older_copy_is_named() {
             logs += 1;
             continue;
         }
-        assert_eq!(named(&found), BTreeSet::from([path.as_path()]), "{found:?}");
-        told += 1;
+        assert_eq!(reported_files(&found), BTreeSet::from([path.as_path()]), "{found:?}");
+        reported += 1;
     }
-    println!("{told} older copies told, {logs} logs were those of an earlier moment");
-    assert!(told >= 4, "{told}");
+    println!("{reported} older copies told, {logs} logs were those of an earlier moment");
+    assert!(reported >= 4, "{reported}");
 }

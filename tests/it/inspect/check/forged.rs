@@ -33,13 +33,13 @@ fn forge(vfs: &SimVfs, change: impl FnOnce(&mut Edit)) {
     vfs.install(manifest.path(), &bytes).expect("installed");
 }
 
-fn of(found: &[Finding], code: Code) -> Vec<&Finding> {
+fn with_code(found: &[Finding], code: Code) -> Vec<&Finding> {
     found.iter().filter(|finding| finding.code == code).collect()
 }
 
 /// A manifest that has the same state in a single edit is accepted as intact.
 #[test]
-fn a_forged_manifest_with_nothing_changed_is_sound() {
+fn a_forged_manifest_with_nothing_changed_is_intact() {
     let vfs = busy_store(11, |_| ());
     forge(&vfs, |_| ());
     assert_eq!(damage(&vfs), []);
@@ -60,7 +60,7 @@ fn an_older_version_above_a_newer_one_is_found() {
         }
     });
     let found = damage(&vfs);
-    let inverted = of(&found, Code::LevelsInverted);
+    let inverted = with_code(&found, Code::LevelsInverted);
     assert!(inverted.len() > 3 && inverted.len() == found.len(), "{found:?}");
     let placed = |finding: &&Finding| finding.level.is_some() && finding.keys.is_some();
     assert!(inverted.iter().filter(|finding| placed(finding)).count() >= 3, "{inverted:?}");
@@ -82,8 +82,8 @@ fn tables_that_overlap_are_found_by_their_own_bounds() {
     let found = damage(&vfs);
     let number = moved.expect("a table").to_string();
     let of_it = |finding: &&&Finding| finding.path.to_string_lossy().contains(&number);
-    assert!(of(&found, Code::TableDisagrees).iter().filter(of_it).count() >= 2, "{found:?}");
-    assert!(!of(&found, Code::TablesOverlap).is_empty(), "{found:?}");
+    assert!(with_code(&found, Code::TableDisagrees).iter().filter(of_it).count() >= 2, "{found:?}");
+    assert!(!with_code(&found, Code::TablesOverlap).is_empty(), "{found:?}");
 }
 
 /// The manifest's last sequence number is too low. SSTables then exceed it, and operations appear
@@ -93,15 +93,15 @@ fn sequence_numbers_beyond_the_manifest_are_found() {
     let vfs = busy_store(14, |_| ());
     forge(&vfs, |edit| edit.last_seqno = edit.last_seqno.map(|last| SeqNo(last.0 - 3)));
     let found = damage(&vfs);
-    assert_eq!(of(&found, Code::SeqnoBeyond).len(), 1, "{found:?}");
-    let gap = of(&found, Code::LogsGap);
+    assert_eq!(with_code(&found, Code::SeqnoBeyond).len(), 1, "{found:?}");
+    let gap = with_code(&found, Code::LogsGap);
     assert!(gap.len() == 1 && is_log(&gap[0].path) && gap[0].offset.is_some(), "{found:?}");
 }
 
 /// The older of two WALs loses its end frame, as in a crash. That is corruption, because the newer
 /// WAL promises that everything before it was synced.
 #[test]
-fn a_log_that_breaks_off_before_a_synced_one_is_found() {
+fn a_truncated_wal_before_a_synced_one_is_found() {
     let vfs = SimVfs::new();
     let (options, _runtime) = options(&vfs, 15);
     let db = options.open(DIR).expect("a store");
@@ -122,5 +122,5 @@ fn a_log_that_breaks_off_before_a_synced_one_is_found() {
         .expect("the log");
     let found = damage(&image);
     assert!(!found.is_empty() && found.iter().all(|found| found.path == log), "{found:?}");
-    assert_eq!(of(&found, Code::LogsGap).len(), 1, "{found:?}");
+    assert_eq!(with_code(&found, Code::LogsGap).len(), 1, "{found:?}");
 }

@@ -27,7 +27,7 @@ fn manifests(sim: &SimVfs) -> Vec<PathBuf> {
 }
 
 /// Writes until the manifest rolls over.
-fn succeed(sim: &SimVfs, db: &Db) {
+fn roll_over_manifest(sim: &SimVfs, db: &Db) {
     let before = manifests(sim).len();
     while manifests(sim).len() == before {
         db.put("key", "value").expect("put");
@@ -39,7 +39,7 @@ fn succeed(sim: &SimVfs, db: &Db) {
 /// manifest, and the old one is deleted. The inspection reports nothing, because it reports
 /// corruption only if a second attempt confirms it.
 #[test]
-fn a_manifest_that_is_just_succeeded_is_not_called_missing() {
+fn a_manifest_that_just_rolled_over_is_not_reported_as_missing() {
     let sim = SimVfs::new();
     let db = Arc::new(open(&sim));
     let (disk, writer, met) = (sim.clone(), Arc::clone(&db), Arc::new(AtomicBool::new(false)));
@@ -47,7 +47,7 @@ fn a_manifest_that_is_just_succeeded_is_not_called_missing() {
     let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |call, path, _| {
         let is_manifest = path.to_string_lossy().contains("MANIFEST-");
         if call == OpKind::Open && is_manifest && !seen.swap(true, Ordering::SeqCst) {
-            succeed(&disk, &writer);
+            roll_over_manifest(&disk, &writer);
             disk.remove(path)?;
         }
         Ok(())
@@ -61,13 +61,13 @@ fn a_manifest_that_is_just_succeeded_is_not_called_missing() {
 /// CURRENT is an older copy of itself, and the manifest that it names still exists, as history. The
 /// finding is about CURRENT, not about the manifest, which is unchanged.
 #[test]
-fn an_older_current_is_named_itself() {
+fn a_stale_current_is_blamed_and_not_its_manifest() {
     let sim = SimVfs::new();
     let db = open(&sim);
     db.put("key", "value").expect("put");
     let current = Path::new(DIR).join("CURRENT");
     let older = sim.read_file(&current).expect("CURRENT");
-    succeed(&sim, &db);
+    roll_over_manifest(&sim, &db);
     db.close().expect("close");
     let image = sim.crash(&CrashPlan::KEEP_ALL);
     image.install(&current, &older).expect("installed");
@@ -80,7 +80,7 @@ fn an_older_current_is_named_itself() {
 /// takes that number, so the WAL starts with a later write. The WAL must still be considered
 /// complete.
 #[test]
-fn an_ingest_between_the_look_and_the_reading_is_no_gap() {
+fn an_ingest_between_taking_a_view_and_reading_it_is_no_gap() {
     let sim = SimVfs::new();
     let db = open(&sim);
     let ingest = |key: &str| {

@@ -41,7 +41,7 @@ fn small(seed: u64, manifest_size: u64) -> Files {
     files
 }
 
-fn named<'f>(files: &'f mut Files, part: &str) -> &'f mut Vec<u8> {
+fn file_named<'f>(files: &'f mut Files, part: &str) -> &'f mut Vec<u8> {
     let found = files.iter_mut().rev().find(|(name, _)| name.contains(part));
     &mut found.expect("the file").1
 }
@@ -69,7 +69,7 @@ fn read(bytes: &[u8]) -> (Vec<(u64, u64, Edit)>, Vec<Finding>) {
 /// and every other edit is shown unchanged.
 #[test]
 fn every_flipped_bit_is_named_and_hides_no_other_edit() {
-    let bytes = named(&mut small(42, 1 << 20), "MANIFEST").clone();
+    let bytes = file_named(&mut small(42, 1 << 20), "MANIFEST").clone();
     let (edits, findings) = read(&bytes);
     assert_eq!((edits.len(), findings.as_slice()), (5, &[][..]));
     assert_eq!(edits.last().map(|(offset, size, _)| offset + size), Some(bytes.len() as u64));
@@ -96,8 +96,8 @@ fn every_flipped_bit_is_named_and_hides_no_other_edit() {
 /// Truncates a manifest at every length. All complete edits are shown. A partial frame is a torn
 /// tail, because no sync promise covers it.
 #[test]
-fn every_cut_shows_what_is_whole() {
-    let bytes = named(&mut small(42, 1 << 20), "MANIFEST").clone();
+fn every_truncation_shows_the_complete_edits() {
+    let bytes = file_named(&mut small(42, 1 << 20), "MANIFEST").clone();
     let (edits, _) = read(&bytes);
     for cut in 64..bytes.len() {
         let (shown, findings) = read(&bytes[..cut]);
@@ -130,18 +130,18 @@ pub(super) fn append(bytes: &mut Vec<u8>, payload: &[u8]) {
 /// Returns the files of [`small`], corrupted so that they cause a finding with this code.
 fn damaged(code: Code) -> Files {
     let mut files = small(42, 1 << 20);
-    let edits = read(named(&mut files, "MANIFEST")).0;
+    let edits = read(file_named(&mut files, "MANIFEST")).0;
     let place = |index: usize| edits[index].0 as usize..(edits[index].0 + edits[index].1) as usize;
     let empty = Edit { reason: Reason::Rotate, time_ms: 1_700_000_000_000, ..Edit::default() };
-    let manifest = named(&mut files, "MANIFEST");
+    let manifest = file_named(&mut files, "MANIFEST");
     match code {
-        Code::CurrentDamaged => named(&mut files, "CURRENT")[3] ^= 4,
+        Code::CurrentDamaged => file_named(&mut files, "CURRENT")[3] ^= 4,
         Code::ManifestHeader => manifest[20..24].fill(0x77),
         Code::ManifestFlip => manifest[place(2).start + 60] ^= 0x10,
         Code::ManifestZeros => manifest[place(2)].fill(0),
         Code::ManifestHole => manifest[place(2)].fill(0x5a),
         Code::ManifestForeign => {
-            let other = named(&mut small(43, 1 << 20), "MANIFEST")[place(2)].to_vec();
+            let other = file_named(&mut small(43, 1 << 20), "MANIFEST")[place(2)].to_vec();
             manifest[place(2)].copy_from_slice(&other);
         }
         Code::ManifestMisplaced => manifest.copy_within(place(1), place(3).start),
@@ -164,7 +164,7 @@ fn damaged(code: Code) -> Files {
         Code::ManifestEmpty => manifest.truncate(64),
         Code::ManifestOlder => {
             files = small(42, 300);
-            let current = named(&mut files, "CURRENT");
+            let current = file_named(&mut files, "CURRENT");
             *current = names::encode_current(FileNumber(2)).into_bytes();
         }
         Code::CurrentMissing => files.retain(|(name, _)| name != names::CURRENT),

@@ -10,9 +10,9 @@ use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Options};
 
 use super::super::stores::{Beach, MANIFEST};
-use super::{on_disk, sea, sea_of};
+use super::{on_disk, store_with_history, store_with_history_seeded};
 
-fn found(dir: &Path) -> Vec<Finding> {
+fn directory_findings(dir: &Path) -> Vec<Finding> {
     let view = StoreView::take(&OsVfs, dir).expect("a view");
     let mut found = check_directory(&OsVfs, &view).expect("a check");
     found.extend(view.findings);
@@ -21,7 +21,8 @@ fn found(dir: &Path) -> Vec<Finding> {
 
 fn codes(dir: &Path) -> Vec<(Code, String)> {
     let name = |path: &Path| path.file_name().expect("a name").to_string_lossy().into_owned();
-    let mut codes: Vec<_> = found(dir).iter().map(|it| (it.code, name(&it.path))).collect();
+    let mut codes: Vec<_> =
+        directory_findings(dir).iter().map(|it| (it.code, name(&it.path))).collect();
     codes.sort();
     codes
 }
@@ -34,19 +35,19 @@ fn a_healthy_directory_has_no_findings() {
     let copy = beach.home().join("copy");
     Db::open(beach.store()).expect("open").checkpoint(&copy).expect("a checkpoint");
     assert_eq!(codes(&copy), []);
-    let beach = on_disk(&sea(30, 4 << 10));
+    let beach = on_disk(&store_with_history(30, 4 << 10));
     assert!(beach.names("MANIFEST").len() > 2);
     assert_eq!(codes(&beach.store()), []);
     let ran = beach.run(MANIFEST, &["check", "sand", "--json"]);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);
-    ran.is_valid("manifest-check");
+    ran.assert_valid("manifest-check");
     assert_eq!(ran.of_kind("finding").len(), 0);
 }
 
 /// Tries each kind of stray file that a crash, a person or another store may leave in the
 /// directory.
 #[test]
-fn what_the_manifest_does_not_name_is_told() {
+fn files_that_are_not_in_the_manifest_are_reported() {
     let beach = Beach::busy();
     let other = Beach::log_of(30);
     let table = &beach.names(".sst")[0];
@@ -90,8 +91,8 @@ fn orphans_are_what_the_next_writer_removes() {
 
 /// A file of the manifest is missing, truncated, extended or replaced. The finding has its name.
 #[test]
-fn files_that_are_not_as_the_manifest_says_are_named() {
-    let other = on_disk(&sea_of(43, 12, 1 << 20));
+fn files_that_do_not_match_the_manifest_are_reported() {
+    let other = on_disk(&store_with_history_seeded(43, 12, 1 << 20));
     for (code, change) in [
         (Code::TableMissing, 0),
         (Code::TableCut, 1),
@@ -101,7 +102,7 @@ fn files_that_are_not_as_the_manifest_says_are_named() {
         (Code::LogStranger, 5),
         (Code::LogCut, 6),
     ] {
-        let beach = on_disk(&sea(12, 1 << 20));
+        let beach = on_disk(&store_with_history(12, 1 << 20));
         let name = match change {
             0..=3 => beach.names(".sst")[0].clone(),
             _ => beach.names(".wal").last().expect("a log").clone(),
@@ -130,7 +131,7 @@ fn files_that_are_not_as_the_manifest_says_are_named() {
 /// reported.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn a_writer_at_work_is_no_damage() {
+fn a_concurrent_writer_causes_no_corruption_report() {
     let beach = Beach::new();
     let options = Options::new().memtable_size(4 << 10).table_size(4 << 10).manifest_size(4 << 10);
     let db = options.open(beach.store()).expect("open");
@@ -147,7 +148,7 @@ fn a_writer_at_work_is_no_damage() {
         });
         for _ in 0..150 {
             let damage: Vec<_> =
-                found(&store).into_iter().filter(|found| found.is_damage()).collect();
+                directory_findings(&store).into_iter().filter(|found| found.is_damage()).collect();
             assert_eq!(damage, []);
         }
         done.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use super::super::stores::{Beach, MANIFEST};
-use super::{on_disk, sea};
+use super::{on_disk, store_with_history};
 use crate::server::page::visit;
 
 fn page_of(beach: &Beach) -> PathBuf {
     let ran = beach.run(MANIFEST, &["html", "sand", "-o", "sand.html", "--json"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
-    ran.is_valid("manifest-html");
+    ran.assert_valid("manifest-html");
     let page = beach.home().join("sand.html");
     assert_eq!(ran.of_kind("summary")[0]["bytes"], fs::metadata(&page).expect("the page").len());
     page
@@ -20,7 +20,7 @@ fn page_of(beach: &Beach) -> PathBuf {
 /// Plays the animation to its end, where the page must show the same tree as the tool.
 #[test]
 fn the_page_plays_in_a_browser() {
-    let beach = on_disk(&sea(60, 8 << 10));
+    let beach = on_disk(&store_with_history(60, 8 << 10));
     let page = page_of(&beach);
     let Some(report) = visit("film", &format!("file://{}", page.display()), beach.home()) else {
         return;
@@ -69,7 +69,7 @@ fn any_key_fits_into_the_page() {
 #[ignore = "a measurement: BEACH_EDITS=10000 cargo test --test it long_history -- --ignored"]
 fn a_long_history_does_not_stall() {
     let wanted = env::var("BEACH_EDITS").ok().and_then(|n| n.parse().ok()).unwrap_or(10_000);
-    let beach = on_disk(&sea(wanted / 4, 1 << 20));
+    let beach = on_disk(&store_with_history(wanted / 4, 1 << 20));
     let page = page_of(&beach);
     if let Some(keep) = env::var_os("BEACH_PAGE") {
         fs::copy(&page, keep).expect("a copy");

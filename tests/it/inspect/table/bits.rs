@@ -7,7 +7,7 @@ use beachdb::inspect::table::doctor::{DamageCause, changes, doctor};
 use beachdb::inspect::table::{at, layout, part};
 use beachdb::inspect::{Code, Compression};
 
-use super::made::{Memory, read, small, table};
+use super::made::{MemoryFile, read, small, table};
 use crate::support::by_tier;
 
 /// Returns the finding code for corruption in this part.
@@ -52,7 +52,7 @@ fn every_flipped_bit_costs_its_own_block_at_most() {
                     assert!(first <= key && key <= last, "{finding:?}");
                 }
             }
-            let file = Memory::of(damaged.clone());
+            let file = MemoryFile::of(damaged.clone());
             let diagnoses = doctor(&file, &[]).expect("a diagnosis");
             assert_eq!(diagnoses.len(), 1);
             assert_eq!(
@@ -76,7 +76,7 @@ fn the_layout_has_no_gap_whatever_bit_is_flipped() {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             let mut end = 0;
-            layout(&Memory::of(damaged), false, &mut |region| {
+            layout(&MemoryFile::of(damaged), false, &mut |region| {
                 assert_eq!(region.offset, end, "bit {bit}: {region:?}");
                 assert!(region.size > 0 && !region.name.is_empty());
                 end += region.size;
@@ -93,7 +93,7 @@ fn the_layout_has_no_gap_whatever_bit_is_flipped() {
 #[test]
 fn every_byte_has_a_name() {
     for compression in [Compression::None, Compression::Lz4] {
-        let file = Memory::of(small(compression));
+        let file = MemoryFile::of(small(compression));
         let (mut regions, mut packed, mut names) = (Vec::new(), 0, HashSet::new());
         layout(&file, true, &mut |region| {
             names.insert(region.name.trim_end_matches(|c: char| c.is_ascii_digit()).to_owned());
@@ -134,7 +134,7 @@ fn wide_blocks_are_laid_out_too() {
     let entries = (0..3u64).map(|n| (vec![b'a' + n as u8; 70], n, Some(vec![n as u8; 70_000])));
     let bytes = table(5, 1 << 20, Compression::None, entries);
     let (mut end, mut wide) = (0, 0);
-    layout(&Memory::of(bytes.clone()), false, &mut |region| {
+    layout(&MemoryFile::of(bytes.clone()), false, &mut |region| {
         assert_eq!(region.offset, end, "{region:?}");
         end += region.size;
         wide += u32::from(region.name.contains(" end of entry") && region.size == 4);
@@ -150,7 +150,7 @@ fn wide_blocks_are_laid_out_too() {
 #[test]
 fn a_part_comes_with_its_bytes() {
     let bytes = small(Compression::Lz4);
-    let file = Memory::of(bytes.clone());
+    let file = MemoryFile::of(bytes.clone());
     for name in ["0", "3", "filter", "properties", "index", "footer"] {
         let part = part(&file, name.parse().expect("a name")).expect("a reading").expect("a part");
         let start = part.handle.offset as usize;

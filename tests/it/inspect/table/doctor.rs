@@ -7,7 +7,7 @@ use beachdb::inspect::{Code, Compression};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
-use super::made::{Memory, Part, read, small, table};
+use super::made::{MemoryFile, Part, read, small, table};
 use crate::support::by_tier;
 
 /// Builds an SSTable with pseudo-random values, in blocks of at least 4 KiB.
@@ -34,7 +34,7 @@ fn part(bytes: &[u8], name: &str) -> Part {
 }
 
 /// Returns the SSTable's bytes after the fixes are applied.
-fn mended(bytes: &[u8], diagnoses: &[Diagnosis]) -> Vec<u8> {
+fn apply_fixes(bytes: &[u8], diagnoses: &[Diagnosis]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for (offset, cure) in changes(diagnoses) {
         let end = offset as usize + cure.len();
@@ -48,14 +48,14 @@ fn mended(bytes: &[u8], diagnoses: &[Diagnosis]) -> Vec<u8> {
     bytes
 }
 
-fn examined(bytes: &[u8]) -> Vec<Diagnosis> {
-    doctor(&Memory::of(bytes.to_vec()), &[]).expect("a diagnosis")
+fn diagnose(bytes: &[u8]) -> Vec<Diagnosis> {
+    doctor(&MemoryFile::of(bytes.to_vec()), &[]).expect("a diagnosis")
 }
 
 /// The Bloom filter, the index or the footer is overwritten, completely or in part. All entries are
 /// still shown, and the part that is rebuilt from the others is identical to the original.
 #[test]
-fn parts_that_others_tell_are_made_again() {
+fn filter_index_and_footer_are_rebuilt_from_the_other_parts() {
     for bytes in [small(Compression::Lz4), large(9, 0)] {
         let entries = read(&bytes).expect("a reading").entries;
         for name in ["filter", "index", "footer"] {
@@ -66,11 +66,11 @@ fn parts_that_others_tell_are_made_again() {
             {
                 let mut damaged = bytes.clone();
                 damaged[from..upto].fill(fill);
-                let diagnoses = examined(&damaged);
+                let diagnoses = diagnose(&damaged);
                 assert_eq!(diagnoses.len(), 1, "{name} {from}..{upto}: {diagnoses:?}");
                 let seen = read(&damaged).expect("a reading");
                 assert!(seen.entries == entries, "{name} {from}..{upto}");
-                assert!(mended(&damaged, &diagnoses) == bytes, "{name} {from}..{upto} {fill}");
+                assert!(apply_fixes(&damaged, &diagnoses) == bytes, "{name} {from}..{upto} {fill}");
             }
         }
     }
@@ -79,7 +79,7 @@ fn parts_that_others_tell_are_made_again() {
 /// Truncates an SSTable at every byte. The truncation is always reported, and all complete blocks
 /// are shown. If the properties survive, the SSTable is fully restored.
 #[test]
-fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
+fn a_truncated_table_is_reported_and_its_complete_blocks_are_shown() {
     for bytes in [small(Compression::None), small(Compression::Lz4)] {
         let sound = read(&bytes).expect("a reading");
         let properties = part(&bytes, "properties").end;
@@ -93,10 +93,10 @@ fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
             let whole: Vec<u64> = whole.collect();
             let kept = sound.entries.iter().filter(|entry| whole.contains(&entry.0));
             assert!(kept.eq(seen.entries.iter()), "{size}: entries are missing or changed");
-            let diagnoses = examined(cut);
+            let diagnoses = diagnose(cut);
             assert!(diagnoses.iter().any(|d| d.finding.code == Code::TableCut));
             if size >= properties {
-                assert!(mended(cut, &diagnoses) == bytes, "{size}: {diagnoses:?}");
+                assert!(apply_fixes(cut, &diagnoses) == bytes, "{size}: {diagnoses:?}");
             } else {
                 assert!(changes(&diagnoses).is_empty(), "{size}: {diagnoses:?}");
             }
@@ -107,7 +107,7 @@ fn a_cut_table_is_told_and_shown_as_far_as_it_goes() {
 /// The index is lost, and one block is corrupt beyond repair. Later blocks are still found, and no
 /// entry or fix is invented.
 #[test]
-fn blocks_behind_a_damaged_one_are_found_without_an_index() {
+fn blocks_after_a_corrupt_one_are_found_without_an_index() {
     for bytes in [small(Compression::Lz4), small(Compression::None), large(9, 0)] {
         let sound = read(&bytes).expect("a reading");
         let index = part(&bytes, "index");
@@ -125,7 +125,7 @@ fn blocks_behind_a_damaged_one_are_found_without_an_index() {
             let expected =
                 [(Code::IndexDamaged, Some(index.offset)), (Code::BlockDamaged, Some(lost.offset))];
             assert_eq!(found, expected, "{name}");
-            assert!(changes(&examined(&damaged)).is_empty(), "{name}");
+            assert!(changes(&diagnose(&damaged)).is_empty(), "{name}");
         }
     }
 }
@@ -133,7 +133,7 @@ fn blocks_behind_a_damaged_one_are_found_without_an_index() {
 /// A Bloom filter has lost its header, and originally had bits that its keys do not produce. The
 /// rebuilt filter does not match the stored checksum, so it is not offered as a fix.
 #[test]
-fn a_cure_that_nothing_proves_is_none() {
+fn a_fix_that_fails_the_checksum_is_not_offered() {
     let bytes = large(9, 0);
     let filter = part(&bytes, "filter");
     let (start, end) = (filter.offset as usize, filter.end as usize);
@@ -144,14 +144,14 @@ fn a_cure_that_nothing_proves_is_none() {
     let crc = crc32(&damaged[start..end - 4]) ^ 9 ^ filter.offset as u32;
     damaged[end - 4..end].copy_from_slice(&crc.to_le_bytes());
     damaged[start..start + 80].fill(0);
-    let diagnoses = examined(&damaged);
+    let diagnoses = diagnose(&damaged);
     assert_eq!((diagnoses.len(), diagnoses[0].finding.code), (1, Code::FilterDamaged));
     assert_eq!(diagnoses[0].cure, None);
 }
 
 /// Bytes after the footer are reported, nothing else is blamed, and the fix removes them.
 #[test]
-fn bytes_behind_the_footer_are_cut_off() {
+fn bytes_after_the_footer_are_removed() {
     let bytes = small(Compression::None);
     for appended in [&[0; 1][..], &[0; 4096], b"BEACHSST", &bytes[..100]] {
         let long = [&bytes, appended].concat();
@@ -159,7 +159,7 @@ fn bytes_behind_the_footer_are_cut_off() {
         let [finding] = &seen.findings[..] else { panic!("{:?}", seen.findings) };
         assert_eq!((finding.code, finding.offset), (Code::TableCut, Some(bytes.len() as u64)));
         assert_eq!(seen.entries, read(&bytes).expect("a reading").entries);
-        assert_eq!(mended(&long, &examined(&long)), bytes);
+        assert_eq!(apply_fixes(&long, &diagnose(&long)), bytes);
     }
 }
 
@@ -181,7 +181,7 @@ fn bytes_missing_in_the_middle_are_counted() {
     let before = seen.entries.iter().filter(|entry| entry.0 < lost.offset).count();
     let whole = read(&bytes).expect("a reading").entries;
     assert_eq!(before, whole.iter().filter(|entry| entry.0 < lost.offset).count());
-    assert!(changes(&examined(&damaged)).is_empty());
+    assert!(changes(&diagnose(&damaged)).is_empty());
 }
 
 /// A sector or a page is overwritten with zeros or ones. The range is located exactly, no fix is
@@ -194,7 +194,7 @@ fn overwritten_sectors_are_named() {
     for fill in [0, 0xff] {
         let mut damaged = bytes.clone();
         damaged[sector as usize..sector as usize + 512].fill(fill);
-        let diagnoses = examined(&damaged);
+        let diagnoses = diagnose(&damaged);
         assert_eq!(diagnoses.len(), 1);
         let DamageCause::Overwritten { offset, size, byte, sector_size: 512 } =
             diagnoses[0].causes[0]
@@ -207,7 +207,7 @@ fn overwritten_sectors_are_named() {
     }
     let mut damaged = bytes.clone();
     damaged[8192..12_288].fill(0);
-    let diagnoses = examined(&damaged);
+    let diagnoses = diagnose(&damaged);
     assert_eq!(diagnoses.len(), 2, "a page lies over two blocks: {diagnoses:?}");
     for diagnosis in diagnoses {
         assert!(
@@ -235,55 +235,55 @@ fn bytes_from_elsewhere_are_traced() {
     assert_eq!(size as u64, a.end - a.offset, "blocks of one size");
     let mut damaged = bytes.clone();
     damaged.copy_within(from..from + size, to);
-    let causes = &examined(&damaged)[0].causes;
+    let causes = &diagnose(&damaged)[0].causes;
     assert_eq!(*causes, [elsewhere(a.offset, size as u64, None, b.offset)]);
 
     let mut damaged = bytes.clone();
     damaged.copy_within(16_384..17_408, 5_120);
-    let causes = &examined(&damaged)[0].causes;
+    let causes = &diagnose(&damaged)[0].causes;
     assert_eq!(*causes, [elsewhere(5_120, 1024, None, 16_384)]);
 
     let mut damaged = bytes.clone();
     damaged[5_120..6_144].copy_from_slice(&other[20_480..21_504]);
-    let stranger = Memory::named("other.sst", other.clone());
-    let diagnoses = doctor(&Memory::of(damaged), &[&stranger]).expect("a diagnosis");
+    let stranger = MemoryFile::named("other.sst", other.clone());
+    let diagnoses = doctor(&MemoryFile::of(damaged), &[&stranger]).expect("a diagnosis");
     let file = Some(Path::new("other.sst").to_owned());
     assert_eq!(diagnoses[0].causes, [elsewhere(5_120, 1024, file, 20_480)]);
 
     let mut damaged = bytes.clone();
     damaged[to..to + size].copy_from_slice(&other[to..to + size]);
-    assert_eq!(examined(&damaged)[0].causes, [DamageCause::Foreign]);
+    assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Foreign]);
 
     let mut damaged = bytes;
     damaged[to + 2000] ^= 0x55;
-    assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
+    assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Unknown]);
 }
 
 /// Overwrites a few bytes of a block, in the common prefix of its keys and at many other offsets.
 /// The block is never mistaken for one from another file.
 #[test]
-fn a_block_overwritten_in_part_is_no_stranger() {
+fn a_partly_overwritten_block_is_not_diagnosed_as_foreign() {
     let bytes = large(9, 0);
     let hit = part(&bytes, "data block 1");
     let (start, end) = (hit.offset as usize, hit.end as usize);
     for at in (start..start + 24).chain((start + 24..end - 4).step_by(31)) {
         let mut damaged = bytes.clone();
         damaged[at..at + 4].copy_from_slice(b"XXXX");
-        let diagnoses = examined(&damaged);
+        let diagnoses = diagnose(&damaged);
         assert!(diagnoses.iter().all(|it| !it.causes.contains(&DamageCause::Foreign)), "{at}");
     }
     let one = [(b"a".to_vec(), 1, Some(b"f7Kq9ZxL2m".to_vec()))];
     for (at, bytes) in [(9, b"XXXX"), (8, b"zzzz")] {
         let mut damaged = table(9, 4096, Compression::None, one.to_vec());
         damaged[at..at + 4].copy_from_slice(bytes);
-        assert_eq!(examined(&damaged)[0].causes, [DamageCause::Unknown]);
+        assert_eq!(diagnose(&damaged)[0].causes, [DamageCause::Unknown]);
     }
 }
 
 /// A Bloom filter that lacks a key but has a correct checksum was written that way, so no fix is
 /// offered.
 #[test]
-fn what_was_written_wrong_is_not_mended() {
+fn a_wrong_filter_with_a_valid_checksum_gets_no_fix() {
     let bytes = large(9, 0);
     let filter = part(&bytes, "filter");
     let mut damaged = bytes.clone();
@@ -291,7 +291,7 @@ fn what_was_written_wrong_is_not_mended() {
     damaged[start + 8..end - 12].fill(0);
     let crc = crc32(&damaged[start..end - 4]) ^ 9 ^ filter.offset as u32;
     damaged[end - 4..end].copy_from_slice(&crc.to_le_bytes());
-    let mut diagnoses = examined(&damaged);
+    let mut diagnoses = diagnose(&damaged);
     let root = diagnoses.remove(0);
     assert_eq!((root.finding.code, root.cure), (Code::IndexDisagrees, None), "it has its checksum");
     assert!(!diagnoses.is_empty());
@@ -315,7 +315,7 @@ fn crc32(bytes: &[u8]) -> u32 {
 /// The fixed copy is either complete and durable, or absent. The original SSTable is unchanged, and
 /// no file is overwritten.
 #[test]
-fn a_mended_copy_is_written_beside_the_table() {
+fn a_fixed_copy_is_written_beside_the_table() {
     let bytes = small(Compression::None);
     let vfs = SimVfs::new();
     let (table, copy) = (Path::new("/t.sst"), Path::new("/copy.sst"));

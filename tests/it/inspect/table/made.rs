@@ -14,22 +14,22 @@ use beachdb::{Error, FileId, FileNumber, Level, Result, SeqNo, StoreId, ValueKin
 
 /// A file in memory.
 #[derive(Debug)]
-pub(super) struct Memory {
+pub(super) struct MemoryFile {
     path: PathBuf,
     bytes: Mutex<Vec<u8>>,
 }
 
-impl Memory {
-    pub(super) fn of(bytes: Vec<u8>) -> Memory {
-        Memory::named("t.sst", bytes)
+impl MemoryFile {
+    pub(super) fn of(bytes: Vec<u8>) -> MemoryFile {
+        MemoryFile::named("t.sst", bytes)
     }
 
-    pub(super) fn named(path: &str, bytes: Vec<u8>) -> Memory {
-        Memory { path: PathBuf::from(path), bytes: Mutex::new(bytes) }
+    pub(super) fn named(path: &str, bytes: Vec<u8>) -> MemoryFile {
+        MemoryFile { path: PathBuf::from(path), bytes: Mutex::new(bytes) }
     }
 }
 
-impl File for Memory {
+impl File for MemoryFile {
     fn path(&self) -> &Path {
         &self.path
     }
@@ -72,7 +72,7 @@ pub(super) fn table(
     compression: Compression,
     entries: impl IntoIterator<Item = (Vec<u8>, u64, Option<Vec<u8>>)>,
 ) -> Vec<u8> {
-    let file = Arc::new(Memory::of(Vec::new()));
+    let file = Arc::new(MemoryFile::of(Vec::new()));
     let options = WriterOptions { block_size, compression, ..WriterOptions::default() };
     let origin = TableOrigin {
         store: StoreId(0x57),
@@ -121,7 +121,7 @@ pub(super) struct Part {
 
 /// The result of reading a table.
 #[derive(Debug, Default)]
-pub(super) struct Read {
+pub(super) struct TableReport {
     pub(super) findings: Vec<Finding>,
     /// Each entry as the offset of its block, its key, its trailer and its value.
     pub(super) entries: Vec<(u64, Vec<u8>, u64, Vec<u8>)>,
@@ -129,9 +129,9 @@ pub(super) struct Read {
     pub(super) damaged: u64,
 }
 
-pub(super) fn read(bytes: &[u8]) -> Result<Read> {
-    let (mut read, mut block) = (Read::default(), 0);
-    let file = Memory::of(bytes.to_vec());
+pub(super) fn read(bytes: &[u8]) -> Result<TableReport> {
+    let (mut read, mut block) = (TableReport::default(), 0);
+    let file = MemoryFile::of(bytes.to_vec());
     let totals = read_table(&file, true, &mut |item| {
         read.findings.extend(item.finding().cloned());
         let mut part = |name: &str, offset: u64, size: u64| {

@@ -7,19 +7,19 @@ use std::path::{Path, PathBuf};
 use beachdb::inspect::Compression;
 
 use super::made::{read, small};
-use crate::inspect::stores::{Beach, Ran, SST};
+use crate::inspect::stores::{Beach, SST, ToolOutput};
 use crate::support::by_tier;
 
 /// Writes `bytes` to the file `t.sst` in a new temporary directory.
-fn home(bytes: &[u8]) -> Beach {
+fn dir_with_table(bytes: &[u8]) -> Beach {
     let beach = Beach::new();
     fs::write(beach.home().join("t.sst"), bytes).expect("a file");
     beach
 }
 
-fn json(beach: &Beach, words: &[&str], schema: &str) -> Ran {
+fn json(beach: &Beach, words: &[&str], schema: &str) -> ToolOutput {
     let ran = beach.run(SST, &[words, &["--json"]].concat());
-    ran.is_valid(schema);
+    ran.assert_valid(schema);
     ran
 }
 
@@ -27,9 +27,9 @@ fn json(beach: &Beach, words: &[&str], schema: &str) -> Ran {
 /// rejected by the Bloom filter, and a false positive. Corruption in a searched block takes
 /// precedence over the result.
 #[test]
-fn get_says_what_the_filter_and_the_blocks_say() {
+fn get_reports_the_filter_result_and_the_versions() {
     let bytes = small(Compression::None);
-    let beach = home(&bytes);
+    let beach = dir_with_table(&bytes);
     let found = json(&beach, &["get", "t.sst", "shore:003"], "sstDump-get");
     assert_eq!(found.code, 0, "{}", found.err);
     let versions = found.of_kind("version");
@@ -60,7 +60,7 @@ fn get_says_what_the_filter_and_the_blocks_say() {
     let offset = found.of_kind("block")[0]["offset"].as_u64().expect("an offset") as usize;
     damaged[offset + 30] ^= 1;
     damaged[offset + 31] ^= 1;
-    let beach = home(&damaged);
+    let beach = dir_with_table(&damaged);
     let blocked = json(&beach, &["get", "t.sst", "shore:003"], "sstDump-get");
     assert_eq!((blocked.code, blocked.of_kind("finding").len()), (3, 1));
     assert_eq!(json(&beach, &["get", "t.sst", "zebra"], "sstDump-get").code, 1);
@@ -73,7 +73,7 @@ fn get_says_what_the_filter_and_the_blocks_say() {
 fn at_names_part_field_and_key() {
     for compression in [Compression::None, Compression::Lz4] {
         let bytes = small(compression);
-        let beach = home(&bytes);
+        let beach = dir_with_table(&bytes);
         for part in read(&bytes).expect("a reading").parts {
             for offset in [part.offset, part.end - 1] {
                 let place = json(&beach, &["at", "t.sst", &offset.to_string()], "sstDump-at");
@@ -85,7 +85,7 @@ fn at_names_part_field_and_key() {
         let text = beach.run(SST, &["at", "t.sst", "0x10"]);
         assert!(text.code == 0 && text.out.contains("part   data block 0"), "{}", text.out);
     }
-    let beach = home(&small(Compression::None));
+    let beach = dir_with_table(&small(Compression::None));
     assert_eq!(beach.run(SST, &["at", "t.sst", "99999"]).code, 2);
     let entry = (0..200).find_map(|offset| {
         let place = json(&beach, &["at", "t.sst", &offset.to_string()], "sstDump-at");
@@ -100,7 +100,7 @@ fn at_names_part_field_and_key() {
 fn layout_and_hex_show_every_byte() {
     for compression in [Compression::None, Compression::Lz4] {
         let bytes = small(compression);
-        let beach = home(&bytes);
+        let beach = dir_with_table(&bytes);
         let layout = json(&beach, &["--layout", "t.sst"], "sstDump-layout");
         assert_eq!(layout.code, 0, "{}", layout.err);
         let mut end = 0;
@@ -150,16 +150,16 @@ fn a_histogram_counts_every_entry() {
 /// Checks the exit status of `doctor` for an SSTable that is intact, corrupt, fixed, partly fixed
 /// or not fixable.
 #[test]
-fn the_doctor_ends_as_the_contract_says() {
+fn the_exit_statuses_of_doctor_are_as_documented() {
     let bytes = small(Compression::None);
-    let sound = home(&bytes);
+    let sound = dir_with_table(&bytes);
     let healthy = json(&sound, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
     assert_eq!((healthy.code, sound.home().join("c.sst").exists()), (0, false));
     assert!(sound.run(SST, &["doctor", "t.sst"]).out.contains("nothing to do"));
 
     let mut flipped = bytes.clone();
     flipped[40] ^= 8;
-    let beach = home(&flipped);
+    let beach = dir_with_table(&flipped);
     assert_eq!(json(&beach, &["doctor", "t.sst"], "sstDump-doctor").code, 3);
     let fixed = json(&beach, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
     assert_eq!(fixed.code, 0, "{}", fixed.err);
@@ -171,7 +171,7 @@ fn the_doctor_ends_as_the_contract_says() {
 
     let lost = read(&bytes).expect("a reading").parts[2].offset as usize;
     flipped[lost..lost + 2].fill(0x5a);
-    let beach = home(&flipped);
+    let beach = dir_with_table(&flipped);
     let partly = json(&beach, &["doctor", "t.sst", "--write-fixed", "c.sst"], "sstDump-doctor");
     assert_eq!(partly.code, 6, "{}", partly.err);
     assert_eq!(partly.of_kind("summary")[0]["left"], 1);
@@ -183,7 +183,7 @@ fn the_doctor_ends_as_the_contract_says() {
 /// The dump of a store's SSTables, intact or corrupt, matches its schema. Findings include the
 /// level and the key range.
 #[test]
-fn the_dump_is_as_its_schema_says() {
+fn the_dump_matches_its_schema() {
     let beach = Beach::busy();
     let sound = json(&beach, &["--entries", "sand"], "sstDump");
     assert_eq!((sound.code, sound.of_kind("finding").len()), (0, 0));
@@ -251,7 +251,7 @@ fn cases() -> Vec<(&'static str, Vec<u8>)> {
 /// The corrupt SSTables are in `fixtures/damaged`, each with the output of the dump and of
 /// `doctor`, so that a change of the output shows up in review.
 #[test]
-fn what_is_said_about_damage_is_written_down() {
+fn the_output_for_corrupt_tables_matches_the_golden_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/damaged");
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     for (name, bytes) in cases() {

@@ -18,7 +18,7 @@ fn folder() -> PathBuf {
 
 /// Returns the WAL of a seeded store that was not closed. It has ten records, of which the first
 /// two are synced.
-fn sound(seed: u64) -> Vec<u8> {
+fn intact_wal(seed: u64) -> Vec<u8> {
     let (vfs, runtime) = (SimVfs::new(), InlineRuntime::new(seed));
     let options = Options::new().log_size(1024).vfs(Arc::new(vfs.clone()));
     let db = options.runtime(Arc::new(runtime)).open(DIR).expect("open");
@@ -38,7 +38,7 @@ fn sound(seed: u64) -> Vec<u8> {
 }
 
 /// Returns the offsets of the batch frames in an [`intact_wal`].
-fn batches(bytes: &[u8]) -> Vec<usize> {
+fn batch_offsets(bytes: &[u8]) -> Vec<usize> {
     let is_batch = |at: &usize| bytes[*at..].starts_with(&[0xbe, 0xac, 1, 0]);
     (64..bytes.len() - 24).step_by(8).filter(is_batch).collect()
 }
@@ -54,7 +54,7 @@ const KINDS: &[(&str, i32, Damage)] = &[
     ("zeros", 3, |bytes, at| bytes[at[0]..at[1]].fill(0)),
     ("unsynced-hole", 0, |bytes, at| bytes[at[4] + 30..at[5]].fill(0xee)),
     ("foreign-frame", 3, |bytes, at| {
-        let other = sound(43);
+        let other = intact_wal(43);
         bytes[at[1]..at[2]].copy_from_slice(&other[at[1]..at[2]]);
     }),
     ("misplaced-frame", 3, |bytes, at| bytes.copy_within(at[3]..at[4], at[0])),
@@ -64,7 +64,7 @@ const KINDS: &[(&str, i32, Damage)] = &[
     ("cut-in-header", 3, |bytes, _| bytes.truncate(40)),
 ];
 
-fn golden(name: &str, found: &[u8]) {
+fn assert_golden(name: &str, found: &[u8]) {
     let path = folder().join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         fs::create_dir_all(folder()).expect("the directory");
@@ -83,18 +83,18 @@ fn golden(name: &str, found: &[u8]) {
 /// Each WAL is regenerated. Both the WAL and the tool's output must be identical to the golden
 /// files.
 #[test]
-fn each_kind_of_damage_is_told_as_it_is_written_down() {
-    let log = sound(42);
-    let at = batches(&log);
+fn the_output_for_corrupt_wals_matches_the_golden_files() {
+    let log = intact_wal(42);
+    let at = batch_offsets(&log);
     assert_eq!(at.len(), 10);
     for (name, code, damage) in KINDS {
         let mut bytes = log.clone();
         damage(&mut bytes, &at);
-        golden(&format!("{name}.wal"), &bytes);
+        assert_golden(&format!("{name}.wal"), &bytes);
         let mut command = assert_cmd::Command::cargo_bin(WAL).expect("the tool");
         let file = format!("{name}.wal");
         let ran = command.current_dir(folder()).args(["--ops", &file]).output().expect("it runs");
         assert_eq!(ran.status.code(), Some(*code), "{name}");
-        golden(&format!("{name}.txt"), &ran.stdout);
+        assert_golden(&format!("{name}.txt"), &ran.stdout);
     }
 }

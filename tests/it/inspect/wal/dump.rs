@@ -19,7 +19,7 @@ fn a_filter_hides_records_and_never_damage() {
 
     let late = beach.run(WAL, &["--json", "--ops", "--from-seq", "150", &log]);
     assert_eq!(late.code, 3);
-    late.is_valid("wal");
+    late.assert_valid("wal");
     let seqnos: Vec<u64> =
         late.of_kind("op").iter().map(|op| op["seqno"].as_u64().expect("a number")).collect();
     assert_eq!(seqnos, (150..=200).collect::<Vec<_>>());
@@ -30,7 +30,7 @@ fn a_filter_hides_records_and_never_damage() {
     let keyed =
         beach.run(WAL, &["--json", "--ops", "--enc", "hex", "--key", "6b65793030313030", &log]);
     assert_eq!(keyed.code, 3);
-    keyed.is_valid("wal");
+    keyed.assert_valid("wal");
     let ops = keyed.of_kind("op");
     assert_eq!((ops.len(), &ops[0]["key"], &ops[0]["seqno"]), (1, &"key00100".into(), &101.into()));
     assert_eq!((keyed.of_kind("frame").len(), keyed.of_kind("hole").len()), (1, 1));
@@ -44,7 +44,7 @@ fn a_filter_hides_records_and_never_damage() {
 
 /// With `--key`, the other operations of a matching batch are not listed.
 #[test]
-fn of_a_batch_only_the_operations_on_the_key_are_listed() {
+fn a_key_filter_lists_only_the_matching_operations_of_a_batch() {
     let beach = Beach::busy();
     let ran = beach.run(WAL, &["--ops", "--key", "tide", "sand"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
@@ -55,7 +55,7 @@ fn of_a_batch_only_the_operations_on_the_key_are_listed() {
 
 /// The first record of the oldest WAL is lost. Its sequence number is derived from the manifest.
 #[test]
-fn the_manifest_says_what_was_lost_at_the_beginning() {
+fn a_lost_first_record_is_identified_from_the_manifest() {
     let beach = Beach::log_of(9);
     beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xa0 + 30] ^= 0x11);
     let ran = beach.run(WAL, &["--json", "sand"]);
@@ -81,12 +81,12 @@ fn a_byte_is_explained() {
         )
     );
     let json = beach.run(WAL, &["at", &log, "200", "--json"]);
-    json.is_valid("at");
+    json.assert_valid("at");
     assert_eq!(json.of_kind("region")[0]["name"], "key of #1");
 
     let behind = beach.run(WAL, &["at", &log, "99999999", "--json"]);
     assert_eq!(behind.code, 1);
-    behind.is_valid("at");
+    behind.assert_valid("at");
     assert!(behind.err.contains("bytes"), "{}", behind.err);
 
     beach.damage(&beach.names(".wal")[0], |bytes| bytes[0xc8] ^= 0x11);
@@ -103,6 +103,6 @@ fn a_dump_is_as_documented() {
     let beach = Beach::busy();
     let ran = beach.run(WAL, &["--json", "--ops", "sand"]);
     assert_eq!(ran.code, 0, "{}", ran.err);
-    ran.is_valid("wal");
+    ran.assert_valid("wal");
     assert!(ran.of_kind("op").len() >= 4);
 }

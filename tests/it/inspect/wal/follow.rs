@@ -19,13 +19,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::inspect::stores::{Beach, WAL};
 
 /// A running `beach-walDump --follow` process, and the lines of its output.
-struct Following {
+struct FollowProcess {
     child: Child,
     lines: Receiver<String>,
 }
 
-impl Following {
-    fn begin(beach: &Beach, words: &[&str]) -> Following {
+impl FollowProcess {
+    fn spawn(beach: &Beach, words: &[&str]) -> FollowProcess {
         let mut child = Command::new(assert_cmd::cargo::cargo_bin(WAL))
             .current_dir(beach.home())
             .args(words)
@@ -35,11 +35,11 @@ impl Following {
             .expect("it starts");
         crate::server::keep_errors(&mut child);
         let lines = reader(child.stdout.take().expect("a pipe"));
-        Following { child, lines }
+        FollowProcess { child, lines }
     }
 
     /// Reads up to the first line that contains this text.
-    fn until(&self, part: &str) -> Vec<String> {
+    fn read_until(&self, part: &str) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
             let line = self.lines.recv_timeout(Duration::from_secs(20));
@@ -55,14 +55,14 @@ impl Following {
         self.lines.recv_timeout(Duration::from_millis(400)).is_err()
     }
 
-    fn end(mut self, signal: Signal) -> ExitStatus {
+    fn stop(mut self, signal: Signal) -> ExitStatus {
         kill_process(Pid::from_child(&self.child), signal).expect("a signal");
         self.child.wait().expect("its end")
     }
 }
 
 /// Kills the process, so that it does not run forever after a failed test.
-impl Drop for Following {
+impl Drop for FollowProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -81,7 +81,7 @@ fn reader(pipe: ChildStdout) -> Receiver<String> {
     lines
 }
 
-fn buffered(db: &Db, key: &str) {
+fn put_buffered(db: &Db, key: &str) {
     let mut batch = WriteBatch::new();
     batch.put(key, "v");
     db.write(batch, Durability::Buffered).expect("write");
@@ -94,20 +94,20 @@ fn a_live_log_is_followed_into_its_successor() {
     for signal in [Signal::INT, Signal::TERM] {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");
-        buffered(&db, "first");
-        let following = Following::begin(&beach, &["--follow", "--ops", "sand"]);
-        following.until("\"first\"#1,PUT");
-        buffered(&db, "second");
-        following.until("\"second\"#2,PUT");
+        put_buffered(&db, "first");
+        let following = FollowProcess::spawn(&beach, &["--follow", "--ops", "sand"]);
+        following.read_until("\"first\"#1,PUT");
+        put_buffered(&db, "second");
+        following.read_until("\"second\"#2,PUT");
         db.flush().expect("flush");
-        buffered(&db, "third");
-        let lines = following.until("\"third\"#3,PUT");
+        put_buffered(&db, "third");
+        let lines = following.read_until("\"third\"#3,PUT");
         let text = lines.join("\n");
         assert!(text.contains(" end   ok"), "{text}");
         assert!(!text.contains("first") && !text.contains("DAMAGED"), "{text}");
         db.close().expect("close");
-        following.until(" close ok");
-        assert_eq!(following.end(signal).signal(), Some(signal.as_raw()));
+        following.read_until(" close ok");
+        assert_eq!(following.stop(signal).signal(), Some(signal.as_raw()));
     }
 }
 
@@ -118,18 +118,18 @@ fn records_that_recovery_writes_again_are_no_damage() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
     db.put("synced", "v").expect("put");
-    buffered(&db, "again");
+    put_buffered(&db, "again");
     // Copy the files as a kill would leave them.
     let left = beach.home().join("left");
     std::fs::create_dir(&left).expect("a directory");
     for name in beach.names("") {
         std::fs::copy(beach.path(&name), left.join(&name)).expect("a copy");
     }
-    let following = Following::begin(&beach, &["--follow", "--ops", "left"]);
-    following.until("\"again\"#2,PUT");
+    let following = FollowProcess::spawn(&beach, &["--follow", "--ops", "left"]);
+    following.read_until("\"again\"#2,PUT");
     let db = Db::open(&left).expect("open");
-    buffered(&db, "later");
-    let text = following.until("\"later\"#3,PUT").join("\n");
+    put_buffered(&db, "later");
+    let text = following.read_until("\"later\"#3,PUT").join("\n");
     assert!(text.contains("\"again\"#2,PUT") && !text.contains("DAMAGED"), "{text}");
 }
 
@@ -153,23 +153,23 @@ fn half_a_frame_is_waited_for() {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
     };
     beach.damage(&name, |bytes| bytes[frames[1]..].fill(0));
-    let following = Following::begin(&beach, &["--follow", &format!("sand/{name}")]);
-    following.until("seqno 1,");
+    let following = FollowProcess::spawn(&beach, &["--follow", &format!("sand/{name}")]);
+    following.read_until("seqno 1,");
     put(frames[1], frames[1] + 30);
     assert!(following.is_silent());
     put(frames[1], frames[2]);
-    following.until("seqno 2,");
+    following.read_until("seqno 2,");
     put(frames[3], frames[3] + 80);
-    let told = following.until("seqno 4,");
-    assert!(told[0].contains("zero-filled"), "{told:?}");
-    assert_eq!(told.len(), 2, "{told:?}");
+    let printed = following.read_until("seqno 4,");
+    assert!(printed[0].contains("zero-filled"), "{printed:?}");
+    assert_eq!(printed.len(), 2, "{printed:?}");
     assert!(following.is_silent());
 }
 
 /// The WAL is read between two writes, of which the later one became visible first. The gap is not
 /// reported if it is filled by the next poll. Otherwise it is a hole.
 #[test]
-fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
+fn a_region_that_is_still_being_written_is_no_hole() -> beachdb::Result<()> {
     let beach = Beach::log_of(6);
     let path = beach.path(&beach.names(".wal").remove(0));
     let whole = std::fs::read(&path).expect("the log");
@@ -183,7 +183,7 @@ fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
     };
     let file = OsVfs.open(&path, Access::Read)?;
     let mut follower = Follower::begin(&*file, &FileExpectation::default());
-    let mut look = || -> beachdb::Result<(u64, u64)> {
+    let mut poll = || -> beachdb::Result<(u64, u64)> {
         let mut holes = 0;
         follower.poll(&mut |item| {
             holes += u64::from(matches!(item, LogItem::Hole(_)));
@@ -192,11 +192,11 @@ fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
         Ok((follower.totals().batches, holes))
     };
     wipe(batches[2], batches[3]);
-    assert_eq!(look()?, (2, 0));
+    assert_eq!(poll()?, (2, 0));
     writer.write_all_at(&whole, 0).expect("a write");
     wipe(batches[4], batches[5]);
-    assert_eq!(look()?, (4, 0));
-    assert_eq!(look()?, (5, 1));
+    assert_eq!(poll()?, (4, 0));
+    assert_eq!(poll()?, (5, 1));
     Ok(())
 }
 
@@ -205,12 +205,12 @@ fn a_place_that_is_just_being_written_is_no_hole() -> beachdb::Result<()> {
 fn a_finished_log_ends_the_output() {
     let beach = Beach::new();
     let db = Db::open(beach.store()).expect("open");
-    buffered(&db, "a");
+    put_buffered(&db, "a");
     let name = beach.names(".wal").remove(0);
-    let following = Following::begin(&beach, &["--follow", "--json", &format!("sand/{name}")]);
-    following.until("\"seqno\":1");
+    let following = FollowProcess::spawn(&beach, &["--follow", "--json", &format!("sand/{name}")]);
+    following.read_until("\"seqno\":1");
     db.flush().expect("flush");
-    let lines = following.until("\"t\":\"summary\"");
+    let lines = following.read_until("\"t\":\"summary\"");
     assert!(lines.last().is_some_and(|line| line.contains("\"complete\":true")));
 }
 
@@ -221,11 +221,11 @@ fn a_log_that_was_replaced_is_not_waited_for() {
     for is_store in [true, false] {
         let beach = Beach::new();
         let db = Db::open(beach.store()).expect("open");
-        buffered(&db, "old");
+        put_buffered(&db, "old");
         let name = beach.names(".wal").remove(0);
         let path = if is_store { "sand".to_owned() } else { format!("sand/{name}") };
-        let mut following = Following::begin(&beach, &["--follow", "--ops", &path]);
-        following.until("#1,PUT");
+        let mut following = FollowProcess::spawn(&beach, &["--follow", "--ops", &path]);
+        following.read_until("#1,PUT");
         let other = beach.home().join("other");
         drop(Db::open(&other).expect("open"));
         std::fs::rename(other.join(&name), beach.path(&name)).expect("the same name");

@@ -31,12 +31,12 @@ fn header() -> Vec<u8> {
 
 /// Counts the bytes read.
 #[derive(Debug)]
-struct Counted {
+struct CountingFile {
     file: Arc<dyn File>,
     bytes: AtomicU64,
 }
 
-impl File for Counted {
+impl File for CountingFile {
     fn path(&self) -> &Path {
         self.file.path()
     }
@@ -69,7 +69,7 @@ fn read(bytes: &[u8], what: &str) -> Result<LogTotals> {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("000002.wal");
     std::fs::write(&path, bytes).expect("the log");
-    let file = Counted { file: OsVfs.open(&path, Access::Read)?, bytes: AtomicU64::new(0) };
+    let file = CountingFile { file: OsVfs.open(&path, Access::Read)?, bytes: AtomicU64::new(0) };
     let began = Instant::now();
     let totals = read_log(&file, &FileExpectation::default(), &mut |_| Ok::<(), Error>(()))?;
     let took = began.elapsed();
@@ -99,7 +99,7 @@ fn batch(seqno: u64) -> Vec<u8> {
 /// size, not quadratic.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
-fn no_log_takes_long() -> Result<()> {
+fn reading_a_crafted_wal_takes_linear_time() -> Result<()> {
     let mut noise = header();
     let mut state = 1u64;
     while noise.len() < SIZE {

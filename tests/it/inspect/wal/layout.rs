@@ -35,7 +35,7 @@ fn bytes_of(regions: &[Region], purpose: Purpose) -> u64 {
 
 /// The regions cover the file without gaps, and nothing in an intact file is unexplained.
 #[test]
-fn a_sound_file_is_explained_to_the_last_byte() -> Result<()> {
+fn every_byte_of_an_intact_file_is_explained() -> Result<()> {
     let beach = Beach::busy();
     let logs = beach.names(".wal");
     let manifests = beach.names("MANIFEST-");
@@ -78,7 +78,7 @@ fn every_damaged_byte_leaves_the_rest_explained() -> Result<()> {
 
 /// `region_at` finds every region by its first and last byte, and a value's region has its content.
 #[test]
-fn a_byte_is_known_by_its_offset() -> Result<()> {
+fn a_region_is_found_by_its_offset() -> Result<()> {
     let beach = Beach::log_of(3);
     let path = beach.path(&beach.names(".wal").remove(0));
     let all = regions(&path, FileKind::Wal)?;

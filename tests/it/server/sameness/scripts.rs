@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use super::{Talker, Words};
+use super::{CommandGenerator, Words};
 
 /// Defines the Lua function `show`, which formats values exactly, without the lossy conversion to a
 /// reply. It omits an internal field that Redis leaves in error tables.
@@ -24,7 +24,7 @@ static GRAMMAR: LazyLock<Vec<(&str, Vec<&str>)>> = LazyLock::new(|| {
     rules.map(|(name, texts)| (name, texts.split('|').collect())).collect()
 });
 
-impl Talker {
+impl CommandGenerator {
     /// Generates a script, or occasionally an ordinary command.
     pub(super) fn script(&mut self) -> Words {
         if self.below(8) == 0 {
@@ -32,7 +32,7 @@ impl Talker {
         }
         let script = SHOW.to_owned() + &self.expanded("@program");
         let name = if self.below(10) == 0 { "EVAL_RO" } else { "EVAL" };
-        let key_count = if self.below(50) == 0 { self.one(&["0", "3", "-1", "x"]) } else { "1" };
+        let key_count = if self.below(50) == 0 { self.pick(&["0", "3", "-1", "x"]) } else { "1" };
         vec![name.into(), script.into(), key_count.into(), self.key().into(), self.value()]
     }
 
@@ -41,7 +41,7 @@ impl Talker {
         let rule = GRAMMAR.iter().filter(|(name, _)| rest.starts_with(name));
         let (name, chosen) = match rule.max_by_key(|(name, _)| name.len()) {
             Some((name, texts)) => {
-                let chosen = self.one(texts);
+                let chosen = self.pick(texts);
                 (*name, self.expanded(chosen))
             }
             None if rest.starts_with("newline") => ("newline", "\n".to_owned()),
