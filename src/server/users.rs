@@ -192,7 +192,7 @@ impl User {
 
     /// Whether every key that matches the pattern starts with an allowed prefix.
     fn allows_pattern(&self, pattern: &[u8]) -> bool {
-        self.allows_key(&glob::literal_head(pattern))
+        self.allows_key(&glob::literal_prefix(pattern))
     }
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.

@@ -19,9 +19,9 @@ pub(crate) struct ChangeLines {
     /// The value of the `"t"` field on each line, if any.
     pub(crate) kind: Option<&'static str>,
     /// The position in the last `commit` that was emitted.
-    pub(crate) told: Option<ChangePosition>,
+    pub(crate) last_emitted: Option<ChangePosition>,
     /// Whether the last `commit` was marked as partial.
-    is_within_pieces: bool,
+    is_partial: bool,
     names: BTreeMap<Keyspace, String>,
     /// How far the store's clock is ahead of the system clock. `ahead_as_of` is the last sequence
     /// number at the time of the initial measurement.
@@ -48,8 +48,8 @@ impl ChangeLines {
         Ok(ChangeLines {
             changes,
             kind: None,
-            told: None,
-            is_within_pieces: false,
+            last_emitted: None,
+            is_partial: false,
             names,
             ahead_ms,
             ahead_as_of,
@@ -77,7 +77,7 @@ impl ChangeLines {
             lines.extend(match op {
                 Op::Put { .. } | Op::PutWith { .. } => {
                     let (attributes, value) = Attributes::of(op.kind(), op.value());
-                    let attributes = deadlines::told(attributes, self.ahead_ms);
+                    let attributes = deadlines::to_system_clock(attributes, self.ahead_ms);
                     json::line(&fields!(t, op: "put", keyspace: name, key, value: ByteString(value), ..attributes))
                 }
                 Op::Delete { .. } => json::line(&fields!(t, op: "del", keyspace: name, key)),
@@ -88,15 +88,15 @@ impl ChangeLines {
             });
         }
         // The last chunk of a multi-chunk change needs a `commit` even if the chunk is empty.
-        let ends_pieces = self.is_within_pieces && change.position.is_some();
-        if lines.len() > size || !counters.is_empty() || ends_pieces {
+        let ends_partial = self.is_partial && change.position.is_some();
+        if lines.len() > size || !counters.is_empty() || ends_partial {
             self.commit(change.position, &counters, lines);
         }
     }
 
     /// Appends a `commit` without operations if the position has advanced since the last `commit`.
     pub(crate) fn add_position(&mut self, lines: &mut Vec<u8>) {
-        if let Some(position) = self.changes.reached().filter(|it| self.told != Some(*it)) {
+        if let Some(position) = self.changes.reached().filter(|it| self.last_emitted != Some(*it)) {
             self.commit(Some(position), &[], lines);
         }
     }
@@ -115,7 +115,7 @@ impl ChangeLines {
         counters: &[(&[u8], u64)],
         lines: &mut Vec<u8>,
     ) {
-        (self.told, self.is_within_pieces) = (position, position.is_none());
+        (self.last_emitted, self.is_partial) = (position, position.is_none());
         // A batch may append to one append log several times, and the consumer needs only the last
         // number.
         let counters: BTreeMap<_, _> = counters.iter().copied().collect();
@@ -125,7 +125,7 @@ impl ChangeLines {
         });
         let append_counters = Some(counters.collect::<Vec<_>>()).filter(|it| !it.is_empty());
         let (t, seq) = (self.kind, position.map(ChangePosition::seqno));
-        let partial = self.is_within_pieces.then_some(true);
+        let partial = self.is_partial.then_some(true);
         // The position stays the last field, because scripts extract it with a greedy pattern.
         let position = position.map(|it| it.to_string());
         lines

@@ -72,11 +72,11 @@ impl ValueDecoder {
             ValueDecoder::Msgpack => {
                 let mut rest = bytes;
                 let value = rmpv::decode::read_value(&mut rest).ok()?;
-                rest.is_empty().then(|| unpacked(&value))
+                rest.is_empty().then(|| msgpack_to_json(&value))
             }
             ValueDecoder::Chromium => local_storage(bytes).map(Value::from),
             ValueDecoder::Text => super::javascript::value_in(bytes)
-                .or_else(|| pieces_of_text(bytes).map(Value::from)),
+                .or_else(|| extract_strings(bytes).map(Value::from)),
         }
     }
 
@@ -136,7 +136,7 @@ fn local_storage(bytes: &[u8]) -> Option<String> {
 }
 
 /// Extracts the runs of three or more printable characters, and joins them with spaces.
-fn pieces_of_text(bytes: &[u8]) -> Option<String> {
+fn extract_strings(bytes: &[u8]) -> Option<String> {
     // Zeros that alternate with letters are the high bytes of UTF-16 code units.
     let is_half = |at: usize| {
         let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
@@ -152,7 +152,7 @@ fn pieces_of_text(bytes: &[u8]) -> Option<String> {
     (!pieces.is_empty()).then(|| pieces.join(" "))
 }
 
-fn unpacked(value: &Packed) -> Value {
+fn msgpack_to_json(value: &Packed) -> Value {
     match value {
         Packed::Nil => Value::Null,
         Packed::Boolean(it) => (*it).into(),
@@ -161,13 +161,13 @@ fn unpacked(value: &Packed) -> Value {
         Packed::F64(it) => (*it).into(),
         Packed::String(it) => String::from_utf8_lossy(it.as_bytes()).into(),
         Packed::Binary(it) => hex::encode(it).into(),
-        Packed::Array(all) => all.iter().map(unpacked).collect(),
+        Packed::Array(all) => all.iter().map(msgpack_to_json).collect(),
         Packed::Map(pairs) => {
-            let name = |key: &Packed| match unpacked(key) {
+            let name = |key: &Packed| match msgpack_to_json(key) {
                 Value::String(text) => text,
                 other => other.to_string(),
             };
-            let pairs = pairs.iter().map(|(key, value)| (name(key), unpacked(value)));
+            let pairs = pairs.iter().map(|(key, value)| (name(key), msgpack_to_json(value)));
             Value::Object(pairs.collect::<Map<_, _>>())
         }
         Packed::Ext(kind, data) => json!({"type": kind, "data": hex::encode(data)}),

@@ -174,7 +174,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             at += 1;
             continue;
         }
-        let (meant, size) = match text.get(at + 1) {
+        let (decoded, size) = match text.get(at + 1) {
             Some(b'\\') => (b'\\', 2),
             Some(b't') => (b'\t', 2),
             Some(b'n') => (b'\n', 2),
@@ -189,7 +189,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             }
             None => return Err(format!("bad escape at {at}: nothing follows the backslash")),
         };
-        out.push(meant);
+        out.push(decoded);
         at += size;
     }
     Ok(out)
@@ -268,7 +268,7 @@ mod tests {
 
     /// Text may contain line ends. An escape sequence or invalid UTF-8 makes the bytes binary.
     #[test]
-    fn text_is_told_from_binary() {
+    fn text_is_distinguished_from_binary() {
         assert!(is_text("zwei\n\tZeilen ü".as_bytes()));
         assert!(!is_text(b"\x1b[2J"));
         assert!(!is_text(b"\xff"));

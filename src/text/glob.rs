@@ -43,7 +43,7 @@ pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<ValueDecod
 }
 
 /// A literal prefix that all matches share; not necessarily the longest.
-pub(crate) fn literal_head(mut pattern: &[u8]) -> Vec<u8> {
+pub(crate) fn literal_prefix(mut pattern: &[u8]) -> Vec<u8> {
     let mut head = Vec::new();
     loop {
         match pattern {
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn patterns_match_as_a_shell_would() {
-        for (pattern, text, wanted) in [
+        for (pattern, text, expected) in [
             ("", "", true),
             ("*", "", true),
             ("a*c", "abbc", true),
@@ -125,15 +125,15 @@ mod tests {
             ("[", "a", false),
             ("a", "", false),
         ] {
-            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), wanted, "{pattern} {text}");
-            assert!(!wanted || text.as_bytes().starts_with(&literal_head(pattern.as_bytes())));
+            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
+            assert!(!expected || text.as_bytes().starts_with(&literal_prefix(pattern.as_bytes())));
         }
-        assert_eq!(literal_head(br"\[7\]:\\*a"), br"[7]:\");
+        assert_eq!(literal_prefix(br"\[7\]:\\*a"), br"[7]:\");
     }
 
     /// Naive matchers take exponential time for patterns like this.
     #[test]
-    fn many_stars_are_no_trap() {
+    fn many_stars_do_not_take_exponential_time() {
         let pattern = "a*".repeat(1000) + "b";
         assert!(!matches(pattern.as_bytes(), &[b'a'; 10_000]));
     }

@@ -109,13 +109,13 @@ mod tests {
     #[test]
     fn what_v8_has_written_is_read() {
         let written = hex::decode(WRITTEN).unwrap();
-        let wanted = json!({
+        let expected = json!({
             "7": null, "from": "Jörg", "text": "Ёж 🍍", "list": [-3, 1.5, 1_767_225_600_000_u64, true, null],
             "at": "2026-01-01T00:00:00.000Z", "map": [["k", [1]]], "holes": {"2": false}, "bytes": "0203",
             "self": {"same as object": 0},
         });
-        assert_eq!(value_in(&stored(&written)), Some(wanted.clone()));
-        assert_eq!(value_in(&[b"\xff\x14", &written[..]].concat()), Some(wanted));
+        assert_eq!(value_in(&stored(&written)), Some(expected.clone()));
+        assert_eq!(value_in(&[b"\xff\x14", &written[..]].concat()), Some(expected));
         assert!((0..written.len()).all(|end| value_in(&stored(&written[..end])).is_none()));
         assert_eq!(value_in(&stored(&[&b"\xff\x0f"[..], &[b'o'; 100_000]].concat())), None);
     }

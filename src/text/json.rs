@@ -66,9 +66,9 @@ impl<T: Serialize> Serialize for Nullable<T> {
 /// Replaces the contents of `line` by an object with these fields, without a line end.
 pub(crate) fn write(line: &mut Vec<u8>, fields: &impl Serialize) -> io::Result<()> {
     line.clear();
-    fields.serialize(&mut serde_json::Serializer::with_formatter(&mut *line, Marks))?;
+    fields.serialize(&mut serde_json::Serializer::with_formatter(&mut *line, MarkingFormatter))?;
     if line.contains(&MARK) {
-        *line = without_marks(line);
+        *line = resolve_marks(line);
     }
     if let Some(escaped) = with_controls_escaped(line) {
         *line = escaped;
@@ -222,9 +222,9 @@ const MARK: u8 = 0;
 
 /// A formatter that writes `MARK` in place of each null, and before each base64-encoded byte
 /// string.
-struct Marks;
+struct MarkingFormatter;
 
-impl serde_json::ser::Formatter for Marks {
+impl serde_json::ser::Formatter for MarkingFormatter {
     fn write_null<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
         writer.write_all(&[MARK])
     }
@@ -234,7 +234,7 @@ impl serde_json::ser::Formatter for Marks {
     }
 }
 
-fn without_marks(text: &[u8]) -> Vec<u8> {
+fn resolve_marks(text: &[u8]) -> Vec<u8> {
     let mut parts = text.split(|byte| *byte == MARK);
     let mut line = parts.next().unwrap_or_default().to_vec();
     for part in parts {

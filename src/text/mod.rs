@@ -85,12 +85,12 @@ mod tests {
     }
 
     #[test]
-    fn a_length_of_time_has_a_unit() {
+    fn durations_have_units() {
         let ms = |text: &str| parse_duration(text).map(|length| length.as_millis());
-        for (text, wanted) in
+        for (text, expected) in
             [("90s", 90_000), ("1.5", 1500), ("250ms", 250), ("2m", 120_000), ("1d", 86_400_000)]
         {
-            assert_eq!(ms(text), Ok(wanted));
+            assert_eq!(ms(text), Ok(expected));
         }
         assert_eq!(ms("1h30m"), Ok(5_400_000));
         let invalid = ["", "s", "-1s", "1w", "1e99d", "x", "1h30", "1h-5m", "nan", "inf"];

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_read_as_people_write_them() {
+    fn relative_local_and_zoned_times_are_parsed() {
         let now = Local.with_ymd_and_hms(2026, 1, 14, 12, 0, 0).unwrap();
         let ago = |text| parse_at(text, now).map(|ms| (now.timestamp_millis() - ms) / 60_000);
         let texts = [

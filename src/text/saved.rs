@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16LE};
 
 /// Text is decoded in chunks of this many bytes.
-const TEXT_SIZE: usize = 64 << 10;
+const CHUNK_SIZE: usize = 64 << 10;
 
 /// A character set, selected by a name that browsers accept, such as `windows-1252`, `latin1` or
 /// `utf-16le`.
@@ -74,7 +74,7 @@ impl BufRead for Transcoded {
         while self.at == self.text.len() && !self.is_over {
             let bytes = self.input.fill_buf()?;
             let is_last = bytes.is_empty();
-            self.text.resize(TEXT_SIZE, 0);
+            self.text.resize(CHUNK_SIZE, 0);
             let (result, read, written) =
                 self.decoder.decode_to_utf8_without_replacement(bytes, &mut self.text, is_last);
             for byte in &bytes[read.saturating_sub(self.last.len())..read] {
@@ -157,7 +157,7 @@ mod tests {
     /// Decodes `Grüße` and a clef, which is outside the Basic Multilingual Plane, from the
     /// encodings that other programs write.
     #[test]
-    fn the_same_text_is_the_same_whatever_saved_it() {
+    fn every_encoding_decodes_to_the_same_text() {
         let text = "Grüße 𝄞\r\nx\r\n";
         let units: Vec<u16> = text.encode_utf16().collect();
         let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();

@@ -57,7 +57,7 @@ impl Applier<'_> {
                 (needs_commit, is_partial) =
                     (needs_commit || commit.is_from_feed, commit.is_partial);
             }
-            self.conditions.note(line, &operation).map_err(|why| {
+            self.conditions.record(line, &operation).map_err(|why| {
                 input_error(lines.error(format!("{why}: first, or after {{\"op\":\"commit\"}}")))
             })?;
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;

@@ -44,7 +44,7 @@ pub(super) fn changes(
     if feed.changes.awaits_sync {
         out.hint("later writes are not durable yet; they are shown after the next sync or flush");
     }
-    out.end(Status::Done, fields!(position: feed.told.map(|it| it.to_string())))
+    out.end(Status::Done, fields!(position: feed.last_emitted.map(|it| it.to_string())))
 }
 
 /// Asks the server, if one is running, to sync its buffered writes.

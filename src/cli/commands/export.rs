@@ -34,7 +34,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
         warn_if_unknown(args, keyspace, out);
         for pair in snapshot.prefix(keyspace) {
             let (key, value) = pair?;
-            let attributes = deadlines::told(value.attributes(), ahead_ms);
+            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
             let record = Record { keyspace: name.clone(), key, value: value.to_vec(), attributes };
             exporter.write(&record, out)?;
         }

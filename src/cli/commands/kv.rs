@@ -274,7 +274,8 @@ fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<(Vec<Found
         let keyspace = session::existing_keyspace(args, &db)?;
         let values = db.multi_get(keys.iter().map(|key| keyspace.key(key)))?;
         let ahead_ms = db.ahead_ms();
-        let owned = |it: Value| (it.to_vec(), deadlines::told(it.attributes(), ahead_ms));
+        let owned =
+            |it: Value| (it.to_vec(), deadlines::to_system_clock(it.attributes(), ahead_ms));
         let now_ms = db.now_ms().saturating_sub(ahead_ms);
         Ok((values.into_iter().map(|value| value.map(owned)).collect(), now_ms))
     })
@@ -320,7 +321,7 @@ pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResu
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
         options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
-    let head = pattern.as_deref().map(glob::literal_head).filter(|head| !head.is_empty());
+    let head = pattern.as_deref().map(glob::literal_prefix).filter(|head| !head.is_empty());
     let head = head.filter(|_| out.key_decoder().is_none());
     let range = range::intersect(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
     let limit = options.limit.unwrap_or(u64::MAX);
@@ -376,7 +377,7 @@ pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResu
             continue;
         }
         if !options.count {
-            let attributes = deadlines::told(value.attributes(), ahead_ms);
+            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
             print_pair(args, options, &key, (&value, attributes), out)?;
         }
     }

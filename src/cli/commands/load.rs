@@ -131,7 +131,8 @@ impl Loader<'_> {
             let key =
                 stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
             let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
-            let put = writer.put_with(&key, &value, deadlines::stored(attributes, db.ahead_ms()));
+            let put =
+                writer.put_with(&key, &value, deadlines::to_store_clock(attributes, db.ahead_ms()));
             put.map_err(|error| refused(error, advice))?;
             records += 1;
             if records % BATCH_COUNT == 0 {

@@ -72,8 +72,8 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
 /// Converts the expiry times in a difference to the system clock, which `apply` expects.
 fn with_system_clock_expiry<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
     let DiffItem::Key { key, old, new } = item else { return item };
-    let old = old.map(|(value, it)| (value, deadlines::told(it, a.ahead_ms)));
-    let new = new.map(|(value, it)| (value, deadlines::told(it, b.ahead_ms)));
+    let old = old.map(|(value, it)| (value, deadlines::to_system_clock(it, a.ahead_ms)));
+    let new = new.map(|(value, it)| (value, deadlines::to_system_clock(it, b.ahead_ms)));
     DiffItem::Key { key, old, new }
 }
 
@@ -204,7 +204,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
     let decoder = out.key_decoder();
     let head = match (options.is_pattern, decoder) {
         (false, _) => given.clone(),
-        (true, None) => glob::literal_head(&given),
+        (true, None) => glob::literal_prefix(&given),
         (true, Some(_)) => Vec::new(),
     };
     let key = keyspace.key(head).into_stored();

@@ -389,7 +389,7 @@ fn read_store(dir: &Path) -> crate::Result<StoreContents> {
     for (name, keyspace) in snapshot.keyspaces()? {
         for pair in snapshot.prefix(keyspace) {
             let (key, value) = pair?;
-            let attributes = deadlines::told(value.attributes(), ahead_ms);
+            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
             pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
         }
     }

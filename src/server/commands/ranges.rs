@@ -38,7 +38,7 @@ pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
 /// Returns the key range that contains all matches of a pattern: the keys that start with its
 /// literal prefix.
 fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let head = glob::literal_head(pattern);
+    let head = glob::literal_prefix(pattern);
     let end = ranges::after_prefix(&head).unwrap_or_default();
     (head, end)
 }

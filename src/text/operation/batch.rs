@@ -210,7 +210,7 @@ pub(crate) struct Conditions {
 
 impl Conditions {
     /// Records the next operation. Fails if it is a condition that follows a write.
-    pub(crate) fn note(&mut self, line: u64, operation: &Operation) -> Result<(), String> {
+    pub(crate) fn record(&mut self, line: u64, operation: &Operation) -> Result<(), String> {
         match operation {
             Operation::Expect(..) if self.has_writes => {
                 return Err("a condition must come before the writes of its batch".to_owned());

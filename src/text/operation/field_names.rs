@@ -48,7 +48,7 @@ const NAME_SIZE_MAX: usize = 32;
 /// Checks the names of all fields. A line with a string in `t` was printed by BeachDB and may have
 /// any field.
 pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), String> {
-    let Some((_, taken)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
+    let Some((_, accepted)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
         return Ok(());
     };
     let is_string = |value: &RawValue| value.get().starts_with('"');
@@ -57,21 +57,22 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
     }
     for (name, value) in &fields.0 {
         let plain = name.strip_suffix("_b64").filter(|it| BYTE_STRINGS.contains(it));
-        let is_taken = taken.contains(&plain.unwrap_or(name)) || name == "op" || name == "keyspace";
+        let is_accepted =
+            accepted.contains(&plain.unwrap_or(name)) || name == "op" || name == "keyspace";
         // The parser of `incr` has a more specific message.
         let is_left_to_parser = operation == "incr" && matches!(&**name, "ttl" | "expires_ms");
-        if is_taken || is_left_to_parser || value.get() == "null" || name.len() > NAME_SIZE_MAX {
+        if is_accepted || is_left_to_parser || value.get() == "null" || name.len() > NAME_SIZE_MAX {
             continue;
         }
-        let Some(meant) = meaning(name, operation, taken, fields) else { continue };
+        let Some(meant) = intended_field(name, operation, accepted, fields) else { continue };
         let advice = match meant {
-            _ if meant == "keyspace" || taken.contains(&meant) => {
+            _ if meant == "keyspace" || accepted.contains(&meant) => {
                 format!("did you mean \"{meant}\"?")
             }
             "absent" | "value" if matches!(operation, "put" | "del") => {
                 "put a condition into an \"expect\" operation before it".to_owned()
             }
-            _ => format!("its fields are {}, keyspace", taken.join(", ")),
+            _ => format!("its fields are {}, keyspace", accepted.join(", ")),
         };
         return Err(format!("{operation} has no field \"{}\"; {advice}", excerpt(name)));
     }
@@ -79,10 +80,10 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
 }
 
 /// Returns the known field, of any operation, that `name` was probably meant to be.
-fn meaning(
+fn intended_field(
     name: &str,
     operation: &str,
-    taken: &[&'static str],
+    accepted: &[&'static str],
     fields: &RawFields<'_>,
 ) -> Option<&'static str> {
     let word = normalized(name);
@@ -93,7 +94,7 @@ fn meaning(
     let mut synonyms = specific.map(|it| (it.1, it.2)).chain(SYNONYMS.iter().copied());
     let synonym = || synonyms.find(|(_, words)| words.contains(&word)).map(|(meant, _)| meant);
     // A name is not a misspelling of a field that the line already has.
-    let candidates = taken.iter().chain(&["keyspace", "absent", "prefix"]).copied();
+    let candidates = accepted.iter().chain(&["keyspace", "absent", "prefix"]).copied();
     let mut missing = candidates.filter(|it| fields.get(it).is_none());
     own.or_else(synonym).or_else(|| missing.find(|it| is_misspelling(word, &normalized(it))))
 }

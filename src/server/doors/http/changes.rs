@@ -104,7 +104,7 @@ impl ChangeConsumer {
                     }
                     Ok(_) => tokio::select! {
                         () = next => {}
-                        () = sleep(HEARTBEAT_INTERVAL) => self.feed.told = None,
+                        () = sleep(HEARTBEAT_INTERVAL) => self.feed.last_emitted = None,
                         _ = self.conn.read_header() => return None,
                     },
                 }

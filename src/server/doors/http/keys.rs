@@ -96,7 +96,7 @@ fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions)
         }
         let operation = parse_operation(text).map_err(wrong)?;
         is_committed = matches!(operation, Operation::Commit(_));
-        conditions.note(number, &operation).map_err(wrong)?;
+        conditions.record(number, &operation).map_err(wrong)?;
         batch.push(number, operation).map_err(wrong)?;
     }
     Ok((batch, conditions))
