@@ -34,7 +34,7 @@ use crate::format::names;
 use crate::format::state::State;
 use crate::record;
 use crate::types::FileNumber;
-use crate::vfs::{Vfs, open_if_there};
+use crate::vfs::{Vfs, open_if_exists};
 
 /// Options for [`check`].
 #[derive(Clone, Copy, Default)]
@@ -171,7 +171,7 @@ impl<E: From<Error>> Check<'_, E> {
     /// Adds CURRENT, the manifest and the WALs to the totals. They were read when the view was
     /// taken.
     fn count_metadata_and_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
-        if let Ok(Some(file)) = open_if_there(vfs, &view.dir.join(names::CURRENT)) {
+        if let Ok(Some(file)) = open_if_exists(vfs, &view.dir.join(names::CURRENT)) {
             self.report.count_file(file.size()?);
         }
         for file in view.manifest.iter().chain(view.logs.iter().map(|log| &log.file)) {
@@ -194,7 +194,7 @@ impl<E: From<Error>> Check<'_, E> {
                 continue;
             }
             let path = view.dir.join(names::manifest(number));
-            let Some(file) = open_if_there(vfs, &path)? else { continue };
+            let Some(file) = open_if_exists(vfs, &path)? else { continue };
             self.report.count_file(file.size()?);
             let read = read_totals(&*file, &FileExpectation::default());
             expected = read.as_ref().ok().and_then(|(read, _)| previous(&read.state));

@@ -21,7 +21,7 @@ use super::view::StoreView;
 use crate::error::{Error, Result};
 use crate::format::header::FileKind;
 use crate::format::names::{self, FileName};
-use crate::vfs::{self, File, Vfs, open_if_there};
+use crate::vfs::{self, File, Vfs, open_if_exists};
 
 /// Byte counts by [`Purpose`], for one file or for all files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -82,7 +82,7 @@ pub fn coverage<E: From<Error>>(
             Some((file, expect)) => (Arc::clone(file), *expect, true),
             None if name == FileName::Other && store::is_dir(vfs, &path) => continue,
             None => {
-                let Some(file) = open_if_there(vfs, &path)? else { continue };
+                let Some(file) = open_if_exists(vfs, &path)? else { continue };
                 let is_named = match name {
                     FileName::Manifest(number) => current.is_some_and(|current| number < current),
                     FileName::Current | FileName::Lock => true,

@@ -25,7 +25,7 @@ use crate::format::state::State;
 use crate::record::{self, ScanItem, Scanner, none_if_damaged};
 use crate::table;
 use crate::types::{FileId, FileNumber, StoreId};
-use crate::vfs::{File, Vfs, open_if_there};
+use crate::vfs::{File, Vfs, open_if_exists};
 
 /// Checks the manifest against the directory: `check_named`, then `check_unnamed`.
 ///
@@ -135,7 +135,7 @@ fn check_unreferenced_file(
         FileName::Log(_) => Some(FileKind::Wal),
         _ => is_history.then_some(FileKind::Manifest),
     };
-    let Some(file) = open_if_there(vfs, &path)? else { return Ok(None) };
+    let Some(file) = open_if_exists(vfs, &path)? else { return Ok(None) };
     let own = state.store.as_ref().map(|store| store.id);
     if let Some(owner) = kind.map_or(Ok(None), |kind| other_owner(&*file, kind, own))? {
         let what = format!("it is of store {owner}, and the manifest does not name it");

@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::format::keyspace::Keyspace;
 use crate::format::names::{FileName, is_table_kept};
 use crate::types::ValueKind;
-use crate::vfs::{Vfs, open_if_there};
+use crate::vfs::{Vfs, open_if_exists};
 
 /// The space used by keys with one prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -280,7 +280,7 @@ impl Du {
                 FileName::Other if store::is_dir(vfs, &path) => continue,
                 FileName::Other => ByteUse::Unknown,
             };
-            if let Some(file) = open_if_there(vfs, &path)? {
+            if let Some(file) = open_if_exists(vfs, &path)? {
                 self.sums.add(what, file.size()?, 1);
                 self.files += 1;
             }

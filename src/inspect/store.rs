@@ -19,7 +19,7 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::table;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
-use crate::vfs::{Access, Vfs, open_if_there};
+use crate::vfs::{Access, Vfs, open_if_exists};
 
 /// The maximum number of attempts to get two consecutive results that agree.
 const ATTEMPTS_MAX: u32 = 100;
@@ -224,7 +224,7 @@ pub(super) fn from_manifest(
 ) -> Result<LiveFiles> {
     let path = dir.join(names::manifest(number));
     let logs = WalEvidence::all(vfs, &found.logs);
-    let Some(file) = open_if_there(vfs, &path)? else {
+    let Some(file) = open_if_exists(vfs, &path)? else {
         let finding = missing_manifest_finding(vfs, dir, path, &logs)?;
         return Ok(found.with_finding(finding));
     };

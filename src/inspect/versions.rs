@@ -34,7 +34,7 @@ use crate::format::key;
 use crate::format::names::FileName;
 use crate::format::ranges::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
-use crate::vfs::{File, Vfs, open_if_there};
+use crate::vfs::{File, Vfs, open_if_exists};
 
 pub use kinds::{DeadReason, KeyRange, KeyVersion, Progress, VersionDetail, VersionPlace};
 
@@ -83,7 +83,7 @@ impl Versions {
             let is_live = false;
             for (name, path) in view.others() {
                 let (FileName::Table(number) | FileName::Log(number)) = name else { continue };
-                let Some(file) = open_if_there(vfs, &path)? else { continue };
+                let Some(file) = open_if_exists(vfs, &path)? else { continue };
                 if name == FileName::Table(number) {
                     tables.push(StoreTable { is_live, ..StoreTable::new(number, file) });
                 } else {

@@ -24,7 +24,7 @@ use crate::format::state::State;
 use crate::format::table::{Footer, TableMeta};
 use crate::runtime::limits;
 use crate::types::{FileNumber, Level};
-use crate::vfs::{File, Vfs, open_if_there};
+use crate::vfs::{File, Vfs, open_if_exists};
 
 /// The open live files of a store, and the manifest's state.
 #[derive(Clone, Debug)]
@@ -167,7 +167,7 @@ impl StoreView {
             dir: dir.to_owned(),
             names,
             state: None,
-            manifest: manifest.map_or(Ok(None), |path| open_if_there(vfs, &path))?,
+            manifest: manifest.map_or(Ok(None), |path| open_if_exists(vfs, &path))?,
             manifest_expect,
             logs: Vec::new(),
             tables: Vec::new(),
@@ -176,7 +176,7 @@ impl StoreView {
         let what = "it is missing, but the manifest names it";
         let mut missing = Vec::new();
         for (path, expect) in logs {
-            match open_if_there(vfs, &path)? {
+            match open_if_exists(vfs, &path)? {
                 Some(file) => {
                     let number = number_of(&path);
                     view.logs.push(StoreLog { number, file, expect, is_live: true });
@@ -190,7 +190,7 @@ impl StoreView {
             let number = number_of(&path);
             let meta = state.as_ref().and_then(|state| state.tree.table(number));
             let meta = meta.map(|(_, meta)| meta.clone());
-            match open_if_there(vfs, &path)? {
+            match open_if_exists(vfs, &path)? {
                 Some(mut file) => {
                     if let Some(held) = held.as_ref().filter(|_| position >= open_max) {
                         file = Arc::new(ReopenedFile::of(held, file)?);
@@ -251,7 +251,7 @@ impl StoreView {
         let mut others = self.others();
         others.retain(|(it, _)| matches!(it, FileName::Log(it) if *it > state.logs_dropped_upto));
         for (_, path) in others {
-            let Some(file) = open_if_there(vfs, &path)? else { continue };
+            let Some(file) = open_if_exists(vfs, &path)? else { continue };
             let header = frames::read_header(&*file, FileKind::Wal, &FileExpectation::default());
             let owner = header.ok().and_then(|header| header.header).map(|header| header.store);
             let is_ours = owner.is_none() || owner == state.store.as_ref().map(|store| store.id);

@@ -99,7 +99,7 @@ impl FaultError {
     fn at(self, op: OpKind, path: &Path) -> Error {
         let error = match (self, op) {
             (FaultError::Eio, _) | (FaultError::Short, OpKind::Read) => Errno::IO.into(),
-            (FaultError::Short, OpKind::Write) => super::unfinished(Errno::NOSPC.into()),
+            (FaultError::Short, OpKind::Write) => super::partial_write_error(Errno::NOSPC.into()),
             (FaultError::Enospc | FaultError::Short, _) => Errno::NOSPC.into(),
         };
         Error::io(op.verb(), path, error)
@@ -146,7 +146,7 @@ struct Rules {
 impl Rules {
     /// Counts the call and returns its failure, if any. Every fault counts every call that it
     /// matches, even if another fault fails it.
-    fn judge(&mut self, op: OpKind, paths: &[&Path]) -> Option<FaultError> {
+    fn fault_for(&mut self, op: OpKind, paths: &[&Path]) -> Option<FaultError> {
         *self.calls.entry(op).or_default() += 1;
         let mut failure = None;
         self.faults.retain_mut(|fault| {
@@ -221,15 +221,15 @@ impl FaultVfs {
 
     /// Returns the fault to inject into a call, if any. For a rename or a link, `paths` has both
     /// paths.
-    fn judge(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<Option<FaultError>> {
+    fn fault_for(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<Option<FaultError>> {
         if let (Some(watcher), Some(path)) = (&self.watcher, paths.last()) {
             watcher(op, path, size)?;
         }
-        Ok(self.rules.lock().judge(op, paths))
+        Ok(self.rules.lock().fault_for(op, paths))
     }
 
     fn check(&self, op: OpKind, paths: &[&Path], size: usize) -> Result<()> {
-        self.judge(op, paths, size)?.map_or(Ok(()), |fault| Err(fault.at(op, paths[0])))
+        self.fault_for(op, paths, size)?.map_or(Ok(()), |fault| Err(fault.at(op, paths[0])))
     }
 
     fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
@@ -330,7 +330,7 @@ impl File for FaultFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<()> {
-        let Some(fault) = self.vfs.judge(OpKind::Write, &[self.path()], bytes.len())? else {
+        let Some(fault) = self.vfs.fault_for(OpKind::Write, &[self.path()], bytes.len())? else {
             return self.file.write_at(bytes, offset);
         };
         if fault == FaultError::Short && bytes.len() > 1 {
@@ -340,7 +340,7 @@ impl File for FaultFile {
     }
 
     fn allocate(&self, size: u64, fill: Fill) -> Result<()> {
-        let Some(fault) = self.vfs.judge(OpKind::Allocate, &[self.path()], 0)? else {
+        let Some(fault) = self.vfs.fault_for(OpKind::Allocate, &[self.path()], 0)? else {
             return self.file.allocate(size, fill);
         };
         if fault == FaultError::Short {
@@ -350,7 +350,7 @@ impl File for FaultFile {
     }
 
     fn sync(&self) -> Result<()> {
-        let Some(fault) = self.vfs.judge(OpKind::Sync, &[self.path()], 0)? else {
+        let Some(fault) = self.vfs.fault_for(OpKind::Sync, &[self.path()], 0)? else {
             return self.file.sync();
         };
         if let Some(sim) = &self.vfs.sim {

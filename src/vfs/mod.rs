@@ -225,7 +225,7 @@ pub fn is_refusal(error: &Error) -> bool {
 
 /// Wraps the error of a write that may have written some bytes, so that [`is_refusal`] is false for
 /// it.
-fn unfinished(error: io::Error) -> io::Error {
+fn partial_write_error(error: io::Error) -> io::Error {
     io::Error::new(ErrorKind::WriteZero, error)
 }
 
@@ -249,7 +249,7 @@ pub(crate) fn is_desktop_metadata(name: &str) -> bool {
 
 /// Opens a file for reading. Returns `None` if it does not exist, for example because a writer has
 /// just removed it.
-pub(crate) fn open_if_there(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {
+pub(crate) fn open_if_exists(vfs: &dyn Vfs, path: &Path) -> Result<Option<Arc<dyn File>>> {
     match vfs.open(path, Access::Read) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.is_not_found() => Ok(None),

@@ -33,7 +33,7 @@ use rustix::fs::{AtFlags, CWD, Dev, Dir, FileType, Gid, Mode, OFlags, Uid, fstat
 use rustix::io::Errno;
 
 use crate::error::{Error, Result};
-use crate::vfs::{Access, File, Fill, Lock, Vfs, unfinished};
+use crate::vfs::{Access, File, Fill, Lock, Vfs, partial_write_error};
 use fork::Process;
 use network::network;
 use permissions::Template;
@@ -87,43 +87,43 @@ impl OsVfs {
 
     /// Resolves a path to a directory descriptor and a relative path. The most recently held
     /// directory that matches is used, or else the current directory.
-    fn place<'p>(&'p self, path: &'p Path) -> (BorrowedFd<'p>, &'p Path) {
+    fn resolve<'p>(&'p self, path: &'p Path) -> (BorrowedFd<'p>, &'p Path) {
         let Some(held) = &self.held else { return (CWD, or_here(path)) };
         match path.strip_prefix(&held.path) {
             Ok(name) => (held.dir.as_fd(), or_here(name)),
-            Err(_) => held.others.place(path),
+            Err(_) => held.others.resolve(path),
         }
     }
 
     /// Like [`OsVfs::resolve`], for operations that modify a directory. Fails in a forked child of
     /// the process that held the directory.
-    fn place_to_change<'p>(&'p self, path: &'p Path) -> io::Result<(BorrowedFd<'p>, &'p Path)> {
+    fn resolve_for_write<'p>(&'p self, path: &'p Path) -> io::Result<(BorrowedFd<'p>, &'p Path)> {
         self.held.as_ref().map_or(Ok(()), |held| held.process.check())?;
-        Ok(self.place(path))
+        Ok(self.resolve(path))
     }
 
     fn open_at(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
-        let (dir, name) = self.place(path);
+        let (dir, name) = self.resolve(path);
         Ok(rustix::fs::openat(dir, name, flags | OFlags::CLOEXEC, Mode::empty())?)
     }
 
     fn create_at(&self, path: &Path) -> io::Result<OwnedFd> {
         let allowed = self.template.as_ref().and_then(|template| template.for_file(path));
         let mode = allowed.map_or(Mode::from_raw_mode(0o666), |allowed| allowed.mode);
-        let (dir, name) = self.place(path);
+        let (dir, name) = self.resolve(path);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let created = rustix::fs::openat(dir, name, flags, mode)?;
-        self.hand_over(path, &created);
+        self.inherit_owner(path, &created);
         allowed.into_iter().for_each(|allowed| allowed.impose_on(&created));
         Ok(created)
     }
 
     /// When running as root, gives a new file or directory to the owner of its parent directory.
-    fn hand_over(&self, path: &Path, new: &OwnedFd) {
+    fn inherit_owner(&self, path: &Path, new: &OwnedFd) {
         if !rustix::process::geteuid().is_root() {
             return;
         }
-        let (dir, name) = self.place(path.parent().unwrap_or(Path::new("")));
+        let (dir, name) = self.resolve(path.parent().unwrap_or(Path::new("")));
         if let Ok(found) = statat(dir, name, AtFlags::empty())
             && found.st_uid != 0
         {
@@ -163,7 +163,7 @@ impl OsVfs {
     }
 
     /// Opens without updating the access time on reads, which only the file's owner may request.
-    fn open_quietly(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
+    fn open_noatime(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
         match self.open_at(path, flags | OFlags::NOATIME) {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
@@ -193,7 +193,7 @@ impl OsVfs {
             path: path.to_owned(),
             file: file.into(),
             vfs: self.clone(),
-            process: Process::this(),
+            process: Process::current(),
             identity: OnceLock::new(),
             #[cfg(target_os = "linux")]
             mapped: map::Mapped::default(),
@@ -208,7 +208,7 @@ impl Vfs for OsVfs {
         let held = HeldDir {
             path: dir.to_owned(),
             dir: opened,
-            process: Process::this(),
+            process: Process::current(),
             cannot_sync: AtomicBool::new(false),
             others: self.clone(),
         };
@@ -222,7 +222,7 @@ impl Vfs for OsVfs {
     }
 
     fn create(&self, path: &Path) -> Result<Arc<dyn File>> {
-        let created = self.place_to_change(path).and_then(|_| self.create_at(path));
+        let created = self.resolve_for_write(path).and_then(|_| self.create_at(path));
         let created = created.map_err(|error| Error::io("create", path, error))?;
         // Set `O_NOATIME` only after creating the file. On a file system that gives new files
         // another owner, the open would otherwise create the file and then fail.
@@ -233,14 +233,14 @@ impl Vfs for OsVfs {
 
     fn open(&self, path: &Path, access: Access) -> Result<Arc<dyn File>> {
         let opened = match access {
-            Access::Read => self.open_quietly(path, OFlags::RDONLY),
-            Access::ReadWrite => self.open_quietly(path, OFlags::RDWR),
+            Access::Read => self.open_noatime(path, OFlags::RDONLY),
+            Access::ReadWrite => self.open_noatime(path, OFlags::RDWR),
         };
         Ok(self.wrap(path, opened.map_err(|error| Error::io("open", path, error))?))
     }
 
     fn exists(&self, path: &Path) -> Result<bool> {
-        let (dir, name) = self.place(path);
+        let (dir, name) = self.resolve(path);
         match statat(dir, name, AtFlags::empty()) {
             Ok(_) => Ok(true),
             Err(Errno::NOENT) => Ok(false),
@@ -253,16 +253,16 @@ impl Vfs for OsVfs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        let renamed = self.place_to_change(from).and_then(|(from_dir, from)| {
-            let (to_dir, to) = self.place(to);
+        let renamed = self.resolve_for_write(from).and_then(|(from_dir, from)| {
+            let (to_dir, to) = self.resolve(to);
             Ok(rustix::fs::renameat(from_dir, from, to_dir, to)?)
         });
         renamed.map_err(|error| Error::io("rename", from, error))
     }
 
     fn link(&self, from: &Path, to: &Path) -> Result<()> {
-        let linked = self.place_to_change(from).and_then(|(from_dir, from)| {
-            let (to_dir, to) = self.place(to);
+        let linked = self.resolve_for_write(from).and_then(|(from_dir, from)| {
+            let (to_dir, to) = self.resolve(to);
             Ok(rustix::fs::linkat(from_dir, from, to_dir, to, AtFlags::empty())?)
         });
         linked.map_err(|error| Error::io("link", from, error))
@@ -270,7 +270,7 @@ impl Vfs for OsVfs {
 
     fn remove(&self, path: &Path) -> Result<()> {
         let removed = self
-            .place_to_change(path)
+            .resolve_for_write(path)
             .and_then(|(dir, name)| Ok(rustix::fs::unlinkat(dir, name, AtFlags::empty())?));
         removed.map_err(|error| Error::io("remove", path, error))
     }
@@ -291,7 +291,7 @@ impl Vfs for OsVfs {
         for dir in missing.into_iter().rev() {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
             if let Ok(new) = OsVfs.open_at(dir, flags) {
-                OsVfs.hand_over(dir, &new);
+                OsVfs.inherit_owner(dir, &new);
             }
         }
         if let Some(allowed) = self.template.as_ref().and_then(|template| template.for_dir())
@@ -304,7 +304,7 @@ impl Vfs for OsVfs {
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
         let failed = |error| Error::io("sync", path, error);
-        match sync_opened(&self.open_dir(path).map_err(failed)?) {
+        match sync_dir_fd(&self.open_dir(path).map_err(failed)?) {
             // Some file systems cannot sync directories. They are reported like network file
             // systems.
             Err(Errno::INVAL | Errno::BADF) => {
@@ -368,7 +368,9 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // A network file system may accept these bytes while it reports that earlier bytes were
             // lost.
-            Err(error) if done > 0 || network(file).is_some() => return Err(unfinished(error)),
+            Err(error) if done > 0 || network(file).is_some() => {
+                return Err(partial_write_error(error));
+            }
             Err(error) => return Err(error),
         }
     }
@@ -391,7 +393,7 @@ fn sync_file(file: &fs::File) -> io::Result<()> {
 
 /// Syncs a directory. On macOS, `fsync` would leave it in the drive's cache, so this tries
 /// `F_FULLFSYNC` first, as `File::sync_data` does for files.
-fn sync_opened(dir: &OwnedFd) -> rustix::io::Result<()> {
+fn sync_dir_fd(dir: &OwnedFd) -> rustix::io::Result<()> {
     #[cfg(target_vendor = "apple")]
     if rustix::fs::fcntl_fullfsync(dir).is_ok() {
         return Ok(());
@@ -521,7 +523,7 @@ impl File for OsFile {
 
     #[cfg(target_os = "linux")]
     fn trim_unshared(&self, size: u64) {
-        let _ = self.process.check().and_then(|()| shrink::cut(&self.file, size, 1));
+        let _ = self.process.check().and_then(|()| shrink::truncate_unshared(&self.file, size, 1));
     }
 
     fn size(&self) -> Result<u64> {
@@ -542,15 +544,15 @@ impl File for OsFile {
     }
 
     fn is_in_place(&self) -> Result<bool> {
-        let (dir, name) = self.vfs.place(&self.path);
-        let there = identity(dir, name);
-        if there.is_ok_and(|there| self.identity.get() == Some(&there)) {
+        let (dir, name) = self.vfs.resolve(&self.path);
+        let at_path = identity(dir, name);
+        if at_path.is_ok_and(|at_path| self.identity.get() == Some(&at_path)) {
             return Ok(true);
         }
-        match (identity(&self.file, Path::new("")), there) {
-            (Ok(own), Ok(there)) => {
+        match (identity(&self.file, Path::new("")), at_path) {
+            (Ok(own), Ok(at_path)) => {
                 let _ = self.identity.set(own);
-                Ok(own == there)
+                Ok(own == at_path)
             }
             (_, Err(Errno::NOENT)) => Ok(false),
             (Err(errno), _) | (_, Err(errno)) => Err(self.failed("read")(errno.into())),

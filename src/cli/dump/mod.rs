@@ -26,7 +26,7 @@ use crate::inspect::store::{self, LiveFiles};
 use crate::inspect::table::EntryReport;
 use crate::inspect::{Finding, InternalKey, utc};
 use crate::vfs::os::OsVfs;
-use crate::vfs::{Access, File, Vfs, open_if_there};
+use crate::vfs::{Access, File, Vfs, open_if_exists};
 use crate::{Attributes, Error, Keyspace, Level, Result, ValueKind};
 
 pub(crate) use manifest::ManifestArgs;
@@ -308,7 +308,7 @@ impl<'o> Dump<'o> {
 /// Opens a file of a store. A missing file is corruption if the manifest still lists it. Otherwise
 /// a writer has removed it, and the error is `Error::Moved`.
 fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
-    if let Some(file) = open_if_there(vfs, path)? {
+    if let Some(file) = open_if_exists(vfs, path)? {
         return Ok(file);
     }
     Err(if store::live(vfs, dir)?.contains(path) {

@@ -23,7 +23,7 @@ use crate::format::{FORMAT_VERSION, batch, named};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::is_desktop_metadata;
-use crate::vfs::{Access, File, Vfs, open_if_there};
+use crate::vfs::{Access, File, Vfs, open_if_exists};
 
 pub(super) use catch_up::CaughtUp;
 
@@ -421,7 +421,7 @@ fn check_unlisted_logs(
         }
         let path = dir.join(name);
         // An active writer may have created and dropped this WAL since the manifest was read.
-        let Some(file) = open_if_there(vfs, &path)? else { continue };
+        let Some(file) = open_if_exists(vfs, &path)? else { continue };
         if let Some(header) = record::none_if_damaged(record::read_header(&*file, FileKind::Wal))?
             && header.store == store
             && record::has_frame(&*file, header.id)?

@@ -18,7 +18,7 @@ use crate::format::table::TableMeta;
 use crate::record::{self, ScanItem, Scanner};
 use crate::table::NoObserver;
 use crate::types::{FileNumber, SeqNo};
-use crate::vfs::open_if_there;
+use crate::vfs::open_if_exists;
 
 /// The number of most recent trees to remember, so that `rewind` still recognises the backups that
 /// were made from them.
@@ -109,7 +109,7 @@ impl StoreWriter {
             manifests_before(&self.files, current)?.into_iter().map(|number| (number, None));
         for (number, end) in older.chain([(current, Some(end))]) {
             let path = self.files.path(names::manifest(number));
-            let Some(file) = open_if_there(&*self.files.vfs, &path)? else { continue };
+            let Some(file) = open_if_exists(&*self.files.vfs, &path)? else { continue };
             let Some(header) =
                 record::none_if_damaged(record::read_header(&*file, FileKind::Manifest))?
             else {

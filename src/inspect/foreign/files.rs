@@ -15,7 +15,7 @@ use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFooter};
 use crate::format::{foreign, names};
 use crate::inspect::{FileType, identify};
 use crate::runtime::limits;
-use crate::vfs::{self, Access, File, Fill, Vfs, open_if_there};
+use crate::vfs::{self, Access, File, Fill, Vfs, open_if_exists};
 
 /// The kind of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ impl FileOpener {
     /// Opens a file, given that `count` files were opened before it. Returns `None` if it does not
     /// exist.
     pub(super) fn open(self: &Arc<Self>, path: &Path, count: u64) -> Result<Option<Arc<dyn File>>> {
-        match open_if_there(&*self.vfs, path)? {
+        match open_if_exists(&*self.vfs, path)? {
             Some(file) if count >= limits::open_files_max() / 4 => {
                 let (opener, path, size) = (Arc::clone(self), path.to_owned(), file.size()?);
                 Ok(Some(Arc::new(LazyFile { opener, path, size })))
@@ -157,7 +157,7 @@ impl File for LazyFile {
         {
             return file.read_at(buffer, offset);
         }
-        let file = open_if_there(&*self.opener.vfs, &self.path)?;
+        let file = open_if_exists(&*self.opener.vfs, &self.path)?;
         recent.truncate(RECENT_MAX - 1);
         recent.push_front(file.ok_or_else(|| Error::Moved { path: self.path.clone() })?);
         recent[0].read_at(buffer, offset)

@@ -23,7 +23,7 @@ use crate::inspect::store;
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
-use crate::vfs::{self, File, Vfs, open_if_there};
+use crate::vfs::{self, File, Vfs, open_if_exists};
 
 /// The number of bytes to read from an OPTIONS file, and from a WAL to find its first batch.
 const HEAD_MAX: u64 = 256 << 10;
@@ -69,7 +69,7 @@ pub(super) fn manifest(
             notes.findings.push(found);
             let newest = names.iter().rfind(|it| ForeignName::of(it) == ForeignName::Manifest);
             if let Some(Some(file)) =
-                newest.map(|it| open_if_there(vfs, &dir.join(it))).transpose()?
+                newest.map(|it| open_if_exists(vfs, &dir.join(it))).transpose()?
             {
                 read(&*file, &mut ForeignNotes::default())?;
             }
@@ -94,7 +94,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         (name, "a marker")
     } else {
         let path = dir.join(names::CURRENT);
-        let Some(current) = open_if_there(vfs, &path)? else {
+        let Some(current) = open_if_exists(vfs, &path)? else {
             return Ok(Err(finding(Code::CurrentMissing, &path, "it is missing")));
         };
         let current = vfs::read_all(&*current, foreign::HEAD_SIZE)?;
@@ -104,7 +104,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         (String::from_utf8_lossy(&current).trim_end().to_owned(), names::CURRENT)
     };
     let (path, what) = (dir.join(name), format!("it is missing, but {by} names it"));
-    Ok(open_if_there(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
+    Ok(open_if_exists(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
 }
 
 pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {

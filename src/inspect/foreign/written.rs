@@ -11,7 +11,7 @@ use super::{ForeignNotes, ForeignStore, look};
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
 use crate::inspect::{Code, FileType, Finding, identify, store};
-use crate::vfs::{Access, File, Vfs, open_if_there};
+use crate::vfs::{Access, File, Vfs, open_if_exists};
 use Dialect::{LevelDb, Pebble, RocksDb};
 
 pub use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
@@ -99,7 +99,7 @@ impl ForeignJournals {
                 ForeignName::Random => None,
                 _ => continue,
             };
-            let Some(file) = open_if_there(vfs, &path)? else { continue };
+            let Some(file) = open_if_exists(vfs, &path)? else { continue };
             files.extend(match known {
                 Some((source, is_live)) => {
                     Some(ForeignJournal { file, source, engines: vec![dialect], is_live })

@@ -26,7 +26,7 @@ use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::store::{self, number_of};
 use crate::record::{self, ScanItem, Scanner};
 use crate::types::{FileNumber, Level, StoreId};
-use crate::vfs::{Access, File, Vfs, open_if_there};
+use crate::vfs::{Access, File, Vfs, open_if_exists};
 
 /// The manifests of a store, oldest first.
 #[derive(Debug)]
@@ -141,7 +141,7 @@ impl ManifestHistory {
         let numbers = store::manifest_numbers(&vfs.list(dir)?).into_iter();
         for number in numbers.take_while(|number| *number < number_of(&current)) {
             // None if a rollover has just deleted it.
-            if let Some(file) = open_if_there(vfs, &dir.join(names::manifest(number)))? {
+            if let Some(file) = open_if_exists(vfs, &dir.join(names::manifest(number)))? {
                 links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
         }

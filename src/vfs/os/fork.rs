@@ -30,7 +30,7 @@ pub(super) struct Process(u64);
 
 impl Process {
     /// The current process.
-    pub(super) fn this() -> Process {
+    pub(super) fn current() -> Process {
         static WATCHING: Once = Once::new();
         // If there is no memory for the handler, children are not detected.
         // SAFETY: the handler does only what is allowed after a fork; see `in_child`.
@@ -41,7 +41,7 @@ impl Process {
     }
 
     #[inline]
-    pub(super) fn is_this(self) -> bool {
+    pub(super) fn is_current(self) -> bool {
         self.0 == FORKS.load(Ordering::Relaxed)
     }
 
@@ -49,12 +49,12 @@ impl Process {
     /// If the current process is not the owner.
     #[inline]
     pub(super) fn check(self) -> io::Result<()> {
-        if self.is_this() { Ok(()) } else { Err(foreign()) }
+        if self.is_current() { Ok(()) } else { Err(forked_error()) }
     }
 }
 
 #[cold]
-fn foreign() -> io::Error {
+fn forked_error() -> io::Error {
     io::Error::other("it was opened before this process was forked; open the store again here")
 }
 
@@ -63,13 +63,13 @@ fn foreign() -> io::Error {
 extern "C" fn in_child() {
     FORKS.fetch_add(1, Ordering::Relaxed);
     let mut next = Some(&CLOSED_IN_CHILD);
-    while let Some(place) = next {
-        let descriptor = place.descriptor.swap(EMPTY, Ordering::Relaxed);
+    while let Some(node) = next {
+        let descriptor = node.descriptor.swap(EMPTY, Ordering::Relaxed);
         if descriptor != EMPTY {
             // SAFETY: the descriptor belongs to a lock, which neither uses nor closes it in this process.
             unsafe { libc::close(descriptor) };
         }
-        next = place.next.get().map(|next| &**next);
+        next = node.next.get().map(|next| &**next);
     }
 }
 
@@ -97,9 +97,9 @@ impl HeldDescriptor {
 
 /// Makes every child close a descriptor. The caller must clear the node before closing the descriptor itself.
 pub(super) fn close_in_children(file: &impl AsRawFd) -> &'static HeldDescriptor {
-    let mut place = &CLOSED_IN_CHILD;
-    while !place.keep(file.as_raw_fd()) {
-        place = place.next.get_or_init(|| Box::new(HeldDescriptor::new()));
+    let mut node = &CLOSED_IN_CHILD;
+    while !node.keep(file.as_raw_fd()) {
+        node = node.next.get_or_init(|| Box::new(HeldDescriptor::new()));
     }
-    place
+    node
 }

@@ -28,13 +28,13 @@ const TEXT_SIZE: usize = 32;
 
 /// Locks `path` and the directory that it is in, and writes `content` into `path`.
 pub(super) fn take(vfs: &OsVfs, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
-    let taken = vfs.place_to_change(path).and_then(|_| {
+    let taken = vfs.resolve_for_write(path).and_then(|_| {
         let dir = FileLock::on(vfs.open_dir(dir_of(path))?)?;
-        let text = FileLock::on(open_text(vfs, path)?)?;
-        if !dir.works && !text.works {
+        let text = FileLock::on(open_lock_file(vfs, path)?)?;
+        if !dir.is_supported && !text.is_supported {
             return Err(Errno::NOLCK.into());
         }
-        write_text(&text, content).map(|()| OsLock { _text: text, dir })
+        write_lock_file(&text, content).map(|()| OsLock { _text: text, dir })
     });
     match taken {
         Ok(lock) => Ok(Box::new(lock)),
@@ -50,7 +50,7 @@ fn dir_of(path: &Path) -> &Path {
 }
 
 /// Opens without truncating, so that concurrent readers always find a pid.
-fn open_text(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
+fn open_lock_file(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
     let open = || vfs.open_at(path, OFlags::RDWR);
     match open() {
         Err(error) if error.kind() == ErrorKind::NotFound => match vfs.create_at(path) {
@@ -64,7 +64,7 @@ fn open_text(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
 
 /// Writes the lock file through the descriptor that holds the lock, because SMB rejects writes
 /// through any other.
-fn write_text(text: &FileLock, content: &[u8]) -> io::Result<()> {
+fn write_lock_file(text: &FileLock, content: &[u8]) -> io::Result<()> {
     let Some(text) = &text.file else { return Ok(()) };
     match rustix::io::pwrite(text, content, 0) {
         // The pid is a convenience, and a full disk must not keep anyone from deleting keys.
@@ -85,7 +85,7 @@ fn write_text(text: &FileLock, content: &[u8]) -> io::Result<()> {
 fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
     let mut text = [0; TEXT_SIZE];
     let size =
-        read_full(&vfs.open_quietly(path, OFlags::RDONLY).ok()?.into(), &mut text, 0).ok()?;
+        read_full(&vfs.open_noatime(path, OFlags::RDONLY).ok()?.into(), &mut text, 0).ok()?;
     let written = crate::vfs::pid_in(&text[..size])?;
     // The pid in the file may be from another container or machine, so verify it with `/proc/locks`
     // if that exists.
@@ -93,15 +93,15 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
         return Some(written);
     }
     let (dev, inode) = identity(vfs.open_dir(dir_of(path)).ok()?, Path::new("")).ok()?;
-    let place = format!("{:02x}:{:02x}:{inode}", major(dev), minor(dev));
+    let file_id = format!("{:02x}:{:02x}:{inode}", major(dev), minor(dev));
     let find = |locks: &str| {
         locks.lines().find_map(|lock| {
             let words: Vec<&str> = lock.split_whitespace().collect();
             let [_, "FLOCK", _, _, pid, locked, ..] = words[..] else { return None };
             let pid: u32 = pid.parse().ok()?;
             // Btrfs shows another device here.
-            let is_same_inode = locked.rsplit(':').next() == place.rsplit(':').next();
-            (locked == place || is_same_inode && pid == written).then_some(pid)
+            let is_same_inode = locked.rsplit(':').next() == file_id.rsplit(':').next();
+            (locked == file_id || is_same_inode && pid == written).then_some(pid)
         })
     };
     // When other processes take many locks, the entry is sometimes not found at the first try. The
@@ -118,7 +118,7 @@ struct OsLock {
 
 impl Lock for OsLock {
     fn is_held(&self) -> bool {
-        self.dir.process.is_this()
+        self.dir.process.is_current()
     }
 }
 
@@ -126,21 +126,21 @@ impl Lock for OsLock {
 struct FileLock {
     /// `Some` until the lock is dropped.
     file: Option<OwnedFd>,
-    works: bool,
+    is_supported: bool,
     process: Process,
-    place: &'static fork::HeldDescriptor,
+    fork_entry: &'static fork::HeldDescriptor,
 }
 
 impl FileLock {
     fn on(file: OwnedFd) -> rustix::io::Result<FileLock> {
-        let (process, place) = (Process::this(), fork::close_in_children(&file));
+        let (process, fork_entry) = (Process::current(), fork::close_in_children(&file));
         let locked = flock(&file, FlockOperation::NonBlockingLockExclusive);
         let locked = locked.map_err(|errno| match errno {
             // SMB reports a lock that is already held as `EACCES`.
             Errno::ACCESS if network(&file).is_some() => Errno::WOULDBLOCK,
             errno => errno,
         });
-        let lock = FileLock { file: Some(file), works: locked.is_ok(), process, place };
+        let lock = FileLock { file: Some(file), is_supported: locked.is_ok(), process, fork_entry };
         match locked {
             Err(Errno::BADF | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::NOLCK) => {
                 Ok(lock)
@@ -153,7 +153,7 @@ impl FileLock {
 impl Drop for FileLock {
     fn drop(&mut self) {
         let file = self.file.take();
-        if !self.process.is_this() {
+        if !self.process.is_current() {
             // Already closed when this process was forked; the descriptor may belong to another file by now.
             std::mem::forget(file);
             return;
@@ -162,7 +162,7 @@ impl Drop for FileLock {
         // briefly has a copy, and would hold the lock for that long. If unlocking fails, closing is
         // the fallback.
         let _ = file.as_ref().map(|file| flock(file, FlockOperation::Unlock));
-        self.place.clear();
+        self.fork_entry.clear();
     }
 }
 

@@ -49,7 +49,7 @@ const WINDOW_SIZE: u64 = 1 << 20;
 const WINDOW_ALIGN: u64 = 64 << 10;
 
 /// Number of bytes to prefault with one call, before copying into them.
-const READY_SIZE: usize = 64 << 10;
+const PREFAULT_SIZE: usize = 64 << 10;
 
 /// The magic numbers of file systems that overwrite allocated blocks in place: ext2 to ext4, tmpfs.
 const IN_PLACE: [u64; 2] = [0xef53, 0x0102_1994];
@@ -77,7 +77,7 @@ struct MapState {
     /// Small writes since the last sync.
     writes: u32,
     /// Mapping failed or is not safe here, and is not retried.
-    refused: bool,
+    is_disabled: bool,
 }
 
 impl Mapped {
@@ -88,13 +88,13 @@ impl Mapped {
         }
         let mut state = self.state.lock();
         state.writes = state.writes.saturating_add(1);
-        if state.writes <= STREAM_WRITES || state.refused {
+        if state.writes <= STREAM_WRITES || state.is_disabled {
             return false;
         }
         let written = state.window.as_mut().map(|window| window.write(bytes, offset));
         match written {
             Some(Ok(true)) => true,
-            Some(Err(_)) => state.refuse(),
+            Some(Err(_)) => state.disable(),
             Some(Ok(false)) | None => state.move_and_write(file, bytes, offset),
         }
     }
@@ -126,15 +126,15 @@ impl MapState {
                     self.window = Some(window);
                     written
                 }
-                Err(_) => self.refuse(),
+                Err(_) => self.disable(),
             },
             Ok(None) => false,
-            Err(_) => self.refuse(),
+            Err(_) => self.disable(),
         }
     }
 
-    fn refuse(&mut self) -> bool {
-        (self.window, self.refused) = (None, true);
+    fn disable(&mut self) -> bool {
+        (self.window, self.is_disabled) = (None, true);
         false
     }
 }
@@ -157,7 +157,7 @@ struct MappedRange {
     /// The offset of the mapping in the file.
     offset: u64,
     /// The number of bytes at the start of the mapping that were prefaulted.
-    ready: usize,
+    prefaulted: usize,
 }
 
 // SAFETY: the mapping belongs to the window, and may be used and removed from any thread.
@@ -184,8 +184,9 @@ impl MappedRange {
         let base =
             unsafe { mmap(ptr::null_mut(), size, protection, MapFlags::SHARED, file, start)? };
         let base: NonNull<u8> = NonNull::new(base.cast()).ok_or(io::ErrorKind::Unsupported)?;
-        let ready = usize::try_from(offset - start).unwrap_or(0) / READY_SIZE * READY_SIZE;
-        let window = MappedRange { base, size, offset: start, ready };
+        let prefaulted =
+            usize::try_from(offset - start).unwrap_or(0) / PREFAULT_SIZE * PREFAULT_SIZE;
+        let window = MappedRange { base, size, offset: start, prefaulted };
         // Readahead would create large folios, and a write fault on one page of a folio walks over
         // the whole folio.
         // SAFETY: the advice concerns only the window's own mapping, and changes no data.
@@ -201,8 +202,8 @@ impl MappedRange {
         let Some(end) = place.checked_add(bytes.len()).filter(|end| *end <= self.size) else {
             return Ok(false);
         };
-        if end > self.ready {
-            self.fetch(end)?;
+        if end > self.prefaulted {
+            self.prefault(end)?;
         }
         // SAFETY: `place..end` is within the mapping, which is not shared within this process, and
         // which is backed by allocated blocks: see the invariants above.
@@ -215,16 +216,16 @@ impl MappedRange {
 
     /// Prefaults pages up to `end` and some more: this costs half as much as separate faults, and
     /// returns an error rather than raising a signal.
-    fn fetch(&mut self, end: usize) -> io::Result<()> {
-        let upto = end.next_multiple_of(READY_SIZE).min(self.size);
+    fn prefault(&mut self, end: usize) -> io::Result<()> {
+        let upto = end.next_multiple_of(PREFAULT_SIZE).min(self.size);
         // SAFETY: the range is within the mapping, and prefaulting changes no data.
         let fetched = unsafe {
-            let start = self.base.add(self.ready).as_ptr().cast();
-            madvise(start, upto - self.ready, Advice::LinuxPopulateWrite)
+            let start = self.base.add(self.prefaulted).as_ptr().cast();
+            madvise(start, upto - self.prefaulted, Advice::LinuxPopulateWrite)
         };
         match fetched {
             // Linux before 5.14 does not support the call: then each page faults separately.
-            Ok(()) | Err(rustix::io::Errno::INVAL) => self.ready = upto,
+            Ok(()) | Err(rustix::io::Errno::INVAL) => self.prefaulted = upto,
             Err(errno) => return Err(errno.into()),
         }
         Ok(())

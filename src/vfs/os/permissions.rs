@@ -55,7 +55,7 @@ impl Template {
     }
 
     fn stat(&self, path: &Path) -> Option<Stat> {
-        let (dir, name) = self.vfs.place(path);
+        let (dir, name) = self.vfs.resolve(path);
         statat(dir, name, AtFlags::empty()).ok()
     }
 }

@@ -18,14 +18,14 @@ const F_SETSIG: libc::c_int = 10;
 /// If the file is open elsewhere, and may still be read.
 pub(super) fn shrink(file: &File, size: u64) -> io::Result<u64> {
     let left = file.metadata()?.len().saturating_sub(size);
-    cut(file, left, 0).map(|()| left)
+    truncate_unshared(file, left, 0).map(|()| left)
 }
 
 /// Truncates a file that has at most `links_max` hard links and is not open elsewhere. A write
 /// lease ensures the latter: the kernel grants it only if there is no other open descriptor, and
 /// blocks new opens while it is held.
-pub(super) fn cut(file: &File, size: u64, names: u64) -> io::Result<()> {
-    if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) > names {
+pub(super) fn truncate_unshared(file: &File, size: u64, links_max: u64) -> io::Result<()> {
+    if std::os::unix::fs::MetadataExt::nlink(&file.metadata()?) > links_max {
         return Err(io::ErrorKind::ResourceBusy.into());
     }
     let control = |command, argument: libc::c_int| {

@@ -65,7 +65,7 @@ fn create_refuses_an_existing_file() -> Result<()> {
 /// A link shows the same bytes, also after the first name is removed. Linking to an existing name
 /// fails and changes nothing. `cannot_link` distinguishes unsupported links from other failures.
 #[test]
-fn a_link_is_a_second_name_of_one_content() -> Result<()> {
+fn a_hard_link_shares_the_content() -> Result<()> {
     let dir = scratch();
     let (first, second) = (dir.path().join("a"), dir.path().join("b"));
     OsVfs.create(&first)?.write_at(b"content", 0)?;
@@ -265,7 +265,7 @@ fn a_listing_is_sorted_and_only_of_readable_names() -> Result<()> {
 
 /// A rename replaces its target; a removed file is gone from the listing.
 #[test]
-fn names_move_and_go() -> Result<()> {
+fn rename_replaces_and_remove_deletes() -> Result<()> {
     let dir = scratch();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     OsVfs.create(&from)?.write_at(b"new", 0)?;
@@ -296,7 +296,7 @@ fn creating_directories_says_whether_they_were_there() -> Result<()> {
 /// Files, directories and the lock file that root creates in another user's directory belong to
 /// that user. Needs root.
 #[test]
-fn what_root_makes_belongs_to_the_owner_of_the_directory() -> Result<()> {
+fn files_created_by_root_belong_to_the_directory_owner() -> Result<()> {
     use std::os::unix::fs::chown;
     let dir = scratch();
     if chown(dir.path(), Some(1234), Some(5678)).is_err() {

@@ -45,7 +45,7 @@ impl FileContent {
         let size = self.size.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let mut done = 0;
         while done < size {
-            let (index, start, length) = piece(offset + done as u64, size - done);
+            let (index, start, length) = page_span(offset + done as u64, size - done);
             let into = &mut buffer[done..done + length];
             match self.pages.get(index) {
                 Some(Some(page)) => into.copy_from_slice(&page.bytes[start..start + length]),
@@ -60,7 +60,7 @@ impl FileContent {
     pub(super) fn write_at(&mut self, bytes: &[u8], offset: u64) {
         let mut done = 0;
         while done < bytes.len() {
-            let (index, start, length) = piece(offset + done as u64, bytes.len() - done);
+            let (index, start, length) = page_span(offset + done as u64, bytes.len() - done);
             let page = self.page_mut(index);
             page[start..start + length].copy_from_slice(&bytes[done..done + length]);
             done += length;
@@ -73,7 +73,7 @@ impl FileContent {
     /// Truncates the file or extends it with zeros.
     pub(super) fn set_size(&mut self, size: u64) {
         if size < self.size {
-            let (index, start, _) = piece(size, 1);
+            let (index, start, _) = page_span(size, 1);
             if start > 0 && self.pages.get(index).is_some_and(Option::is_some) {
                 self.page_mut(index)[start..].fill(0);
             }
@@ -124,7 +124,7 @@ pub(super) fn mix(hash: u64, number: u64) -> u64 {
 
 /// Returns the index of the page that holds `offset`, the offset within that page, and how many of
 /// `size` bytes lie in that page.
-fn piece(offset: u64, size: usize) -> (usize, usize, usize) {
+fn page_span(offset: u64, size: usize) -> (usize, usize, usize) {
     let start = (offset % PAGE_SIZE as u64) as usize;
     ((offset / PAGE_SIZE as u64) as usize, start, size.min(PAGE_SIZE - start))
 }

@@ -106,7 +106,7 @@ impl CrashPlan {
 
 /// Returns the disk after the power loss, with no pending changes.
 pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
-    let names = NamePlan::new(disk, plan.dir, Dice::new(plan.seed, 1));
+    let names = NamePlan::new(disk, plan.dir, CrashRng::new(plan.seed, 1));
     let mut image = disk.blank();
     let mut inodes = BTreeSet::new();
     // A directory sorts after its parent, so whether the parent survives is already known.
@@ -118,7 +118,7 @@ pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
         inodes.extend(names.values().filter_map(DirEntry::inode));
         image.dirs.insert(path.clone(), Arc::new(Dir::durable(names)));
     }
-    let data = ContentPlan::new(disk, &inodes, plan.data, Dice::new(plan.seed, 2));
+    let data = ContentPlan::new(disk, &inodes, plan.data, CrashRng::new(plan.seed, 2));
     for inode in inodes {
         if let Some(file) = disk.files.get(&inode) {
             let content = data.image(inode, file);
@@ -146,15 +146,15 @@ struct NamePlan {
 }
 
 impl NamePlan {
-    fn new(disk: &Disk, plan: DirPlan, mut dice: Dice) -> NamePlan {
+    fn new(disk: &Disk, plan: DirPlan, mut rng: CrashRng) -> NamePlan {
         let changes = disk.dirs.values().flat_map(|dir| &dir.pending);
         let mut kept: BTreeSet<u64> = changes.map(|change| change.seq).collect();
         match plan {
             DirPlan::Prefix => {
-                let count = dice.index(kept.len() + 1);
+                let count = rng.index(kept.len() + 1);
                 kept = kept.into_iter().take(count).collect();
             }
-            DirPlan::Subset => kept.retain(|_| dice.coin()),
+            DirPlan::Subset => kept.retain(|_| rng.coin()),
             _ => {}
         }
         NamePlan { plan, kept }
@@ -185,7 +185,7 @@ enum WriteOutcome {
     Kept,
     Lost,
     /// Only this many leading bytes of the write are kept.
-    Cut(usize),
+    Torn(usize),
     SizeOnly,
     /// The write is garbage from the sector that contains this byte on. The second field seeds the
     /// garbage.
@@ -198,14 +198,19 @@ struct ContentPlan {
     outcomes: BTreeMap<u64, WriteOutcome>,
     /// For the subset plans: the size of a sector or page.
     unit: Option<u64>,
-    dice: Dice,
+    rng: CrashRng,
 }
 
 /// A pending write: its sequence number, its file and the operation.
 type PendingWrite<'a> = (u64, Inode, &'a DataOp);
 
 impl ContentPlan {
-    fn new(disk: &Disk, inodes: &BTreeSet<Inode>, plan: DataPlan, mut dice: Dice) -> ContentPlan {
+    fn new(
+        disk: &Disk,
+        inodes: &BTreeSet<Inode>,
+        plan: DataPlan,
+        mut rng: CrashRng,
+    ) -> ContentPlan {
         let mut ops: Vec<PendingWrite<'_>> = Vec::new();
         for inode in inodes {
             let pending = disk.files.get(inode).map_or(&[][..], |file| &file.pending);
@@ -217,12 +222,12 @@ impl ContentPlan {
             DataPlan::Subset4096 => Some(4096),
             _ => None,
         };
-        ContentPlan { outcomes: outcomes(&ops, plan, &mut dice), unit, dice }
+        ContentPlan { outcomes: outcomes(&ops, plan, &mut rng), unit, rng }
     }
 
     fn image(&self, inode: Inode, file: &FileState) -> Arc<FileContent> {
         if let Some(unit) = self.unit {
-            return Arc::new(mixture(file, unit, self.dice.for_inode(inode)));
+            return Arc::new(subset_image(file, unit, self.rng.for_inode(inode)));
         }
         if self.outcomes.is_empty() && !file.lost {
             return Arc::clone(&file.live);
@@ -230,7 +235,7 @@ impl ContentPlan {
         let mut content = Arc::clone(&file.durable);
         for change in &file.pending {
             let outcome = self.outcomes.get(&change.seq).copied().unwrap_or(WriteOutcome::Kept);
-            suffer(outcome, &change.op, &mut content);
+            apply_outcome(outcome, &change.op, &mut content);
         }
         content
     }
@@ -240,23 +245,23 @@ impl ContentPlan {
 fn outcomes(
     ops: &[PendingWrite<'_>],
     plan: DataPlan,
-    dice: &mut Dice,
+    rng: &mut CrashRng,
 ) -> BTreeMap<u64, WriteOutcome> {
     match plan {
         DataPlan::LoseAll => lost_from(ops, 0),
         DataPlan::KeepAll | DataPlan::Subset512 | DataPlan::Subset4096 => BTreeMap::new(),
-        DataPlan::Prefix => lost_from(ops, dice.index(ops.len() + 1)),
+        DataPlan::Prefix => lost_from(ops, rng.index(ops.len() + 1)),
         DataPlan::DropOne if ops.is_empty() => BTreeMap::new(),
-        DataPlan::DropOne => BTreeMap::from([(ops[dice.index(ops.len())].0, WriteOutcome::Lost)]),
-        DataPlan::TearLast => torn(ops, 1, dice),
-        DataPlan::TearSector => torn(ops, 512, dice),
+        DataPlan::DropOne => BTreeMap::from([(ops[rng.index(ops.len())].0, WriteOutcome::Lost)]),
+        DataPlan::TearLast => torn(ops, 1, rng),
+        DataPlan::TearSector => torn(ops, 512, rng),
         DataPlan::ZeroTail => {
             last_writes(ops).map(|(seq, _)| (seq, WriteOutcome::SizeOnly)).collect()
         }
         DataPlan::GarbageTail => last_writes(ops)
             .map(|(seq, size)| {
-                let from = if dice.coin() { 0 } else { dice.index(size.max(1)) };
-                (seq, WriteOutcome::Garbage(from, dice.next_u64()))
+                let from = if rng.coin() { 0 } else { rng.index(size.max(1)) };
+                (seq, WriteOutcome::Garbage(from, rng.next_u64()))
             })
             .collect(),
         DataPlan::LastOnly => {
@@ -273,18 +278,18 @@ fn lost_from(ops: &[PendingWrite<'_>], index: usize) -> BTreeMap<u64, WriteOutco
 
 /// Tears one write at a file offset that is a multiple of `unit`, and marks all later writes as
 /// lost.
-fn torn(ops: &[PendingWrite<'_>], unit: u64, dice: &mut Dice) -> BTreeMap<u64, WriteOutcome> {
+fn torn(ops: &[PendingWrite<'_>], unit: u64, rng: &mut CrashRng) -> BTreeMap<u64, WriteOutcome> {
     let writes: Vec<usize> =
         (0..ops.len()).filter(|&index| matches!(ops[index].2, DataOp::Write { .. })).collect();
     let Some(&last) = writes.last() else { return BTreeMap::new() };
-    let index = if dice.coin() { last } else { writes[dice.index(writes.len())] };
+    let index = if rng.coin() { last } else { writes[rng.index(writes.len())] };
     let mut outcomes = lost_from(ops, index);
     if let (seq, _, DataOp::Write { offset, bytes }) = ops[index] {
         // Picks any place in the write, then goes back to the previous boundary; if that is before
         // the write, none of it is kept.
-        let end = offset + dice.index(bytes.len() + 1) as u64;
+        let end = offset + rng.index(bytes.len() + 1) as u64;
         let cut = (end / unit * unit).saturating_sub(*offset);
-        outcomes.insert(seq, WriteOutcome::Cut(cut as usize));
+        outcomes.insert(seq, WriteOutcome::Torn(cut as usize));
     }
     outcomes
 }
@@ -301,10 +306,10 @@ fn last_writes<'a>(ops: &[PendingWrite<'a>]) -> impl Iterator<Item = (u64, usize
 }
 
 /// Applies the part of a write that survives.
-fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
+fn apply_outcome(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
     match (outcome, op) {
         (WriteOutcome::Lost, _) => {}
-        (WriteOutcome::Cut(size), DataOp::Write { offset, bytes }) => {
+        (WriteOutcome::Torn(size), DataOp::Write { offset, bytes }) => {
             Arc::make_mut(content).write_at(&bytes[..size.min(bytes.len())], *offset);
         }
         (WriteOutcome::SizeOnly, DataOp::Write { offset, bytes }) => {
@@ -315,7 +320,7 @@ fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
             // Whole sectors are garbage: go back to the previous boundary.
             let from = ((offset + from as u64) / 512 * 512).saturating_sub(*offset) as usize;
             let mut bytes = bytes.to_vec();
-            Dice::new(seed, 0).fill(&mut bytes[from..]);
+            CrashRng::new(seed, 0).fill(&mut bytes[from..]);
             Arc::make_mut(content).write_at(&bytes, *offset);
         }
         (_, op) => op.apply(Arc::make_mut(content)),
@@ -324,12 +329,12 @@ fn suffer(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileContent>) {
 
 /// Returns the file's content when each `unit` of it keeps a random prefix of the writes to it. The
 /// file either ends at the last surviving byte or has its full size.
-fn mixture(file: &FileState, unit: u64, mut dice: Dice) -> FileContent {
-    let writes = || file.pending.iter().flat_map(|change| pieces(&change.op, unit));
+fn subset_image(file: &FileState, unit: u64, mut rng: CrashRng) -> FileContent {
+    let writes = || file.pending.iter().flat_map(|change| split_by_unit(&change.op, unit));
     let mut left: BTreeMap<u64, usize> = BTreeMap::new();
     writes().for_each(|(offset, _)| *left.entry(offset / unit).or_default() += 1);
     // The number of writes to each unit that survive.
-    left.values_mut().for_each(|count| *count = dice.index(*count + 1));
+    left.values_mut().for_each(|count| *count = rng.index(*count + 1));
 
     let mut content = FileContent::clone(&file.durable);
     let mut full_size = content.size();
@@ -349,14 +354,14 @@ fn mixture(file: &FileState, unit: u64, mut dice: Dice) -> FileContent {
             content.write_at(bytes, offset);
         }
     }
-    if dice.coin() {
+    if rng.coin() {
         content.set_size(full_size);
     }
     content
 }
 
 /// Splits a write at file offsets that are multiples of `unit`.
-fn pieces(op: &DataOp, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
+fn split_by_unit(op: &DataOp, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
     let (mut offset, mut bytes): (u64, &[u8]) = match op {
         DataOp::Write { offset, bytes } => (*offset, bytes),
         DataOp::SetSize(_) => (0, &[]),
@@ -372,20 +377,20 @@ fn pieces(op: &DataOp, unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
 
 /// A deterministic random generator: hashes a counter with the seed.
 #[derive(Clone, Copy, Debug)]
-struct Dice {
+struct CrashRng {
     seed: u64,
     count: u64,
 }
 
-impl Dice {
+impl CrashRng {
     /// Creates an independent stream for each `purpose`, so that the choices of one plan do not
     /// shift those of another.
-    fn new(seed: u64, purpose: u64) -> Dice {
-        Dice { seed: mix(seed, purpose), count: 0 }
+    fn new(seed: u64, purpose: u64) -> CrashRng {
+        CrashRng { seed: mix(seed, purpose), count: 0 }
     }
 
-    fn for_inode(self, inode: Inode) -> Dice {
-        Dice::new(self.seed, inode.0)
+    fn for_inode(self, inode: Inode) -> CrashRng {
+        CrashRng::new(self.seed, inode.0)
     }
 
     fn next_u64(&mut self) -> u64 {

@@ -171,7 +171,7 @@ impl Disk {
 
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         match self.find(path)? {
-            DirEntry::Dir => Ok(self.dir(&normal(path))?.live.keys().cloned().collect()),
+            DirEntry::Dir => Ok(self.dir(&normalize(path))?.live.keys().cloned().collect()),
             DirEntry::File(_) => Err(Errno::NOTDIR.into()),
         }
     }
@@ -200,7 +200,7 @@ impl Disk {
         let seq = self.seq();
         let (cause, entry) = (NameOp::Create, DirEntry::Dir);
         self.change(&dir, NameChange { seq, cause, name, entry, link: true })?;
-        self.dirs.insert(normal(path), Arc::default());
+        self.dirs.insert(normalize(path), Arc::default());
         Ok(())
     }
 
@@ -252,7 +252,7 @@ impl Disk {
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
-        let dir = self.dir_mut(&normal(path))?;
+        let dir = self.dir_mut(&normalize(path))?;
         dir.durable = dir.live.clone();
         dir.pending.clear();
         Ok(())
@@ -320,11 +320,11 @@ impl Disk {
     }
 
     /// Returns a hash of the live names and bytes, ignoring entries that are named `excluded`.
-    pub(super) fn hash(&self, but: &str) -> u64 {
+    pub(super) fn hash(&self, excluded: &str) -> u64 {
         let mut hash = 0;
         for (dir, state) in &self.dirs {
             hash = mix(hash, xxh3_64(dir.as_bytes()));
-            for (name, entry) in state.live.iter().filter(|(name, _)| name.as_str() != but) {
+            for (name, entry) in state.live.iter().filter(|(name, _)| name.as_str() != excluded) {
                 let of_file = |inode| self.files.get(&inode).map_or(0, |file| file.live.hash());
                 hash = mix(mix(hash, xxh3_64(name.as_bytes())), entry.inode().map_or(1, of_file));
             }
@@ -373,7 +373,7 @@ pub(super) fn missing_dirs(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>>
 
 /// Normalises a path by removing its root and resolving `.` and `..`. The current directory of a
 /// simulated disk is its root.
-fn normal(path: &Path) -> String {
+fn normalize(path: &Path) -> String {
     let mut parts: Vec<String> = Vec::new();
     for component in path.components() {
         match component {
@@ -387,7 +387,7 @@ fn normal(path: &Path) -> String {
 
 /// Splits a path into its directory and its file name. Returns `None` for the root.
 fn split(path: &Path) -> Option<(String, String)> {
-    let path = normal(path);
+    let path = normalize(path);
     match path.rsplit_once('/') {
         Some((dir, name)) => Some((dir.to_owned(), name.to_owned())),
         None if path.is_empty() => None,

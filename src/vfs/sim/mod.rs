@@ -164,7 +164,7 @@ impl SimVfs {
     /// [`Error::Io`] if there is no such file.
     pub fn read_file(&self, path: impl AsRef<Path>) -> Result<Vec<u8>> {
         let path = path.as_ref();
-        self.look("read", path, |disk| Ok(disk.file(disk.find_file(path)?)?.live.to_vec()))
+        self.with_state("read", path, |disk| Ok(disk.file(disk.find_file(path)?)?.live.to_vec()))
     }
 
     /// Creates a file, or replaces its content (even under open handles). Content and name are
@@ -202,13 +202,13 @@ impl SimVfs {
     }
 
     /// Reads the disk.
-    fn look<T>(
+    fn with_state<T>(
         &self,
         action: &'static str,
         path: &Path,
-        look: impl FnOnce(&Disk) -> io::Result<T>,
+        read: impl FnOnce(&Disk) -> io::Result<T>,
     ) -> Result<T> {
-        look(&self.shared.state.lock().disk).map_err(|error| Error::io(action, path, error))
+        read(&self.shared.state.lock().disk).map_err(|error| Error::io(action, path, error))
     }
 
     /// Changes the disk: one operation, observed if it succeeds.
@@ -266,7 +266,7 @@ impl fmt::Debug for SimVfs {
 impl Vfs for SimVfs {
     /// Paths are always relative to the root here, so there is nothing to hold.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        self.look("open", dir, |disk| disk.list(dir))?;
+        self.with_state("open", dir, |disk| disk.list(dir))?;
         Ok(Arc::new(self.clone()))
     }
 
@@ -289,11 +289,11 @@ impl Vfs for SimVfs {
     }
 
     fn exists(&self, path: &Path) -> Result<bool> {
-        Ok(self.look("open", path, |disk| disk.find(path)).is_ok())
+        Ok(self.with_state("open", path, |disk| disk.find(path)).is_ok())
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<String>> {
-        self.look("list", dir, |disk| disk.list(dir))
+        self.with_state("list", dir, |disk| disk.list(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -309,7 +309,7 @@ impl Vfs for SimVfs {
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<bool> {
-        let missing = self.look("create", path, |disk| disk::missing_dirs(disk, path))?;
+        let missing = self.with_state("create", path, |disk| disk::missing_dirs(disk, path))?;
         for dir in &missing {
             self.change("create", dir, |state| state.disk.create_dir(dir))?;
         }
@@ -362,7 +362,7 @@ impl File for SimFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize> {
-        self.disk.look("read", &self.path, |disk| {
+        self.disk.with_state("read", &self.path, |disk| {
             Ok(disk.file(self.inode)?.live.read_at(buffer, offset))
         })
     }
@@ -384,11 +384,11 @@ impl File for SimFile {
     }
 
     fn size(&self) -> Result<u64> {
-        self.disk.look("read", &self.path, |disk| Ok(disk.file(self.inode)?.live.size()))
+        self.disk.with_state("read", &self.path, |disk| Ok(disk.file(self.inode)?.live.size()))
     }
 
     fn is_in_place(&self) -> Result<bool> {
-        let found = self.disk.look("read", &self.path, |disk| disk.find_file(&self.path));
+        let found = self.disk.with_state("read", &self.path, |disk| disk.find_file(&self.path));
         Ok(found.is_ok_and(|inode| inode == self.inode))
     }
 }

@@ -239,7 +239,7 @@ fn each_directory_plan_leaves_what_it_says() -> Result<()> {
 /// Under every subset of directory operations, the renamed file has either its old or its new name.
 /// It never loses both.
 #[test]
-fn a_rename_happens_or_does_not() -> Result<()> {
+fn a_rename_is_atomic() -> Result<()> {
     let sim = sim();
     file_with(&sim, "f", b"f");
     sim.rename(Path::new("/db/f"), Path::new("/db/g"))?;
@@ -260,7 +260,7 @@ fn a_rename_happens_or_does_not() -> Result<()> {
 /// It shows the writes made through the first name, and keeps the content when the first name is
 /// removed.
 #[test]
-fn a_link_is_a_name_of_its_own_and_the_content_is_one() -> Result<()> {
+fn a_hard_link_has_its_own_durability_and_shares_the_content() -> Result<()> {
     let sim = sim();
     let file = file_with(&sim, "f", b"old");
     let (f, g) = (Path::new("/db/f"), Path::new("/db/g"));
@@ -306,7 +306,7 @@ fn an_unsynced_directory_is_lost_with_its_files() -> Result<()> {
 /// All data is visible after a kill, and a later power loss loses the same data as it would have
 /// before the kill.
 #[test]
-fn a_kill_keeps_what_a_power_loss_still_takes() -> Result<()> {
+fn unsynced_data_survives_a_kill_but_not_a_later_power_loss() -> Result<()> {
     let sim = sim();
     let file = file_with(&sim, "f", b"durable");
     file.write_at(b"written", 0)?;
@@ -394,7 +394,7 @@ fn a_file_is_kept_as_long_as_a_power_loss_may_show_it() -> Result<()> {
 /// An operation that fails on a real file system fails here with the same kind of error, and does
 /// not count as an operation.
 #[test]
-fn refusals_are_those_of_a_real_disk() -> Result<()> {
+fn errors_match_those_of_a_real_disk() -> Result<()> {
     let sim = sim();
     file_with(&sim, "f", b"x");
     let before = sim.op_count();
@@ -417,7 +417,7 @@ fn refusals_are_those_of_a_real_disk() -> Result<()> {
 /// The observer is called with the operation count after every operation, and also before each
 /// sync. It can crash the disk each time, and even change it, without a deadlock.
 #[test]
-fn an_observer_sees_every_moment() -> Result<()> {
+fn an_observer_sees_every_operation() -> Result<()> {
     let sim = sim();
     let start = sim.op_count();
     let seen: Arc<Mutex<Vec<(u64, usize)>>> = Arc::default();
@@ -515,7 +515,7 @@ fn equal_images_have_equal_hashes() -> Result<()> {
 /// - a file whose name was synced and not changed since survives;
 /// - the same plan gives the same image twice.
 #[test]
-fn what_was_synced_survives_every_plan() -> Result<()> {
+fn synced_data_survives_every_plan() -> Result<()> {
     let sim = sim();
     let names = ["a", "b", "c", "d"];
     let path = |index: usize| Path::new("/db").join(names[index]);

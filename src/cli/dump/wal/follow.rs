@@ -14,7 +14,7 @@ use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::store;
 use crate::inspect::wal::{LogItem, LogTotals};
-use crate::vfs::open_if_there;
+use crate::vfs::open_if_exists;
 
 /// The interval between polls of the WAL.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -129,7 +129,7 @@ impl Following<'_, '_> {
         if log.is_ended() {
             return Ok(true);
         }
-        let file = open_if_there(&self.dump.vfs, &next)?;
+        let file = open_if_exists(&self.dump.vfs, &next)?;
         Ok(file.map_or(Ok(false), |file| has_frame(&*file))?)
     }
 }

@@ -15,7 +15,7 @@ use crate::format::header::FileKind;
 use crate::format::names;
 use crate::record;
 use crate::types::{FileId, FileNumber};
-use crate::vfs::{File, Vfs, open_if_there};
+use crate::vfs::{File, Vfs, open_if_exists};
 
 /// The minimum size of a read, in bytes.
 const READ_SIZE: usize = 16 << 10;
@@ -77,7 +77,7 @@ impl FeedDir {
 
     fn open(&self, number: FileNumber, path: &Path, kind: FileKind) -> Result<FrameTail> {
         let mut tail = FrameTail { number, offset: FIRST_FRAME, ..FrameTail::default() };
-        if let Some(file) = open_if_there(self.vfs(), path)?
+        if let Some(file) = open_if_exists(self.vfs(), path)?
             && let Some(header) = record::none_if_damaged(record::read_header(&*file, kind))?
             && header.store == self.files.store
         {

@@ -156,11 +156,11 @@ fn a_hole_gets_blocks_before_it_is_mapped() {
 
 /// A read-only descriptor cannot be mapped for writing. Mapping fails once and is not tried again.
 #[test]
-fn what_cannot_be_mapped_is_left_to_pwrite() {
+fn an_unmappable_file_falls_back_to_pwrite() {
     let (dir, _file) = file(WINDOW_SIZE);
     let reader = fs::File::open(dir.path().join("f")).expect("a reader");
     let mapped = streaming();
     assert!(!mapped.write(&reader, b"x", 0));
-    assert!(mapped.state.lock().refused);
+    assert!(mapped.state.lock().is_disabled);
     assert!(!mapped.write(&reader, b"x", 0));
 }
