@@ -39,7 +39,7 @@ pub use read::value::Value;
 pub use stats::{
     DroppedTail, LevelStats, MemoryStats, ReadStats, Recovery, StallStats, Stats, SyncTimes,
 };
-pub use write::bell::NextWrite;
 pub use write::ingest::{IngestWriter, TableBuilder};
+pub use write::notifier::NextWrite;
 pub use write::queue::Durability;
 pub use write::transaction::{Transaction, UndoMark};

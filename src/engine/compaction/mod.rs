@@ -12,28 +12,13 @@
 //!   for each key, so the data that stays above is newer than the data that moves down.
 //! - A crash at any point leaves the tree as it was either before the edit or after it.
 
-pub(crate) mod pick;
+pub(crate) mod picker;
 pub mod run;
 pub(crate) mod state;
 
-mod cuts;
-mod deleted;
-mod drops;
 mod merge;
-
-mod fifo;
-mod hybrid;
-mod join;
-mod leveled;
-mod range;
-mod slice;
-mod steps;
-pub(crate) mod tiered;
-mod tombstones;
-pub(crate) mod waste;
-
-#[cfg(test)]
-mod picking;
+mod output_splitter;
+mod retention;
 
 use std::fmt;
 

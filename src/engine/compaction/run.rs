@@ -14,9 +14,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::cuts::OutputSplitter;
-use super::drops::{RetentionPolicy, VersionVerdict};
 use super::merge::Merge;
+use super::output_splitter::OutputSplitter;
+use super::retention::{RetentionPolicy, VersionVerdict};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::Block;
@@ -26,7 +26,7 @@ use crate::format::table::TableMeta;
 use crate::table::{Table, TableWriter};
 use crate::types::{SeqNo, ValueKind};
 
-pub use super::drops::OlderTables;
+pub use super::retention::OlderTables;
 
 /// Bytes of input between two calls of `pause`.
 pub(crate) const PAUSE_SIZE: u64 = 256 << 10;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::range::ManualTarget;
-use super::waste::GarbageEstimates;
+use super::picker::garbage::GarbageEstimates;
+use super::picker::manual::ManualTarget;
 use crate::types::{Level, SeqNo};
 
 /// The state of a store's compactions.

@@ -23,7 +23,7 @@ use crate::engine::open::read_only::DurableTables;
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::iter::Iter;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::write::bell::{NextWrite, WriteNotifier};
+use crate::engine::write::notifier::{NextWrite, WriteNotifier};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
 use crate::format::frame::{BatchPayload, FrameKind};

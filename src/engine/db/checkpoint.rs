@@ -21,11 +21,11 @@ use super::Db;
 use crate::engine::counters::HandleCounters;
 use crate::engine::memtable::Memtable;
 use crate::engine::open;
-use crate::engine::open::image::{self, MissingCurrent};
+use crate::engine::open::load::{self, MissingCurrent};
 use crate::engine::read::reader::{ReadPin, StoreReader};
 use crate::engine::tree::files::{FileManager, WriteFailure, or_current_dir};
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::manifest::Manifest;
 use crate::engine::write::wal::Wal;
 use crate::error::{Error, Result};
@@ -300,7 +300,7 @@ pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
         Err(Error::NoStore { detail, .. }) => return taken(&detail),
         Err(error) => return Err(error),
     }
-    match image::classify_missing_current(vfs, dir)? {
+    match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free | MissingCurrent::Unfinished => Ok(()),
         MissingCurrent::Taken(name) => taken(&format!("it holds {name}")),
     }

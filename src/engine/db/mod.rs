@@ -2,13 +2,13 @@
 
 pub(super) mod changes;
 pub(super) mod checkpoint;
-mod counting;
-mod figures;
+mod increment;
 mod keyspaces;
 #[cfg(any(feature = "server", feature = "browser"))]
-mod outline;
+mod memtable_summary;
 #[cfg(feature = "server")]
-mod serving;
+mod server_hooks;
+mod stats;
 mod writes;
 
 use std::ops::RangeBounds;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::open::image::LoadedStore;
+use super::open::load::LoadedStore;
 use super::open::{self, read_only};
 use super::options::Options;
 use super::read::cursor::Cursor;

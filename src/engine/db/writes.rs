@@ -4,8 +4,8 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::Db;
-use crate::engine::write::bell::NextWrite;
 use crate::engine::write::ingest::IngestWriter;
+use crate::engine::write::notifier::NextWrite;
 use crate::engine::write::queue::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::engine::write::writer::StoreWriter;

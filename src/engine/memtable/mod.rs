@@ -17,7 +17,7 @@
 mod arena;
 mod dead_runs;
 mod entry;
-mod newest;
+mod hash_index;
 mod node;
 mod tree;
 
@@ -38,7 +38,7 @@ use crate::types::{SeqNo, ValueKind};
 
 use arena::Adopted;
 use entry::SearchKey;
-use newest::{HashIndex, HashLookup};
+use hash_index::{HashIndex, HashLookup};
 use tree::{BPlusTree, PREFETCH_BATCH, TreeWriter};
 
 pub(crate) use dead_runs::DeadRuns;

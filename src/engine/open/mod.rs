@@ -8,11 +8,11 @@
 //!   recorded in the manifest, before the store can be used. Nothing is appended after a torn tail.
 //! - Orphan files are removed only after all of that has succeeded.
 
-pub(super) mod image;
-mod judge;
+pub(super) mod load;
 mod orphans;
 pub(super) mod read_only;
 mod recover;
+mod validate;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -31,9 +31,9 @@ use super::read::reader::StoreReader;
 use super::read::snapshot::SnapshotList;
 use super::stats::Recovery;
 use super::tree::files::{FileManager, WriteFailure, or_current_dir};
-use super::tree::old_logs;
+use super::tree::retained_wals;
 use super::tree::superversion::SuperVersion;
-use super::tree::tables::TableCache;
+use super::tree::table_cache::TableCache;
 use super::tree::version::Version;
 use super::write::close::LIVE_LOGS_MAX;
 use super::write::manifest::Manifest;
@@ -49,7 +49,7 @@ use crate::record;
 use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::{Access, Fill, Lock, Vfs};
-use image::{LoadedStore, MissingCurrent};
+use load::{LoadedStore, MissingCurrent};
 use orphans::remove_orphans;
 
 /// How many times a writer tries to lock a directory that other processes are creating and removing
@@ -61,8 +61,8 @@ pub(super) fn open(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let dir = or_current_dir(dir);
     match open_once(dir, options.clone()) {
         Err(error)
-            if old_logs::is_retryable_with_space(&error)
-                && old_logs::remove_all(&*options.vfs, dir) =>
+            if retained_wals::is_retryable_with_space(&error)
+                && retained_wals::remove_all(&*options.vfs, dir) =>
         {
             open_once(dir, options)
         }
@@ -75,7 +75,7 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
-            let loaded = image::load(&*vfs, dir, number, Access::ReadWrite)?;
+            let loaded = load::load(&*vfs, dir, number, Access::ReadWrite)?;
             resume((&vfs, dir), options, loaded, lock)?
         }
         None => {
@@ -142,7 +142,7 @@ fn check_creatable(vfs: &dyn Vfs, dir: &Path, create: bool) -> Result<()> {
     if create {
         return check_free(vfs, dir);
     }
-    image::classify_missing_current(vfs, dir)?;
+    load::classify_missing_current(vfs, dir)?;
     Err(no_store(dir, "it has no CURRENT"))
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 }
 
 fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    match image::classify_missing_current(vfs, dir)? {
+    match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free => Ok(()),
         MissingCurrent::Unfinished => {
             Err(no_store(dir, "it holds a checkpoint that was not finished"))

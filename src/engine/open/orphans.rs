@@ -1,6 +1,6 @@
 //! Removes the files that an interrupted job or a crash has left behind.
 
-use super::image;
+use super::load;
 use crate::engine::tree::files::FileManager;
 use crate::engine::tree::obsolete::rename_obsolete;
 use crate::engine::write::manifest::Manifest;
@@ -32,7 +32,7 @@ pub(super) fn remove_orphans(
             FileName::Table(number) => state.tree.table(number).is_none(),
             FileName::Log(number) => {
                 !state.logs.contains_key(&number)
-                    && image::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
+                    && load::log_is_left_over(&*files.vfs, &files.path(&name), files.store)?
             }
             // Older manifests are kept as history, but a newly created store has no history.
             FileName::Manifest(number) => {

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::image::{self, CaughtUp, LoadedStore};
+use super::load::{self, CaughtUp, LoadedStore};
 use super::{StoreDir, new_reader, no_store};
 use crate::engine::counters::HandleCounters;
 use crate::engine::options::Options;
@@ -206,9 +206,9 @@ fn load_with_retries<T>(
 
 fn load_read_only(vfs: &dyn Vfs, dir: &Path) -> Result<LoadedStore> {
     match record::read_current(vfs, dir)? {
-        Some(number) => image::load(vfs, dir, number, Access::Read),
+        Some(number) => load::load(vfs, dir, number, Access::Read),
         None => {
-            image::classify_missing_current(vfs, dir)?;
+            load::classify_missing_current(vfs, dir)?;
             Err(no_store(dir, "it has no CURRENT"))
         }
     }

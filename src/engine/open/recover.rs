@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use super::image::{LoadedStore, OpenLog};
+use super::load::{LoadedStore, OpenLog};
 use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure};
 use crate::engine::write::manifest::Manifest;

@@ -6,7 +6,7 @@ use super::reader::StoreReader;
 use super::value::{Value, known_kind};
 use crate::engine::memtable::MemValue;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::filter;

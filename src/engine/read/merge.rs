@@ -15,7 +15,7 @@ use super::value::Value;
 use crate::engine::memtable::{Memtable, MemtableIter};
 use crate::engine::tournament::{self, Contender, Tournament};
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::error::Result;
 use crate::format::key::{self, Trailer};
 use crate::format::ranges::RangeTombstone;

@@ -13,14 +13,14 @@ use parking_lot::{Condvar, Mutex};
 
 use super::clock::{self, StoreClock};
 use super::snapshot::SnapshotList;
-use crate::engine::compaction::{Debt, PickerInputs, pick};
+use crate::engine::compaction::{Debt, PickerInputs, picker};
 use crate::engine::counters::HandleCounters;
 use crate::engine::events::Event;
 use crate::engine::options::Options;
 use crate::engine::stats::Recovery;
 use crate::engine::tree::files::FileManager;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableCache;
+use crate::engine::tree::table_cache::TableCache;
 use crate::engine::tree::version::Version;
 use crate::error::{Error, LockHolder, Result};
 use crate::format::edit;
@@ -172,7 +172,7 @@ impl StoreReader {
     pub(crate) fn debt(&self, version: &Version) -> Debt {
         // The debt can be cached, since it depends only on the tree's shape and the options.
         let debt =
-            || pick::debt(self.options.strategy, &version.shape(), &self.picker_inputs(false));
+            || picker::debt(self.options.strategy, &version.shape(), &self.picker_inputs(false));
         *version.debt.get_or_init(debt)
     }
 

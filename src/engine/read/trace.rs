@@ -13,7 +13,7 @@ use super::reader::StoreReader;
 use super::value::Value;
 use crate::engine::memtable::MemValue;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::error::Result;
 use crate::format::attributes::ATTRIBUTES_SIZE;
 use crate::format::key::Trailer;

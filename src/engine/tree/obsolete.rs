@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::tables::{TableCache, TableFile};
+use super::table_cache::{TableCache, TableFile};
 use crate::format::names;
 use crate::format::table::TableMeta;
 use crate::vfs::Vfs;

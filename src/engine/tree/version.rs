@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use super::tables::{TableCache, TableFile};
+use super::table_cache::{TableCache, TableFile};
 use crate::engine::compaction::{Debt, TreeShape};
 use crate::engine::tournament;
 use crate::error::Result;

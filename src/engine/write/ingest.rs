@@ -19,16 +19,16 @@
 //!   SSTables are written.
 
 mod builder;
-mod place;
+mod target_level;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::flush::count_new_table;
+use super::background::flush::count_new_table;
 use super::manifest::Manifest;
-use super::throttle::PendingDelay;
+use super::stall::PendingDelay;
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::compaction::Strategy;
 use crate::engine::events::Event;
@@ -322,7 +322,7 @@ impl<'a> IngestWriter<'a> {
         let state = manifest.state();
         let running = self.store.compactions.running();
         let level = |table: &TableMeta| match self.uses_levels() {
-            true => place::level_for(&state.tree, table, running.as_ref()),
+            true => target_level::level_for(&state.tree, table, running.as_ref()),
             false => Level(0),
         };
         let mut counters = state.counters;

@@ -2,19 +2,15 @@
 //! memtable. Flushes and compactions then move it into SSTables, and record each change as an edit
 //! in the `manifest`.
 
-pub(super) mod bell;
+mod background;
 pub(super) mod close;
 mod commit;
-mod compact;
-mod flush;
 pub(super) mod ingest;
-mod look;
 pub(super) mod manifest;
+pub(super) mod notifier;
 mod purge;
 pub(super) mod queue;
-mod space;
-mod throttle;
-mod time;
+mod stall;
 pub(super) mod transaction;
 pub(super) mod wal;
 pub(super) mod writer;

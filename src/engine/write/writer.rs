@@ -12,17 +12,17 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::bell::WriteNotifier;
+use super::background::range_delete_flush::RangeDeleteCheck;
 use super::manifest::{Manifest, contradiction};
+use super::notifier::WriteNotifier;
 use super::queue::CommitQueue;
-use super::space::RangeDeleteCheck;
-use super::throttle::Throttle;
+use super::stall::Throttle;
 use super::wal::Wal;
 use crate::engine::compaction::state::Compactions;
 use crate::engine::memtable::MemtableWriter;
 use crate::engine::read::reader::StoreReader;
 use crate::engine::tree::files::WriteFailure;
-use crate::engine::tree::old_logs::RetainedWals;
+use crate::engine::tree::retained_wals::RetainedWals;
 use crate::engine::tree::superversion::{Immutable, SuperVersion};
 use crate::engine::tree::version::Version;
 use crate::error::{Error, Result};

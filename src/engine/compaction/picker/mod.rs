@@ -3,15 +3,27 @@
 //! The picker keeps no state between calls and reads no clock, so the same shape gives the same
 //! job. Each strategy has its own module.
 
+mod common;
+mod delete_only;
+mod fifo;
+pub(crate) mod garbage;
+mod hybrid;
+mod leveled;
+pub(super) mod manual;
+mod slice;
+mod small_tables;
+#[cfg(test)]
+mod tests;
+pub(crate) mod tiered;
+mod tombstones;
+
 use std::collections::BTreeSet;
 
-use super::range::{self, ManualTarget};
-use super::slice::KeySpan;
-use super::waste::{self, GarbageEstimates};
-use super::{
-    Debt, Job, PickerInputs, Strategy, TreeShape, deleted, fifo, hybrid, join, leveled, tiered,
-};
+use super::{Debt, Job, PickerInputs, Strategy, TreeShape};
 use crate::types::{FileNumber, Level};
+use garbage::GarbageEstimates;
+use manual::ManualTarget;
+use slice::KeySpan;
 
 /// Maximum number of SSTables in one step of the garbage scan.
 const SCAN_TABLES_MAX: usize = 100;
@@ -30,7 +42,7 @@ pub(crate) fn pick(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
 ) -> Option<Job> {
-    deleted::pick(shape, limits).or_else(|| match strategy {
+    delete_only::pick(shape, limits).or_else(|| match strategy {
         Strategy::Hybrid => hybrid::pick(shape, limits),
         Strategy::Leveled => leveled::pick(shape, limits),
         Strategy::SizeTiered => tiered::pick(shape, limits),
@@ -45,9 +57,10 @@ pub(crate) fn pick_optional(
     limits: &PickerInputs,
     estimates: &GarbageEstimates,
 ) -> Option<Pick> {
-    let joined = || join::pick(shape, limits, join::GROWTH, |_| true).map(Pick::Job);
-    let garbage = || waste::pick(shape, limits, estimates).map(Pick::Job);
-    let unknown = || garbage_scan(waste::tables_to_scan(shape, limits, estimates));
+    let joined =
+        || small_tables::pick(shape, limits, small_tables::GROWTH, |_| true).map(Pick::Job);
+    let garbage = || garbage::pick(shape, limits, estimates).map(Pick::Job);
+    let unknown = || garbage_scan(garbage::tables_to_scan(shape, limits, estimates));
     match strategy {
         Strategy::Hybrid | Strategy::Leveled => joined().or_else(garbage).or_else(unknown),
         Strategy::SizeTiered => joined(),
@@ -67,8 +80,9 @@ pub(crate) fn pick_range(
     target: ManualTarget<'_>,
 ) -> Option<Pick> {
     let job =
-        deleted::pick(shape, limits).or_else(|| range::pick(shape, limits, estimates, target));
-    let unknown = || waste::tables_to_scan_within(shape, estimates, |table| target.includes(table));
+        delete_only::pick(shape, limits).or_else(|| manual::pick(shape, limits, estimates, target));
+    let unknown =
+        || garbage::tables_to_scan_within(shape, estimates, |table| target.includes(table));
     job.map(Pick::Job).or_else(|| garbage_scan(unknown()))
 }
 

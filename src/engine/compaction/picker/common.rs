@@ -2,7 +2,7 @@
 //! job, and debt arithmetic.
 
 use super::slice::{BOTTOM, KeySpan, Slice};
-use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 

@@ -6,7 +6,7 @@ mod catch_up;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use super::judge::{self, LogFacts, LogVerdict};
+use super::validate::{self, LogFacts, LogVerdict};
 use crate::engine::memtable::{Memtable, MemtableWriter};
 use crate::engine::stats::{DroppedTail, Recovery};
 use crate::engine::tree::files::FIRST_FRAME;
@@ -260,7 +260,7 @@ fn load_state(
     let marks = logs.iter().filter_map(|log| log.facts.scan.manifest_promise).max();
     let manifest_tail = manifest.validate(marks)?;
     let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
-    let verdict = judge::validate_logs(&facts, state.log_synced)?;
+    let verdict = validate::validate_logs(&facts, state.log_synced)?;
     check_unlisted_logs(vfs, dir, store.id, state, &names)?;
     Ok(LoadedStore {
         store: store.clone(),
@@ -268,7 +268,11 @@ fn load_state(
         manifest_header: manifest.header,
         manifest_file: Arc::clone(&manifest.file),
         manifest_end: manifest.scan.valid_end,
-        manifest_promised: judge::manifest_promised(manifest.header.number, &manifest.scan, marks),
+        manifest_promised: validate::manifest_promised(
+            manifest.header.number,
+            &manifest.scan,
+            marks,
+        ),
         manifest_tail,
         logs,
         verdict,
@@ -295,7 +299,7 @@ struct LoadedManifest {
 
 impl LoadedManifest {
     fn validate(&self, marks: Option<(FileNumber, u64)>) -> Result<Option<DroppedTail>> {
-        judge::validate_manifest(&self.path, self.header.number, &self.scan, marks)
+        validate::validate_manifest(&self.path, self.header.number, &self.scan, marks)
     }
 }
 
@@ -330,7 +334,7 @@ fn read_manifest(
     })?;
     // First validate the manifest against its own promises: a truncated manifest lists the wrong
     // SSTables and WALs.
-    judge::validate_manifest(&path, number, &scan, None)?;
+    validate::validate_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
     Ok(LoadedManifest { path, file, header, scan, state, store })
 }

@@ -3,11 +3,11 @@
 
 use proptest::prelude::*;
 
-use super::super::pick::Pick;
-use super::super::range::ManualTarget;
-use super::super::{Action, Job, PickerInputs, Strategy as Keeps, TreeShape, pick};
 use super::model::{Tree, UNIT};
 use super::rules;
+use crate::engine::compaction::picker::Pick;
+use crate::engine::compaction::picker::manual::ManualTarget;
+use crate::engine::compaction::{Action, Job, PickerInputs, Strategy as Keeps, TreeShape, picker};
 use crate::support::by_tier;
 use crate::types::{Level, SeqNo};
 
@@ -89,12 +89,12 @@ impl History {
         self.tree.with_shape(|shape| {
             let (limits, estimates) = (self.limits(), self.tree.garbage_estimates());
             let next = match target {
-                None => pick::pick(self.strategy, shape, &limits)
+                None => picker::pick(self.strategy, shape, &limits)
                     .map(Pick::Job)
-                    .or_else(|| pick::pick_optional(self.strategy, shape, &limits, &estimates)),
+                    .or_else(|| picker::pick_optional(self.strategy, shape, &limits, &estimates)),
                 Some((from, to, upto)) => {
                     let target = ManualTarget { from: Some(&[from]), to: Some(&[to]), upto };
-                    pick::pick_range(shape, &limits, &estimates, target)
+                    picker::pick_range(shape, &limits, &estimates, target)
                 }
             };
             let job = next.map(|next| match next {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::writer::StoreWriter;
-use crate::engine::compaction::waste::{TableGarbage, newest_range};
-use crate::engine::tree::tables::TableFile;
+use crate::engine::compaction::picker::garbage::{TableGarbage, newest_range};
+use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Version;
+use crate::engine::write::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::format::block::BlockKind;
 use crate::format::ranges::RangeTombstones;

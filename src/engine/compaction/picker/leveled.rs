@@ -1,10 +1,10 @@
 //! Leveled compaction: one sorted run per level, each ten times as large as the one above. Target
 //! sizes are derived from the bottom level, so a small store uses only L0 and L6.
 
+use super::common::{RUNS, combine_debts, move_to_bottom, runs_debt};
 use super::slice::{BOTTOM, Slice};
-use super::steps::{RUNS, combine_debts, move_to_bottom, runs_debt};
 use super::tombstones;
-use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Size ratio of a level to the one above it.
@@ -13,7 +13,7 @@ const RATIO: u64 = 10;
 /// Target size of the shallowest level in use, in memtables.
 const BASE: u64 = 4;
 
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     move_to_bottom(shape)
         .or_else(|| merge_l0(shape, limits))
         .or_else(|| merge_fullest_level(shape, limits))
@@ -73,7 +73,7 @@ fn merge_fullest_level(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<J
 /// - the L0 runs beyond the number that triggers a compaction;
 /// - the bytes by which levels exceed their targets, plus the data that those bytes will be merged
 ///   with. The limit for the excess is a quarter of the bottom level.
-pub(super) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
+pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let targets = targets(shape, limits).0;
     let over = |level: usize| shape.bytes(level).saturating_sub(targets[level]);
     let over: u64 = (1..BOTTOM).map(over).sum();

@@ -1,7 +1,7 @@
 //! Rules that every job must follow, regardless of the picker that chose it.
 
 use super::super::slice::{BOTTOM, KeySpan};
-use super::super::{Action, Job, TreeShape};
+use crate::engine::compaction::{Action, Job, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level};
 

@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use super::{Action, Cause, Job, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
@@ -18,13 +18,13 @@ pub(super) const BOTTOM: usize = Level::COUNT - 1;
 
 /// A range of user keys, inclusive at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct KeySpan<'a> {
-    pub(super) from: &'a [u8],
-    pub(super) to: &'a [u8],
+pub(crate) struct KeySpan<'a> {
+    pub(crate) from: &'a [u8],
+    pub(crate) to: &'a [u8],
 }
 
 impl<'a> KeySpan<'a> {
-    pub(super) fn of(table: &'a TableMeta) -> KeySpan<'a> {
+    pub(crate) fn of(table: &'a TableMeta) -> KeySpan<'a> {
         KeySpan { from: &table.smallest.user, to: &table.largest.user }
     }
 
@@ -33,11 +33,11 @@ impl<'a> KeySpan<'a> {
         tables.into_iter().map(KeySpan::of).reduce(KeySpan::join)
     }
 
-    pub(super) fn join(self, other: KeySpan<'a>) -> KeySpan<'a> {
+    pub(crate) fn join(self, other: KeySpan<'a>) -> KeySpan<'a> {
         KeySpan { from: self.from.min(other.from), to: self.to.max(other.to) }
     }
 
-    pub(super) fn overlaps(&self, other: &KeySpan<'_>) -> bool {
+    pub(crate) fn overlaps(&self, other: &KeySpan<'_>) -> bool {
         self.from <= other.to && other.from <= self.to
     }
 
@@ -47,17 +47,17 @@ impl<'a> KeySpan<'a> {
 }
 
 /// Returns the total size of these SSTables.
-pub(super) fn bytes(tables: &[&TableMeta]) -> u64 {
+pub(crate) fn bytes(tables: &[&TableMeta]) -> u64 {
     tables.iter().map(|table| table.size).sum()
 }
 
 impl<'a> TreeShape<'a> {
-    pub(super) fn bytes(&self, level: usize) -> u64 {
+    pub(crate) fn bytes(&self, level: usize) -> u64 {
         bytes(&self.levels[level])
     }
 
     /// Returns the indices of the SSTables that overlap the span, in a level below L0.
-    pub(super) fn overlapping(&self, level: usize, span: &KeySpan<'_>) -> Range<usize> {
+    pub(crate) fn overlapping(&self, level: usize, span: &KeySpan<'_>) -> Range<usize> {
         let tables = &self.levels[level];
         let start = tables.partition_point(|table| table.largest.user.as_slice() < span.from);
         let size =
@@ -100,7 +100,7 @@ impl<'a> TreeShape<'a> {
 
 /// The inputs of a merge; see the module's invariants.
 #[derive(Clone, Debug)]
-pub(super) struct Slice<'s, 'a> {
+pub(crate) struct Slice<'s, 'a> {
     shape: &'s TreeShape<'a>,
     /// Indices in L0, ascending: newest first.
     top: Vec<usize>,
@@ -202,12 +202,12 @@ impl<'s, 'a> Slice<'s, 'a> {
     }
 
     /// Returns the input SSTables above the output level.
-    pub(super) fn above(&self) -> impl Iterator<Item = &'a TableMeta> {
+    pub(crate) fn above(&self) -> impl Iterator<Item = &'a TableMeta> {
         (0..self.output).flat_map(|level| self.tables(level))
     }
 
     /// Returns the input SSTables in the output level.
-    pub(super) fn below(&self) -> impl Iterator<Item = &'a TableMeta> {
+    pub(crate) fn below(&self) -> impl Iterator<Item = &'a TableMeta> {
         self.tables(self.output)
     }
 
@@ -222,7 +222,7 @@ impl<'s, 'a> Slice<'s, 'a> {
     }
 
     /// Bytes that the merge reads.
-    pub(super) fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.bytes_above() + self.bytes_below()
     }
 
@@ -232,7 +232,7 @@ impl<'s, 'a> Slice<'s, 'a> {
     }
 
     /// Returns the job that merges the slice's SSTables.
-    pub(super) fn job(&self, cause: Cause) -> Job {
+    pub(crate) fn job(&self, cause: Cause) -> Job {
         let named = |level: usize| {
             let level_name = Level(level as u8);
             self.tables(level).map(move |table| (level_name, table.number))

@@ -6,11 +6,11 @@
 //! dropped.
 
 use super::slice::KeySpan;
-use super::{Action, Cause, Job, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-pub(super) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, size_max: u64) -> Option<Job> {
     let size: u64 = (0..Level::COUNT).map(|level| shape.bytes(level)).sum();
     if size <= size_max {
         return None;

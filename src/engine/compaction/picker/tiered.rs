@@ -4,9 +4,9 @@
 //! Each run is one SSTable. Runs do not grow beyond [`RUN_SIZE_MAX`], which limits the size of a
 //! job. A store therefore has about one run per GiB, plus a few smaller runs.
 
+use super::common::{RUNS, combine_debts, runs_debt};
 use super::slice::bytes;
-use super::steps::{RUNS, combine_debts, runs_debt};
-use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Runs are similar if the largest is at most this many times as large as the smallest.

@@ -6,8 +6,9 @@
 
 use std::rc::Rc;
 
-use super::super::{Action, Cause, Job, PickerInputs, Strategy, TreeShape, join, pick};
 use super::rules;
+use crate::engine::compaction::picker::{self, small_tables};
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, Strategy, TreeShape};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, TableMeta};
 use crate::types::{FileId, FileNumber, Level, SeqNo, ValueKind};
@@ -153,7 +154,7 @@ impl Simulator {
     }
 
     fn slowdown(&self) -> f64 {
-        let debt = self.with_shape(|shape| pick::debt(self.strategy, shape, &self.limits));
+        let debt = self.with_shape(|shape| picker::debt(self.strategy, shape, &self.limits));
         let over = debt.bytes as f64 / (debt.limit as f64).max(1.0);
         (1.0 - (over - 0.5).max(0.0) / 0.5).max(0.02)
     }
@@ -184,8 +185,9 @@ impl Simulator {
     fn start_at(&mut self, now: f64) -> bool {
         loop {
             let job = self.with_shape(|shape| {
-                let joined = || join::pick(shape, &self.limits, join::GROWTH, |_| true);
-                let job = pick::pick(self.strategy, shape, &self.limits).or_else(joined)?;
+                let joined =
+                    || small_tables::pick(shape, &self.limits, small_tables::GROWTH, |_| true);
+                let job = picker::pick(self.strategy, shape, &self.limits).or_else(joined)?;
                 assert_eq!(rules::violation(shape, &job), None, "{job:?}");
                 Some(job)
             });
@@ -378,7 +380,7 @@ impl Simulator {
         let mut run = self.run(first, shares, seqnos);
         let compresses = self.with_shape(|shape| {
             let (from, to) = (&run.meta.smallest.user, &run.meta.largest.user);
-            pick::flush_compresses(self.strategy, shape, from, to)
+            picker::flush_compresses(self.strategy, shape, from, to)
         });
         if !compresses && let Some(run) = Rc::get_mut(&mut run) {
             run.meta.size = (run.meta.size as f64 / LZ4) as u64;

@@ -1,13 +1,13 @@
 //! Delete-only compaction: drops SSTables that range tombstones delete entirely, without reading
 //! them.
 
-use super::waste::newest_range;
-use super::{Action, Cause, Job, PickerInputs, TreeShape};
+use super::garbage::newest_range;
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
 /// Picks all SSTables that contain nothing visible to any reader.
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let levels = (0..).map(Level).zip(&shape.levels);
     let is_droppable = |table: &&&TableMeta| {
         has_only_obsolete_tombstones(shape, limits, table) || is_deleted(shape, limits, table)

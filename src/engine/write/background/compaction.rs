@@ -10,16 +10,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::writer::{PoisonOnPanic, StoreWriter, retry_us};
-use crate::engine::compaction::pick::{self, Pick};
+use crate::engine::compaction::picker::tiered;
+use crate::engine::compaction::picker::{self, Pick};
 use crate::engine::compaction::run::{self, MergePlan, Merged, OlderTables};
 use crate::engine::compaction::state::{CompactionState, JobRange, ManualCompaction};
-use crate::engine::compaction::{Action, Cause, Job, PickerInputs, Strategy, TreeShape, tiered};
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, Strategy, TreeShape};
 use crate::engine::events::Event;
 use crate::engine::options::Clock;
 use crate::engine::tree::files::WriteFailure;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Version;
+use crate::engine::write::writer::{PoisonOnPanic, StoreWriter, retry_us};
 use crate::error::{Error, Result};
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::table::{Origin, TableMeta};
@@ -103,7 +104,7 @@ impl StoreWriter {
             && self.pick_next(&mut state, &shape, &later).is_some();
         drop(state);
         let has_more =
-            || pick::pick(self.options.strategy, &shape, &self.picker_inputs(true)).is_some();
+            || picker::pick(self.options.strategy, &shape, &self.picker_inputs(true)).is_some();
         let until_idle = until_idle.filter(|_| !is_idle && has_more());
         let until_held = is_held.then_some(EXPIRY_WAIT_MIN_MS * 1000);
         let waits = [until_held, until_idle, self.until_expiry(&version, limits.now_ms)];
@@ -123,7 +124,8 @@ impl StoreWriter {
         }
         while let Some(manual) = state.manual.front() {
             let limits = PickerInputs { now_ms: limits.now_ms.min(manual.now_ms), ..*limits };
-            let next = pick::pick_range(shape, &limits, &state.garbage_estimates, manual.target());
+            let next =
+                picker::pick_range(shape, &limits, &state.garbage_estimates, manual.target());
             if next.is_some() {
                 return next;
             }
@@ -133,7 +135,7 @@ impl StoreWriter {
         if let Some(size) = state.size_max {
             return tiered::pick_small(shape, size).map(Pick::Job);
         }
-        if let Some(job) = pick::pick(strategy, shape, limits) {
+        if let Some(job) = picker::pick(strategy, shape, limits) {
             return Some(Pick::Job(job));
         }
         // Run optional compactions when none was due at the last check, the store is idle, or a
@@ -143,7 +145,7 @@ impl StoreWriter {
         if !may_run_optional && state.ran_optional_job {
             return None;
         }
-        let optional = pick::pick_optional(strategy, shape, limits, &state.garbage_estimates);
+        let optional = picker::pick_optional(strategy, shape, limits, &state.garbage_estimates);
         optional
             .filter(|next| may_run_optional || matches!(next, Pick::Job(_)))
             .inspect(|_| state.ran_optional_job |= !may_run_optional)
@@ -389,7 +391,7 @@ impl StoreWriter {
 
     /// Waits while L0 has too many SSTables and compactions are reducing their number. The per-byte
     /// write delay does not slow down a caller that ingests tiny SSTables.
-    pub(super) fn stall_on_l0(&self) {
+    pub(crate) fn stall_on_l0(&self) {
         let count = || self.superversion.load().version.levels[0].len();
         if count() < L0_STALL_TABLES {
             return;
@@ -408,7 +410,7 @@ impl StoreWriter {
         self.notify_waiting();
     }
 
-    pub(super) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
+    pub(crate) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
         let damaged = || self.compactions.state.lock().stopped;
         let closing = || self.compactions.is_closing();
         let failed = || self.has_background_error() || self.poison.is_set() || damaged();

@@ -3,9 +3,9 @@
 //! Frequent ingests, or flushes of ascending keys, leave many such SSTables. They overlap nothing,
 //! so no other job would ever merge them.
 
-use super::cuts::OVERLAP_MAX;
 use super::slice::{BOTTOM, KeySpan, Slice, bytes};
-use super::{Cause, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::output_splitter::OVERLAP_MAX;
+use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 
 /// Background compaction merges small SSTables only if the result is at least this many times as
@@ -21,7 +21,7 @@ const TABLES_MAX: usize = 64;
 
 /// Picks the first group of adjacent SSTables that can be merged into one of at most the target
 /// size.
-pub(super) fn pick(
+pub(crate) fn pick(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
     growth: u64,

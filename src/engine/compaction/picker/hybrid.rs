@@ -20,12 +20,12 @@
 
 use std::ops::Range;
 
-use super::slice::{BOTTOM, Slice};
-use super::steps::{
+use super::common::{
     RUNS, STEP_TABLES, combine_debts, compressed_size, l0_slice, move_to_bottom, runs_debt,
 };
+use super::slice::{BOTTOM, Slice};
 use super::tombstones;
-use super::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
 /// Maximum number of L0 SSTables in one job, if the others can be left out. The oldest are taken.
@@ -41,7 +41,7 @@ const SPACE_RATIO: u64 = 4;
 /// memtables.
 const IDLE_SPACE_RATIO: u64 = 10;
 
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     move_slot_down(shape)
         .or_else(|| move_to_bottom(shape))
         .or_else(|| free_a_slot(shape, limits))
@@ -190,7 +190,7 @@ fn best_slice<'s, 'a>(
 /// The part with the higher pressure sets the limit. L0 runs throttle writers from twice [`RUNS`]
 /// and reach the limit at three times [`RUNS`]. The bytes throttle writers from 1.5 times their
 /// target and reach the limit at twice the target.
-pub(super) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
+pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let (top, slots) = bytes_above(shape);
     let share = (shape.bytes(BOTTOM) / SPACE_RATIO).max(limits.memtable_size.saturating_mul(8));
     let excess = (top + slots).saturating_sub(share);

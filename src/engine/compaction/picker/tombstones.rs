@@ -1,9 +1,9 @@
 //! Compacts SSTables with many tombstones even when no level is full, because tombstones slow down
 //! scans. SSTables in which half of the values have expired are treated the same way.
 
+use super::common::JOB_TABLES;
 use super::slice::{BOTTOM, Slice};
-use super::steps::JOB_TABLES;
-use super::{Action, Cause, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{Level, SeqNo};
 
@@ -45,7 +45,7 @@ pub(super) fn predates_snapshots(table: &TableMeta, oldest_snapshot: SeqNo) -> b
 ///
 /// The job must drop at least one tombstone per [`REWRITE_RATIO_MAX`] entries rewritten. Otherwise
 /// a few tombstones spread over all keys could cause a rewrite of the whole bottom level.
-pub(super) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
+pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     merge_to_bottom(shape, limits).or_else(|| rewrite_bottom(shape, limits))
 }
 

@@ -66,7 +66,7 @@ impl<'a> OutputSplitter<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::compaction::drops::tests::table;
+    use crate::engine::compaction::retention::tests::table;
 
     /// Returns the split points if each key from 0 to 999 adds `entry_size` bytes. `below` has the
     /// last key and the size of each SSTable in the level below.

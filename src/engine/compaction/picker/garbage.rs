@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::slice::{BOTTOM, Slice};
 use super::tombstones::{REWRITE_RATIO_MAX, predates_snapshots};
-use super::{Cause, Job, PickerInputs, TreeShape};
+use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, SeqNo};
 

@@ -3,9 +3,9 @@
 
 use std::sync::atomic::Ordering;
 
-use super::queue::{Durability, Request};
-use super::writer::{PoisonOnPanic, StoreWriter};
 use crate::engine::tree::files::WriteFailure;
+use crate::engine::write::queue::{Durability, Request};
+use crate::engine::write::writer::{PoisonOnPanic, StoreWriter};
 use crate::error::Result;
 use crate::format::batch::WriteBatch;
 use crate::runtime::Step;
@@ -14,7 +14,7 @@ use crate::vfs;
 impl StoreWriter {
     /// Writes the store's time if reads have found values expired since it was last written. A
     /// group's leader calls this before it commits the group.
-    pub(super) fn write_due_time(&self) {
+    pub(crate) fn write_due_time(&self) {
         if let Err(error) = self.write_time() {
             // The group is committed next, and reports this error.
             self.background_error.lock().get_or_insert(error);
@@ -85,7 +85,7 @@ impl StoreWriter {
 
     /// Stops the clock worker when the store is closed. Writes the time one last time if that is
     /// still due.
-    pub(super) fn stop_clock(&self) {
+    pub(crate) fn stop_clock(&self) {
         if let Some(worker) = self.clock.worker.get() {
             worker.stop();
         }

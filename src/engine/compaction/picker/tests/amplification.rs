@@ -1,7 +1,7 @@
 //! Simulates the cost of the compaction strategies. Run with `--nocapture` to see the results.
 
-use super::super::Strategy;
 use super::simulator::{Load, Simulator};
+use crate::engine::compaction::Strategy;
 
 const M: f64 = 1e6;
 const GB: f64 = 1e9;

@@ -19,9 +19,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::Guard;
 use parking_lot::Mutex;
 
-use super::budget::MemoryBudget;
+use super::eviction::{Closable, OnDemand};
 use super::files::FileManager;
-use super::on_demand::{Closable, OnDemand};
+use super::memory_budget::MemoryBudget;
 use crate::engine::options::Options;
 use crate::error::{Error, Result};
 use crate::format::names;

@@ -8,7 +8,7 @@ use crate::engine::read::reader::StoreReader;
 use crate::engine::stats::Stats;
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::engine::tree::superversion::SuperVersion;
-use crate::engine::tree::tables::TableFile;
+use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Tables;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;

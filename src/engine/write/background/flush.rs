@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::writer::{PoisonOnPanic, StoreWriter, WriteState, retry_us};
-use crate::engine::compaction::pick;
+use crate::engine::compaction::picker;
 use crate::engine::events::Event;
 use crate::engine::memtable::Memtable;
 use crate::engine::tree::files::{FileManager, WriteFailure};
 use crate::engine::tree::superversion::Immutable;
+use crate::engine::write::writer::{PoisonOnPanic, StoreWriter, WriteState, retry_us};
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
@@ -158,7 +158,7 @@ impl StoreWriter {
         entries.last();
         let superversion = self.superversion.load();
         let shape = superversion.version.shape();
-        match pick::flush_compresses(self.options.strategy, &shape, &from, entries.key().0) {
+        match picker::flush_compresses(self.options.strategy, &shape, &from, entries.key().0) {
             true => self.options.compression,
             false => Compression::None,
         }
@@ -212,7 +212,7 @@ impl StoreWriter {
     }
 
     /// Hands the memtable to the flush worker, unless it is empty.
-    pub(super) fn begin_flush(&self, write_state: &mut WriteState) -> Result<()> {
+    pub(crate) fn begin_flush(&self, write_state: &mut WriteState) -> Result<()> {
         self.report_background_error()?;
         if write_state.memtable.memtable().is_empty() {
             Ok(())
@@ -222,7 +222,7 @@ impl StoreWriter {
     }
 
     /// Waits until there is room for another immutable memtable.
-    pub(super) fn wait_for_memory(&self) -> Result<()> {
+    pub(crate) fn wait_for_memory(&self) -> Result<()> {
         self.stall_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
     }
 
@@ -258,7 +258,7 @@ impl StoreWriter {
     }
 
     /// Waits until every immutable memtable is flushed, or reports why that fails.
-    pub(super) fn wait_for_flushes(&self) -> Result<()> {
+    pub(crate) fn wait_for_flushes(&self) -> Result<()> {
         self.wait_for_flushed(|| self.superversion.load().immutables.is_empty())
     }
 
@@ -283,7 +283,7 @@ fn count_flush(counters: &mut Counters, table: Option<&TableMeta>) {
 }
 
 /// Adds an SSTable from a flush or an ingest to the counters.
-pub(super) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
+pub(crate) fn count_new_table(counters: &mut Counters, table: &TableMeta) {
     // Saturating, since a corrupt manifest may contain any numbers.
     counters.flushed_bytes = counters.flushed_bytes.saturating_add(table.size);
     counters.user_bytes = counters.user_bytes.saturating_add(table.raw_bytes);

@@ -1,8 +1,8 @@
 //! A model of the tree whose SSTables are lists of entries. It also records every write, to check
 //! reads against.
 
-use super::super::waste::{GarbageEstimates, TableGarbage};
-use super::super::{Action, Job, TreeShape};
+use crate::engine::compaction::picker::garbage::{GarbageEstimates, TableGarbage};
+use crate::engine::compaction::{Action, Job, TreeShape};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, TableMeta};
 use crate::types::{FileId, FileNumber, Level, SeqNo, ValueKind};

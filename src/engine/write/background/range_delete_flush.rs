@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::look::deleted_bytes;
-use super::writer::StoreWriter;
+use super::garbage_scan::deleted_bytes;
 use crate::engine::memtable::Memtable;
+use crate::engine::write::writer::StoreWriter;
 use crate::format::key::Trailer;
 use crate::format::ranges::RangeTombstones;
 use crate::runtime::Step;
@@ -20,7 +20,7 @@ const FREED_MIN: u64 = 1 << 20;
 
 /// Tracks the range deletes in the memtable that the worker has not checked yet.
 #[derive(Debug, Default)]
-pub(super) struct RangeDeleteCheck {
+pub(crate) struct RangeDeleteCheck {
     /// When the check is due, by the monotonic clock; 0 if there are no unchecked range deletes.
     due_us: AtomicU64,
     /// Whether this handle has written a range delete itself, as opposed to only replaying some.
@@ -66,7 +66,7 @@ impl StoreWriter {
     }
 
     /// Whether closing should flush because this handle's range deletes would free much space.
-    pub(super) fn should_flush_range_deletes(&self) -> bool {
+    pub(crate) fn should_flush_range_deletes(&self) -> bool {
         self.range_delete_check.written_here.load(Ordering::Relaxed)
             && self.range_deletes_justify_flush()
     }

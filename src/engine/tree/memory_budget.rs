@@ -11,9 +11,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::on_demand::EvictionQueue;
+use super::eviction::EvictionQueue;
 use super::superversion::SuperVersion;
-use super::tables::{ClosableFile, TableFile};
+use super::table_cache::{ClosableFile, TableFile};
 use crate::engine::options::Options;
 use crate::engine::stats::{MemoryStats, ReadStats};
 use crate::runtime::limits;

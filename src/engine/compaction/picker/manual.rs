@@ -5,12 +5,13 @@
 //! entries up to the target's sequence number, and those entries only move down. An SSTable in the
 //! bottom level is rewritten only if that drops something.
 
-use super::deleted::has_range_garbage;
+use super::common::{STEP_TABLES, l0_slice};
+use super::delete_only::has_range_garbage;
+use super::garbage::{GarbageEstimates, shadowed_versions};
 use super::slice::{BOTTOM, KeySpan, Slice};
-use super::steps::{STEP_TABLES, l0_slice};
+use super::small_tables;
 use super::tombstones::{point_tombstones, predates_snapshots, rewrite};
-use super::waste::{GarbageEstimates, shadowed_versions};
-use super::{Cause, Job, PickerInputs, TreeShape, join};
+use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
 
@@ -43,8 +44,9 @@ pub(crate) fn pick(
         .or_else(|| (1..BOTTOM).find_map(|level| pick_level(shape, limits, level, target)))
         .or_else(|| pick_bottom(shape, limits, estimates, target))
         .or_else(|| {
-            let growths = [join::GROWTH, join::GROWTH_MANUAL];
-            let join = |growth| join::pick(shape, limits, growth, |table| target.includes(table));
+            let growths = [small_tables::GROWTH, small_tables::GROWTH_MANUAL];
+            let join =
+                |growth| small_tables::pick(shape, limits, growth, |table| target.includes(table));
             growths.into_iter().find_map(join)
         })
 }

@@ -1,0 +1,7 @@
+//! The background workers, and the conditions that start their jobs.
+
+pub(super) mod clock_sync;
+mod compaction;
+pub(super) mod flush;
+mod garbage_scan;
+pub(super) mod range_delete_flush;
