@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::cache::{Cached, TableBlocks};
-use super::memory::{TablePart, track_missing};
+use super::nonblocking::{TablePart, track_missing};
+use super::observer::{NoObserver, TableObserver};
 use super::parts::{damaged, read_block, read_partition};
 use super::reader::{LOAD_WHOLE_DIVISOR, Table};
 use super::stats::{HeldPart, TableCounter};
-use super::watch::{NoObserver, TableObserver};
 use crate::error::Result;
 use crate::format::block::BlockKind;
 use crate::format::filter::{Filter, line_index};

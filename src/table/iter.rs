@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::ahead::ReadAhead;
 use super::cache::{Cached, CachedBlock};
 use super::entry::BlockValue;
 use super::leaf::Leaf;
+use super::observer::NoObserver;
+use super::readahead::ReadAhead;
 use super::reader::Table;
-use super::watch::NoObserver;
 use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;

@@ -15,20 +15,20 @@
 //!   absent because a read failed.
 //! - SSTables are immutable, so a verified block can be cached and shared without a lock.
 
-mod ahead;
 mod cache;
 mod entry;
 mod filter;
 mod index;
 mod iter;
 mod leaf;
-mod memory;
+mod nonblocking;
+mod observer;
 mod parts;
+mod readahead;
 mod reader;
 mod scan;
 mod stats;
 mod verify;
-mod watch;
 mod window;
 mod writer;
 
@@ -42,16 +42,16 @@ pub use index::Index;
 pub use index::verified_index;
 pub use iter::TableIter;
 pub use leaf::Leaf;
-pub(crate) use memory::from_memory_if_cacheable;
-pub use memory::{
+pub(crate) use nonblocking::from_memory_if_cacheable;
+pub use nonblocking::{
     MissingPart, TablePart, from_disk, from_memory, is_from_memory, may_hold, may_read,
     without_larger_blocks,
 };
+pub use observer::{NoObserver, TableObserver};
 pub use parts::{read_block, read_footer};
 pub use reader::Table;
 pub use scan::{RawBlock, TableScan};
 pub use stats::{TableCounter, TableStats};
-pub use watch::{NoObserver, TableObserver};
 pub use writer::{TableOrigin, TableWriter, WriterOptions};
 
 #[cfg(test)]

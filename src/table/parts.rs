@@ -1,6 +1,6 @@
 //! Reads individual parts of an SSTable file. Shared by open SSTables and the tools.
 
-use super::memory::{check_inline_size, may_hold, read_at};
+use super::nonblocking::{check_inline_size, may_hold, read_at};
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind};

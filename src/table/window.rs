@@ -1,6 +1,6 @@
 //! Reads many data blocks of an SSTable at once.
 
-use super::memory::{check_inline_size, read_at};
+use super::nonblocking::{check_inline_size, read_at};
 use super::reader::Table;
 use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;

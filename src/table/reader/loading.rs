@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::table::cache::CachedBlock;
 use crate::table::leaf::Leaf;
-use crate::table::memory::{TablePart, from_disk, reads_uncacheable, track_missing};
+use crate::table::nonblocking::{TablePart, from_disk, reads_uncacheable, track_missing};
 use crate::table::stats::TableCounter;
 
 impl Table {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::cache::CachedBlock;
 use super::leaf::Leaf;
-use super::memory::{from_memory, is_from_memory, may_hold};
+use super::nonblocking::{from_memory, is_from_memory, may_hold};
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
