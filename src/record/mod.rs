@@ -13,20 +13,20 @@
 //!
 //! An I/O error while reading is an error, never the end of the file.
 
+mod continuity;
 mod identify;
 mod log;
 mod reader;
-mod standing;
 #[cfg(test)]
 mod testing;
 mod window;
 mod writer;
 
+pub(crate) use continuity::{LogContinuity, LogEnding, continuity};
 pub use identify::{FileType, identify, no_dir, read_current};
 pub use log::{BadRegion, LogScan, OnFrame, read_header, scan_log};
 pub(crate) use log::{has_frame, is_blank, none_if_damaged};
 pub use reader::{ScanItem, Scanner};
-pub(crate) use standing::{LogContinuity, LogEnding, continuity};
 pub use writer::{Writer, WrittenFrame};
 
 // These earlier names keep existing programs compiling.
