@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use beachdb::Result;
 use beachdb::engine::compaction::run::{MergePlan, Merged, OlderTables, run};
+use beachdb::format::filename;
 use beachdb::format::key::Trailer;
-use beachdb::format::names;
 use beachdb::format::table::Origin;
 use beachdb::table::{Compression, Table, TableMeta, TableOrigin, TableWriter, WriterOptions};
 use beachdb::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
@@ -48,18 +48,18 @@ impl Dir<'_> {
             inputs: Vec::new(),
             created_ms: 0,
         };
-        let file = self.vfs.create(&self.path.join(names::table(FileNumber(self.next))))?;
+        let file = self.vfs.create(&self.path.join(filename::table(FileNumber(self.next))))?;
         let options = WriterOptions { compression, ..WriterOptions::default() };
         Ok(TableWriter::new(file, options, origin))
     }
 
     fn open(&self, meta: &TableMeta) -> Result<Arc<Table>> {
-        let path = self.path.join(names::table(meta.number));
+        let path = self.path.join(filename::table(meta.number));
         Table::open(&self.vfs, &path, meta, None).map(Arc::new)
     }
 
     fn remove(&self, meta: &TableMeta) -> Result<()> {
-        self.vfs.remove(&self.path.join(names::table(meta.number)))
+        self.vfs.remove(&self.path.join(filename::table(meta.number)))
     }
 
     /// Distributes the keys over `count` new SSTables, and opens them.

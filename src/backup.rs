@@ -26,8 +26,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::engine::{TableSource, check_vacant, create_dir};
+use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::names::{self, FileName};
 use crate::inspect::check::check;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -87,7 +87,7 @@ impl BackupDir {
             return refused("it is in the store itself");
         }
         if !OsVfs.exists(dir)? {
-            let private = OsVfs.with_permissions_of(&store.join(names::CURRENT));
+            let private = OsVfs.with_permissions_of(&store.join(filename::CURRENT));
             create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
         } else if !dir.is_dir() {
             return refused("it is a file");
@@ -95,7 +95,7 @@ impl BackupDir {
             return refused("it is a store");
         }
         // After the pid, the lock file names the backed-up store: `keep` must not remove another store's backups.
-        let (path, own) = (dir.join(names::LOCK), store.display().to_string());
+        let (path, own) = (dir.join(filename::LOCK), store.display().to_string());
         let text = match OsVfs.exists(&path)? {
             true => crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?,
             false => Vec::new(),
@@ -265,7 +265,7 @@ pub fn newest(path: &Path) -> Result<PathBuf> {
 /// Returns `path` if it is a backup, or else all backups in the directory `path`, oldest first.
 /// Fails if there is no backup.
 pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
-    if path.join(names::CURRENT).exists() {
+    if path.join(filename::CURRENT).exists() {
         return Ok(vec![path.to_owned()]);
     }
     let found = if path.is_dir() { complete_backups(path)? } else { Vec::new() };
@@ -307,7 +307,7 @@ pub fn restore(backup: &Path, target: &Path, verify_by: &CheckOptions<'_>) -> Re
     verify(backup, verify_by)?;
     let db = Db::open_read_only(backup)?;
     let number = record::read_current(&OsVfs, backup)?.unwrap_or_default();
-    let manifest = OsVfs.open(&backup.join(names::manifest(number)), Access::Read)?;
+    let manifest = OsVfs.open(&backup.join(filename::manifest(number)), Access::Read)?;
     let made_ms = record::read_header(&*manifest, FileKind::Manifest)?.created_ms;
     Ok(Restored { checkpoint: db.checkpoint_from(target, TableSource::Copies)?, made_ms })
 }
@@ -374,13 +374,13 @@ fn list_backups(dir: &Path) -> Result<Vec<(BackupName, PathBuf)>> {
 /// The complete backups in a directory, oldest first.
 fn complete_backups(dir: &Path) -> Result<Vec<PathBuf>> {
     let paths = list_backups(dir)?.into_iter().map(|(_, path)| path);
-    Ok(paths.filter(|path| path.join(names::CURRENT).is_file()).collect())
+    Ok(paths.filter(|path| path.join(filename::CURRENT).is_file()).collect())
 }
 
 /// Returns the numbers of the SSTables that two directories share through hard links, ascending.
 fn shared_table_numbers(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
     let names = OsVfs.list(dir)?;
-    let tables = names.iter().filter_map(|name| match names::parse(name) {
+    let tables = names.iter().filter_map(|name| match filename::parse(name) {
         FileName::Table(number) => Some((name, number)),
         _ => None,
     });
@@ -411,9 +411,9 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
         for file in fs::read_dir(dir)? {
             let file = file?;
             let name = file.file_name();
-            let is_known = name
-                .to_str()
-                .is_some_and(|it| names::parse(it) != FileName::Other || is_desktop_metadata(it));
+            let is_known = name.to_str().is_some_and(|it| {
+                filename::parse(it) != FileName::Other || is_desktop_metadata(it)
+            });
             if !is_known || !file.file_type()?.is_file() {
                 return Ok(Some(file.path()));
             }

@@ -6,8 +6,8 @@
 
 use std::path::Path;
 
+use crate::format::filename::{self, FileName};
 use crate::format::header::{FileKind, Header};
-use crate::format::names::{self, FileName};
 use crate::types::{SeqNo, StoreId};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs, read_all};
@@ -37,7 +37,7 @@ impl Source {
     /// Reads the source of a backup. Returns `None` for a backup that an earlier version made, or
     /// that has been opened for writing.
     pub(super) fn read(backup: &Path) -> Option<Source> {
-        let file = OsVfs.open(&backup.join(names::LOCK), Access::Read).ok()?;
+        let file = OsVfs.open(&backup.join(filename::LOCK), Access::Read).ok()?;
         let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
         let words: Vec<&str> = text.lines().nth(1)?.split(' ').collect();
         let ["source", store, rollbacks, seqno, ..] = words[..] else { return None };
@@ -53,7 +53,7 @@ impl Source {
     pub(super) fn write(self, backup: &Path) -> Result<()> {
         let Source { store, rollbacks, seqno } = self;
         let line = format!("source {:016x} {rollbacks} {}\n", store.0, seqno.0);
-        let file = OsVfs.open(&backup.join(names::LOCK), Access::ReadWrite)?;
+        let file = OsVfs.open(&backup.join(filename::LOCK), Access::ReadWrite)?;
         file.write_at(format!("{}\n{line}", crate::runtime::process_id()).as_bytes(), 0)?;
         file.sync()
     }
@@ -77,8 +77,8 @@ impl Source {
 fn oldest_manifest(dir: &Path) -> Option<Header> {
     let listed = OsVfs.list(dir).ok()?;
     let manifests =
-        listed.iter().filter(|name| matches!(names::parse(name), FileName::Manifest(_)));
+        listed.iter().filter(|name| matches!(filename::parse(name), FileName::Manifest(_)));
     let file =
-        OsVfs.open(&dir.join(manifests.min_by_key(|name| names::parse(name))?), Access::Read);
+        OsVfs.open(&dir.join(manifests.min_by_key(|name| filename::parse(name))?), Access::Read);
     record::read_header(&*file.ok()?, FileKind::Manifest).ok()
 }

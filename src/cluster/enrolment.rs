@@ -16,7 +16,7 @@ use super::log::{RaftLog, birth_in, owner_in};
 use super::machine::{StateMachine, StoreSnapshot};
 use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use crate::backup::{creation_time_ns, remove, retire};
-use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
+use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Error, Options, Result};

@@ -11,7 +11,7 @@ use super::block::HUGE_SIZE;
 use super::coding::{ByteReader, put_sized, put_varint};
 use super::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 use super::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
-use super::ranges;
+use super::range_tombstone;
 use crate::types::ValueKind;
 
 /// Largest encoded batch, in bytes: 512 MiB.
@@ -196,7 +196,7 @@ impl WriteBatch {
     }
 
     fn delete_within(&mut self, range: &KeyBounds) -> &mut WriteBatch {
-        match ranges::ends(range) {
+        match range_tombstone::ends(range) {
             Some((from, to)) => self.push(ValueKind::DeleteRange, &from, &to),
             None => self,
         }

@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::str::FromStr;
 
-use super::ranges::after_prefix;
+use super::range_tombstone::after_prefix;
 
 /// The first bytes of every prefix.
 const LEAD: [u8; 2] = [0xff; 2];

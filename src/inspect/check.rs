@@ -30,7 +30,7 @@ use super::store::{self, manifest_numbers};
 use super::view::StoreView;
 use super::wal::read_log;
 use crate::error::{Corruption, Error, Result};
-use crate::format::names;
+use crate::format::filename;
 use crate::format::state::State;
 use crate::record;
 use crate::types::FileNumber;
@@ -93,7 +93,7 @@ pub fn check<E: From<Error>>(
 ) -> Result<CheckReport, E> {
     let mut report = CheckReport::default();
     check_one(vfs, dir, options, visit, &mut report)?;
-    let log = dir.join(names::CLUSTER_LOG);
+    let log = dir.join(filename::CLUSTER_LOG);
     if store::was_created(vfs, &log)? {
         let options = CheckOptions { known: &[], ..*options };
         check_one(vfs, &log, &options, visit, &mut report)?;
@@ -171,7 +171,7 @@ impl<E: From<Error>> Check<'_, E> {
     /// Adds CURRENT, the manifest and the WALs to the totals. They were read when the view was
     /// taken.
     fn count_metadata_and_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
-        if let Ok(Some(file)) = open_if_exists(vfs, &view.dir.join(names::CURRENT)) {
+        if let Ok(Some(file)) = open_if_exists(vfs, &view.dir.join(filename::CURRENT)) {
             self.report.count_file(file.size()?);
         }
         for file in view.manifest.iter().chain(view.logs.iter().map(|log| &log.file)) {
@@ -193,7 +193,7 @@ impl<E: From<Error>> Check<'_, E> {
             if expected.is_some_and(|expected| number > expected) {
                 continue;
             }
-            let path = view.dir.join(names::manifest(number));
+            let path = view.dir.join(filename::manifest(number));
             let Some(file) = open_if_exists(vfs, &path)? else { continue };
             self.report.count_file(file.size()?);
             let read = read_totals(&*file, &FileExpectation::default());

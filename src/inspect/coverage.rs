@@ -19,8 +19,8 @@ use super::store;
 use super::table;
 use super::view::StoreView;
 use crate::error::{Error, Result};
+use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::names::{self, FileName};
 use crate::vfs::{self, File, Vfs, open_if_exists};
 
 /// Byte counts by [`Purpose`], for one file or for all files.
@@ -77,7 +77,7 @@ pub fn coverage<E: From<Error>>(
     let (files, current) = (view.files(), view.manifest_number());
     let mut sum = Bytes::default();
     for name in &view.names {
-        let (path, name) = (dir.join(name), names::parse(name));
+        let (path, name) = (dir.join(name), filename::parse(name));
         let (file, expect, is_named) = match files.get(&*path) {
             Some((file, expect)) => (Arc::clone(file), *expect, true),
             None if name == FileName::Other && store::is_dir(vfs, &path) => continue,
@@ -138,7 +138,7 @@ impl FileAccounting {
             FileName::Manifest(_) => {
                 (FileType::Manifest, frames::layout(file, FileKind::Manifest, expect, &mut take))
             }
-            name if matches!(name, FileName::Table(_)) || names::is_table_kept(file.path()) => {
+            name if matches!(name, FileName::Table(_)) || filename::is_table_kept(file.path()) => {
                 (FileType::Table, table::layout(file, false, &mut take))
             }
             name => {
@@ -213,7 +213,7 @@ impl FileAccounting {
 /// name.
 fn purpose_of(name: FileName, bytes: &[u8]) -> Option<Purpose> {
     Some(match name {
-        FileName::Current if names::decode_current(bytes).is_ok() => Purpose::Field,
+        FileName::Current if filename::decode_current(bytes).is_ok() => Purpose::Field,
         FileName::Lock => {
             // The last writer's process id. It is never synced, so a crash can leave anything.
             let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();

@@ -18,9 +18,9 @@ use super::frames::of_kind;
 use super::store::{self, number_of};
 use super::view::StoreView;
 use crate::error::Result;
+use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::format::named;
-use crate::format::names::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
+use crate::format::identity;
 use crate::format::state::State;
 use crate::record::{self, ScanItem, Scanner, none_if_damaged};
 use crate::table;
@@ -50,7 +50,7 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
         findings.extend(check_header(&*log.file, FileKind::Wal, log.expect.id, store)?);
         findings.extend(check_number_allocated(state, &*log.file));
         let size = log.file.size()?;
-        if let Some(what) = named::too_short(size, log.expect.size) {
+        if let Some(what) = identity::too_short(size, log.expect.size) {
             findings.push(Finding::new(Code::LogCut, log.file.path(), what).at(size, 0));
         }
     }
@@ -80,7 +80,7 @@ fn check_header(
 ) -> Result<Option<Finding>> {
     let Some(header) = none_if_damaged(record::read_header(file, kind))? else { return Ok(None) };
     let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
-    let what = named::header_mismatch(&header, store, id, Some(number_of(file.path())));
+    let what = identity::header_mismatch(&header, store, id, Some(number_of(file.path())));
     Ok(what.map(|what| Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64)))
 }
 

@@ -11,8 +11,8 @@ use super::store;
 use super::versions::{DeadReason, KeyVersion, LastKey, Progress, VersionQuery, Versions};
 use super::view::StoreView;
 use crate::error::{Error, Result};
+use crate::format::filename::{FileName, is_table_kept};
 use crate::format::keyspace::Keyspace;
-use crate::format::names::{FileName, is_table_kept};
 use crate::types::ValueKind;
 use crate::vfs::{Vfs, open_if_exists};
 

@@ -17,7 +17,7 @@ use super::versions::{
 };
 use super::view::{StoreTable, StoreView};
 use crate::error::{Error, Result};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::keyspace::Keyspace;
 use crate::format::table::{Origin, Properties};
 use crate::types::{SeqNo, ValueKind};
@@ -218,7 +218,7 @@ impl Search {
         } else if let KeyQuery::Key(key) = keys {
             let filter = table.filter(&mut self.early)?;
             notes.filter_hides_key =
-                filter.is_some_and(|filter| !filter.may_contain(filter::hash(key)));
+                filter.is_some_and(|filter| !filter.may_contain(bloom_filter::hash(key)));
         }
         self.tables.insert(table.path().to_owned(), notes);
         Ok(())

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 use serde::{Serialize, Serializer};
 
-use crate::format::names::{self, CLUSTER_LOG, CURRENT, FileName};
+use crate::format::filename::{self, CLUSTER_LOG, CURRENT, FileName};
 use crate::format::table::Handle;
 use crate::types::Level;
 use crate::vfs::Vfs as _;
@@ -137,7 +137,7 @@ impl Finding {
     /// The store's directory: the path itself unless it has the name of a store file.
     fn store_dir(&self) -> &Path {
         let name = self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        match names::parse(name) {
+        match filename::parse(name) {
             FileName::Other => &self.path,
             _ => match self.path.parent() {
                 Some(dir) if !dir.as_os_str().is_empty() => dir,

@@ -12,9 +12,9 @@ use super::frames::{self, FileExpectation, RawPart};
 use super::store;
 use super::wal::{LogItem, LogReader, LogTotals};
 use crate::error::{Error, Result};
+use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::format::names::{self, FileName};
 use crate::record;
 use crate::types::FileId;
 use crate::vfs::{Access, File, Vfs};
@@ -141,9 +141,9 @@ pub fn has_frame(file: &dyn File) -> Result<bool> {
 /// [`Error::Io`].
 pub fn open_log(vfs: &dyn Vfs, path: &Path) -> Result<Arc<dyn File>> {
     vfs.open(path, Access::Read).or_else(|error| match store::name_of(path) {
-        FileName::Log(number) if error.is_not_found() => {
-            vfs.open(&path.with_file_name(names::old_log(number)), Access::Read).map_err(|_| error)
-        }
+        FileName::Log(number) if error.is_not_found() => vfs
+            .open(&path.with_file_name(filename::old_log(number)), Access::Read)
+            .map_err(|_| error),
         _ => Err(error),
     })
 }
@@ -159,7 +159,7 @@ pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>
     };
     let Some(this) = number(store::name_of(log)) else { return Ok(None) };
     let logs =
-        vfs.list(dir)?.into_iter().filter_map(|name| Some((number(names::parse(&name))?, name)));
+        vfs.list(dir)?.into_iter().filter_map(|name| Some((number(filename::parse(&name))?, name)));
     Ok(logs.filter(|(other, _)| *other > this).min().map(|(_, name)| dir.join(name)))
 }
 

@@ -47,8 +47,8 @@ use crate::vfs::{self, File};
 
 pub use crate::format::batch::Op;
 pub use crate::format::block::Compression;
+pub use crate::format::bloom_filter::Filter;
 pub use crate::format::edit::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
-pub use crate::format::filter::Filter;
 pub use crate::format::foreign::recognise;
 pub use crate::format::frame::{ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload};
 pub use crate::format::header::{FileKind, Header};

@@ -48,7 +48,7 @@ use serde::Serialize;
 use super::finding::Finding;
 use super::versions::KeyVersion;
 use crate::error::{Error, Result};
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;

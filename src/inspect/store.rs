@@ -10,8 +10,8 @@ use super::finding::{Code, Finding};
 use super::frames::FileExpectation;
 use super::manifest::{ManifestTotals, read_totals};
 use crate::error::{Error, Result};
+use crate::format::filename::{self, FileName};
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::format::names::{self, FileName};
 use crate::format::state::{LogState, State};
 use crate::format::table::TableMeta;
 use crate::record;
@@ -62,7 +62,7 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
         names => names?,
     };
     for name in names {
-        let has_data = match names::parse(&name) {
+        let has_data = match filename::parse(&name) {
             FileName::Current
             | FileName::Table(_)
             | FileName::TableAside(_)
@@ -84,7 +84,7 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
 /// [`Error::NoStore`] if the creation was interrupted; [`Error::Io`].
 pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     // Creation writes a WAL first, so a manifest without a WAL must be part of a copy.
-    let is_log = |name: &String| matches!(names::parse(name), FileName::Log(_));
+    let is_log = |name: &String| matches!(filename::parse(name), FileName::Log(_));
     if was_created(vfs, dir)? || !list(vfs, dir)?.iter().any(is_log) {
         return Ok(());
     }
@@ -94,7 +94,7 @@ pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 
 /// Parses the file name of `path`.
 pub(super) fn name_of(path: &Path) -> FileName {
-    names::parse(path.file_name().and_then(|name| name.to_str()).unwrap_or_default())
+    filename::parse(path.file_name().and_then(|name| name.to_str()).unwrap_or_default())
 }
 
 /// The number in a file's name, or 0, which no file has.
@@ -104,7 +104,7 @@ pub(crate) fn number_of(path: &Path) -> FileNumber {
 
 /// The numbers of the manifests among these names, ascending.
 pub(super) fn manifest_numbers(names: &[String]) -> Vec<FileNumber> {
-    let numbers = names.iter().filter_map(|name| match names::parse(name) {
+    let numbers = names.iter().filter_map(|name| match filename::parse(name) {
         FileName::Manifest(number) => Some(number),
         _ => None,
     });
@@ -164,13 +164,13 @@ fn read_live_files(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
             let what = "it is missing, but there are files of a store";
             Ok(found.with_finding(Finding::new(
                 Code::CurrentMissing,
-                dir.join(names::CURRENT),
+                dir.join(filename::CURRENT),
                 what,
             )))
         }
         Err(Error::Corruption(damage)) => {
             let finding = Finding::new(Code::CurrentDamaged, damage.path, damage.detail);
-            Ok(found.with_finding(finding.at(0, names::CURRENT_SIZE)))
+            Ok(found.with_finding(finding.at(0, filename::CURRENT_SIZE)))
         }
         Err(error) => Err(error),
     }
@@ -185,7 +185,7 @@ pub(super) fn list(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<String>> {
 pub(super) fn by_name(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
     let mut live = LiveFiles::default();
     let mut numbered: Vec<(FileName, String)> =
-        list(vfs, dir)?.into_iter().map(|name| (names::parse(&name), name)).collect();
+        list(vfs, dir)?.into_iter().map(|name| (filename::parse(&name), name)).collect();
     numbered.sort();
     for (parsed, name) in numbered {
         let path = dir.join(name);
@@ -222,7 +222,7 @@ pub(super) fn from_manifest(
     number: FileNumber,
     found: LiveFiles,
 ) -> Result<LiveFiles> {
-    let path = dir.join(names::manifest(number));
+    let path = dir.join(filename::manifest(number));
     let logs = WalEvidence::all(vfs, &found.logs);
     let Some(file) = open_if_exists(vfs, &path)? else {
         let finding = missing_manifest_finding(vfs, dir, path, &logs)?;
@@ -240,9 +240,9 @@ pub(super) fn from_manifest(
     }
     let promise = read.header.and_then(|header| WalEvidence::promise(&logs, header.store));
     if let Some((newer, _)) = promise.filter(|(newer, _)| *newer > number) {
-        let (path, what) = if vfs.exists(&dir.join(names::manifest(newer)))? {
+        let (path, what) = if vfs.exists(&dir.join(filename::manifest(newer)))? {
             let what = format!("it names manifest {number}, but a log knows of the newer {newer}");
-            (dir.join(names::CURRENT), what)
+            (dir.join(filename::CURRENT), what)
         } else {
             (path, format!("a log knows of the newer manifest {newer}"))
         };
@@ -271,12 +271,12 @@ fn missing_manifest_finding(
 ) -> Result<Finding> {
     let known = logs.iter().filter_map(|log| log.promise).map(|(number, _)| number).max();
     if let Some(known) = known
-        && vfs.exists(&dir.join(names::manifest(known)))?
+        && vfs.exists(&dir.join(filename::manifest(known)))?
     {
         let name = path.file_name().unwrap_or_default().display();
         let what = format!("it names {name}, which is missing; a log knows of manifest {known}");
-        let finding = Finding::new(Code::CurrentDamaged, dir.join(names::CURRENT), what);
-        return Ok(finding.at(0, names::CURRENT_SIZE));
+        let finding = Finding::new(Code::CurrentDamaged, dir.join(filename::CURRENT), what);
+        return Ok(finding.at(0, filename::CURRENT_SIZE));
     }
     Ok(Finding::new(Code::ManifestMissing, path, "it is missing, but CURRENT names it"))
 }
@@ -296,7 +296,7 @@ fn check_manifest_owner(
         return None;
     }
     let is_present = |table: &TableMeta| {
-        let file = vfs.open(&dir.join(names::table(table.number)), Access::Read).ok()?;
+        let file = vfs.open(&dir.join(filename::table(table.number)), Access::Read).ok()?;
         let (footer, _) = table::read_footer(&*file).ok()?;
         (footer.id == table.id).then_some(())
     };
@@ -323,10 +323,11 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> LiveFiles {
             end: log.end,
             first_seqno: (oldest == Some(number)).then_some(first),
         };
-        (dir.join(names::log(*number)), expect)
+        (dir.join(filename::log(*number)), expect)
     };
-    let table =
-        |(level, table): (Level, &TableMeta)| (dir.join(names::table(table.number)), Some(level));
+    let table = |(level, table): (Level, &TableMeta)| {
+        (dir.join(filename::table(table.number)), Some(level))
+    };
     LiveFiles {
         manifest: Some(path),
         logs: state.logs.iter().map(log).collect(),

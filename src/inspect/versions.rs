@@ -30,9 +30,9 @@ use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, StoreView};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
+use crate::format::filename::FileName;
 use crate::format::key;
-use crate::format::names::FileName;
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::types::{FileNumber, SeqNo, ValueKind};
 use crate::vfs::{File, Vfs, open_if_exists};
 

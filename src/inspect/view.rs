@@ -17,9 +17,9 @@ use super::frames::{self, FileExpectation};
 use super::reopened::ReopenedFile;
 use super::store::{self, LiveFiles, number_of};
 use crate::error::Result;
+use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::named;
-use crate::format::names::{self, FileName};
+use crate::format::identity;
 use crate::format::state::State;
 use crate::format::table::{Footer, TableMeta};
 use crate::runtime::limits;
@@ -119,7 +119,7 @@ impl StoreTable {
     /// Checks the file size against the manifest.
     pub(super) fn check_size(&self) -> Result<Option<Finding>> {
         let size = self.file.size()?;
-        let what = self.meta.as_ref().and_then(|meta| named::size_mismatch(size, meta));
+        let what = self.meta.as_ref().and_then(|meta| identity::size_mismatch(size, meta));
         Ok(what.map(|what| self.finding(Code::TableCut, what)))
     }
 
@@ -128,7 +128,7 @@ impl StoreTable {
         Some(
             self.finding(
                 Code::TableForeign,
-                named::table_id_mismatch(footer, self.meta.as_ref()?)?,
+                identity::table_id_mismatch(footer, self.meta.as_ref()?)?,
             ),
         )
     }
@@ -217,9 +217,9 @@ impl StoreView {
     /// Returns a store file to copy permissions from: `CURRENT`, or another file if that is lost.
     pub(super) fn any_file(&self) -> PathBuf {
         let is_ours =
-            |name: &&String| !matches!(names::parse(name), FileName::Other | FileName::Lock);
-        let name = self.names.iter().filter(is_ours).min_by_key(|name| *name != names::CURRENT);
-        self.dir.join(name.map_or(names::CURRENT, String::as_str))
+            |name: &&String| !matches!(filename::parse(name), FileName::Other | FileName::Lock);
+        let name = self.names.iter().filter(is_ours).min_by_key(|name| *name != filename::CURRENT);
+        self.dir.join(name.map_or(filename::CURRENT, String::as_str))
     }
 
     pub(super) fn manifest_number(&self) -> Option<FileNumber> {
@@ -238,7 +238,7 @@ impl StoreView {
     /// Returns the files in the directory that are not part of the view, with their parsed names.
     pub(super) fn others(&self) -> Vec<(FileName, PathBuf)> {
         let files = self.files();
-        let named = self.names.iter().map(|name| (names::parse(name), self.dir.join(name)));
+        let named = self.names.iter().map(|name| (filename::parse(name), self.dir.join(name)));
         named.filter(|(_, path)| !files.contains_key(&**path)).collect()
     }
 

@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::names::{self, FileName};
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::Region;
 use crate::inspect::table;
@@ -57,7 +57,7 @@ impl ShownFiles {
         part: Option<&str>,
         at: Option<&str>,
     ) -> Result<Vec<u8>> {
-        let lines = match (names::parse(name), part, at) {
+        let lines = match (filename::parse(name), part, at) {
             (FileName::Table(_), Some(part), None) => {
                 let part = part.parse().map_err(Error::InvalidArgument)?;
                 self.open(name).and_then(|file| table_part(&*file, part))

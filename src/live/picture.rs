@@ -10,7 +10,7 @@ use super::axis::{DrawnTable, KeyAxis, keyspace_of};
 use super::bytes::ShownFiles;
 use super::feed::{EventFeed, FeedItem, WRITES_SHOWN};
 use crate::format::batch::Op;
-use crate::format::names;
+use crate::format::filename;
 use crate::format::table::TableMeta;
 use crate::inspect::versions::{KeyRange, VersionPlace, VersionQuery, Versions};
 use crate::inspect::view::StoreView;
@@ -199,7 +199,7 @@ impl ObserverState {
         let logs = logs.collect::<Result<Vec<_>>>()?;
         let mut levels = vec![Vec::new(); Level::COUNT];
         for (level, table) in &tables {
-            let list = list(&self.files.dir.join(names::table(table.number)));
+            let list = list(&self.files.dir.join(filename::table(table.number)));
             levels[usize::from(level.0)].push(TableFields { list, ..self.table(table, None) });
         }
         let jobs: Vec<_> = running.iter().filter_map(|it| self.job_begun(it)).collect();
@@ -398,7 +398,7 @@ impl ObserverState {
         let is_small = table.entries <= LISTED_MAX && table.size <= LISTED_SIZE_MAX;
         let list = is_small.then(|| {
             // The file may already be gone.
-            let file = self.files.open(&names::table(table.number)).ok()?;
+            let file = self.files.open(&filename::table(table.number)).ok()?;
             let path = file.path().to_owned();
             entries(Versions::of_table(file, KeyRange::default()).ok()?).ok()?.remove(&path)
         });

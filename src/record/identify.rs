@@ -5,9 +5,9 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::error::{Error, Result};
+use crate::format::filename;
 use crate::format::foreign;
 use crate::format::header::FileKind;
-use crate::format::names;
 use crate::format::table::{FOOTER_SIZE, Footer};
 use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
@@ -75,9 +75,9 @@ pub fn identify(file: &dyn File) -> Result<FileType> {
 /// [`Error::NoStore`] if CURRENT is missing or foreign because the directory holds another
 /// program's database; [`Error::Corruption`] if CURRENT is corrupt; [`Error::Io`].
 pub fn read_current(vfs: &dyn Vfs, dir: &Path) -> Result<Option<FileNumber>> {
-    let path = dir.join(names::CURRENT);
+    let path = dir.join(filename::CURRENT);
     let number = match vfs.open(&path, Access::Read) {
-        Ok(file) => names::decode_current(&vfs::read_all(&*file, 1024)?).map(Some),
+        Ok(file) => filename::decode_current(&vfs::read_all(&*file, 1024)?).map(Some),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => return Err(no_dir(vfs, dir, error)),
     };
@@ -118,6 +118,6 @@ fn describe_foreign_dir(vfs: &dyn Vfs, dir: &Path) -> Option<String> {
         let file = vfs.open(&dir.join(name), Access::Read);
         file.and_then(|file| identify(&*file)).is_ok_and(|found| found == FileType::Unknown)
     };
-    let mut numbered = names.iter().filter(|name| names::parse(name).number().is_some());
+    let mut numbered = names.iter().filter(|name| filename::parse(name).number().is_some());
     numbered.all(is_foreign).then(|| format!("it looks like {what} ({name})"))
 }

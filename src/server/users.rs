@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 
 use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds};
 use super::protocol::Arguments;
-use crate::format::ranges;
+use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
 use crate::text::{Encoding, glob, saved};
@@ -197,7 +197,7 @@ impl User {
 
     /// Whether all keys from `from` up to `to` share one allowed prefix.
     fn allows_range(&self, (from, to): (&[u8], Vec<u8>)) -> bool {
-        let is_last = |prefix: &Vec<u8>| match ranges::after_prefix(prefix) {
+        let is_last = |prefix: &Vec<u8>| match range_tombstone::after_prefix(prefix) {
             Some(end) => !to.is_empty() && to <= end,
             None => true,
         };

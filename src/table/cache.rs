@@ -33,7 +33,7 @@ use arc_swap::{ArcSwapOption, Guard};
 use parking_lot::Mutex;
 
 use crate::format::block::Block;
-use crate::format::filter::Filter;
+use crate::format::bloom_filter::Filter;
 
 /// Memory overhead of a cached block, in bytes: data structures, allocator, queue entry.
 const OVERHEAD: u64 = 144;

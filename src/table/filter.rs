@@ -11,7 +11,7 @@ use super::reader::{LOAD_WHOLE_DIVISOR, Table};
 use super::stats::{HeldPart, TableCounter};
 use crate::error::Result;
 use crate::format::block::BlockKind;
-use crate::format::filter::{Filter, line_index};
+use crate::format::bloom_filter::{Filter, line_index};
 use crate::format::table::{FilterPieces, PIECE_LINES};
 
 /// The loaded parts of an SSTable's Bloom filter, and the locations of the others.

@@ -23,8 +23,8 @@ use super::stats::{HeldPart, TableAccount, TableCounter, TableStats};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::{Block, BlockKind};
+use crate::format::identity;
 use crate::format::key::Trailer;
-use crate::format::named;
 use crate::format::table::{FOOTER_SIZE, Handle, Properties, Root, TableMeta};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
@@ -109,7 +109,7 @@ impl Table {
     /// As [`Table::open`].
     pub fn check_file(file: &dyn File, meta: &TableMeta) -> Result<()> {
         let path = file.path();
-        if let Some(detail) = named::size_mismatch(file.size()?, meta) {
+        if let Some(detail) = identity::size_mismatch(file.size()?, meta) {
             return Err(Error::corruption(path, None, detail));
         }
         let (footer, offset) = match read_footer(file) {
@@ -119,7 +119,7 @@ impl Table {
             }
             footer => footer?,
         };
-        if let Some(detail) = named::table_id_mismatch(&footer, meta) {
+        if let Some(detail) = identity::table_id_mismatch(&footer, meta) {
             return Err(Error::corruption(path, offset, format!("footer: {detail}")));
         }
         if [footer.filter, footer.properties, footer.index]
@@ -191,7 +191,7 @@ impl Table {
     }
 
     /// Returns the newest version of a key with a sequence number of at most `seqno`, if any.
-    /// `hash` is [`filter::hash`](crate::format::filter::hash) of the key.
+    /// `hash` is [`filter::hash`](crate::format::bloom_filter::hash) of the key.
     ///
     /// # Errors
     /// [`Error::Io`] and [`Error::Corruption`] when a block cannot be read;

@@ -257,7 +257,7 @@ impl ForgedTable {
             for (user, trailer) in entries {
                 block.add(user.as_bytes(), *trailer, b"value");
                 if self.hidden != Some(*user) {
-                    hashes.push(crate::format::filter::hash(user.as_bytes()));
+                    hashes.push(crate::format::bloom_filter::hash(user.as_bytes()));
                 }
             }
             block.finish(&mut content);
@@ -271,7 +271,7 @@ impl ForgedTable {
             }
         }
         let data_bytes = bytes.len() as u64;
-        let content = crate::format::filter::build(&hashes, 1000);
+        let content = crate::format::bloom_filter::build(&hashes, 1000);
         let filter = seal(&mut bytes, BlockKind::Filter, &content);
         let mut content = Vec::new();
         Properties {

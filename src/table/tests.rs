@@ -10,7 +10,7 @@ use super::testing::*;
 use super::*;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::key::Trailer;
 use crate::format::table::Properties;
 use crate::support::by_tier;
@@ -27,7 +27,7 @@ fn model_get(model: &Model, user: &[u8], seqno: SeqNo) -> Option<(Trailer, Vec<u
 }
 
 fn get(table: &Table, user: &[u8], seqno: SeqNo) -> Result<Option<(Trailer, Vec<u8>)>> {
-    let found = table.get(user, seqno, filter::hash(user))?;
+    let found = table.get(user, seqno, bloom_filter::hash(user))?;
     Ok(found.map(|(trailer, value)| (trailer, value.value().to_vec())))
 }
 

@@ -4,7 +4,7 @@ use super::parts::read_block;
 use super::reader::{Table, read_whole_index};
 use crate::error::{Error, Result};
 use crate::format::block::BlockKind;
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::table::{Properties, Root};
 
 impl Table {
@@ -26,7 +26,7 @@ impl Table {
             entries += block.count() as u64;
             for entry in 0..block.count() {
                 let user = block.user_key(entry);
-                if !found.may_contain(filter::hash(&user)) {
+                if !found.may_contain(bloom_filter::hash(&user)) {
                     let key = user.escape_ascii();
                     return Err(self.damaged(handle, format!("the filter hides \"{key}\"")));
                 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{BlockKind, Builder, CONTENT_SIZE_MAX, Compression, HUGE_SIZE, Sealer};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer, VALUE_SIZE_MAX};
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::{
     BlockPlace, COMPARATOR, FOOTER_SIZE, Footer, Handle, IndexBuilder, Origin, Properties, Root,
     TableExpiry, TableMeta, TableRanges, expiry,
@@ -270,7 +270,7 @@ impl TableWriter {
     fn begin_key(&mut self) {
         self.properties.distinct_keys += 1;
         if self.options.filter_bits_per_key > 0 {
-            self.hashes.push(filter::hash(&self.user));
+            self.hashes.push(bloom_filter::hash(&self.user));
         }
         if self.smallest.is_none() {
             self.smallest = Some(InternalKey { user: self.user.clone(), trailer: self.trailer });
@@ -318,7 +318,7 @@ impl TableWriter {
                 .period_over(self.properties.min_seqno, self.properties.max_seqno),
             ..self.properties.clone()
         };
-        let filter_content = filter::build(&self.hashes, self.options.filter_bits_per_key);
+        let filter_content = bloom_filter::build(&self.hashes, self.options.filter_bits_per_key);
         let filter = self.put_block(BlockKind::Filter, &filter_content)?;
         let mut content = Vec::new();
         properties.encode(&mut content);

@@ -24,7 +24,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::format::ranges::RangeTombstones;
+use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, Level, SeqNo};
 

@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
 use crate::table::{Table, TableWriter};
 use crate::types::{SeqNo, ValueKind};

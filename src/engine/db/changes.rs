@@ -26,9 +26,9 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::write::notifier::{NextWrite, WriteNotifier};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
+use crate::format::filename;
 use crate::format::frame::{BatchPayload, FrameKind};
 use crate::format::keyspace::{KeyBounds, StoredKey};
-use crate::format::names;
 use crate::format::table::TableMeta;
 use crate::table::{Table, TableIter};
 use crate::types::{FileId, FileNumber, SeqNo};
@@ -566,7 +566,7 @@ fn without_cluster_keys(batch: WriteBatch) -> WriteBatch {
 
 /// Opens an iterator over an ingested SSTable, which is either still live or retained for the feed.
 fn open_ingested_table(dir: &FeedDir, meta: &TableMeta) -> Result<TableIter> {
-    for name in [names::table(meta.number), names::table_kept(meta.number)] {
+    for name in [filename::table(meta.number), filename::table_kept(meta.number)] {
         match Table::open(dir.vfs(), &dir.files.path(name), meta, None) {
             Err(error) if error.is_not_found() => {}
             table => {

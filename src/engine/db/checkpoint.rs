@@ -32,8 +32,8 @@ use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
 use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
+use crate::format::filename::{self, FileName};
 use crate::format::keyspace::STORE_ORDER;
-use crate::format::names::{self, FileName};
 use crate::format::table::{COMPARATOR, TableMeta};
 use crate::format::timeline::Timeline;
 use crate::record;
@@ -112,7 +112,7 @@ impl Db {
         let dir = or_current_dir(dir);
         prepare_dir(&*self.reader.options.vfs, dir)?;
         let own = &self.reader.files;
-        let private = own.vfs.with_permissions_of(&own.path(names::CURRENT));
+        let private = own.vfs.with_permissions_of(&own.path(filename::CURRENT));
         // A hard link has the permissions of its original, so the directory must be as private as the store's.
         private.iter().try_for_each(|vfs| vfs.create_dir_all(dir).map(drop))?;
         // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
@@ -190,12 +190,13 @@ impl CheckpointBuilder<'_> {
         let number = table.meta.number;
         let to = self.files.table_path(number);
         // A compaction that has finished in the meantime has renamed the file to its obsolete name.
-        let names = [names::table(number), names::table_obsolete(number)];
+        let names = [filename::table(number), filename::table_obsolete(number)];
         let own = names.map(|name| self.reader.files.path(name));
         let linkable = match self.source {
-            TableSource::Links { earlier } => {
-                own.into_iter().chain(earlier.map(|dir| dir.join(names::table(number)))).collect()
-            }
+            TableSource::Links { earlier } => own
+                .into_iter()
+                .chain(earlier.map(|dir| dir.join(filename::table(number))))
+                .collect(),
             TableSource::Copies => Vec::new(),
         };
         let is_expected = |file: Arc<dyn File>| Table::check_file(&*file, &table.meta).is_ok();
@@ -269,7 +270,7 @@ impl CheckpointBuilder<'_> {
     /// Removes the marker file once the store is complete. If the marker stays, or a crash brings
     /// it back, it is ignored because CURRENT exists. The first open for writing removes it.
     fn remove_marker(&self) {
-        let _ = self.files.vfs.remove(&self.files.path(names::CHECKPOINT_TEMP));
+        let _ = self.files.vfs.remove(&self.files.path(filename::CHECKPOINT_TEMP));
         let _ = self.files.sync_dir();
     }
 }
@@ -282,7 +283,7 @@ fn prepare_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 /// Locks the directory against other processes.
 fn lock_dir(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
     let pid = format!("{}\n", std::process::id());
-    let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+    let lock = vfs.lock(&dir.join(filename::LOCK), pid.as_bytes())?;
     // Another process may have created a store here before the lock was taken.
     check_vacant(vfs, dir)?;
     Ok(lock)
@@ -308,7 +309,7 @@ pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 
 /// Creates the marker file durably, then removes the files of an interrupted attempt.
 fn create_marker(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let marker = dir.join(names::CHECKPOINT_TEMP);
+    let marker = dir.join(filename::CHECKPOINT_TEMP);
     if !vfs.exists(&marker)? {
         vfs.create(&marker)?;
     }
@@ -318,7 +319,7 @@ fn create_marker(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 
 fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     for name in vfs.list(dir)? {
-        match names::parse(&name) {
+        match filename::parse(&name) {
             FileName::Table(_)
             | FileName::TableAside(_)
             | FileName::Log(_)
@@ -334,14 +335,14 @@ fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 /// Removes the files of a failed attempt. CURRENT is removed first, durably, so that no crash
 /// leaves it without the files that it refers to. The marker file is removed last.
 fn clean_up_failed(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    let current = dir.join(names::CURRENT);
+    let current = dir.join(filename::CURRENT);
     if vfs.exists(&current)? {
         vfs.remove(&current)?;
         vfs.sync_dir(dir)?;
     }
     remove_store_files(vfs, dir)?;
     vfs.sync_dir(dir)?;
-    vfs.remove(&dir.join(names::CHECKPOINT_TEMP))
+    vfs.remove(&dir.join(filename::CHECKPOINT_TEMP))
 }
 
 /// Copies a file. Makes the copy's content durable, but not its name.

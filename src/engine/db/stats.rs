@@ -14,7 +14,7 @@ use crate::engine::write::writer::StoreWriter;
 use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::format::ranges::RangeTombstones;
+use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 

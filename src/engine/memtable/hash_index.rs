@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
 
 use super::entry::{MemEntry, prefetch};
-use crate::format::filter;
+use crate::format::bloom_filter;
 
 const SLOTS: usize = 7;
 
@@ -56,7 +56,7 @@ impl HashIndex {
     /// Returns the bucket and tag of a user key, and prefetches the bucket.
     #[inline]
     pub(super) fn locate(&self, user: &[u8]) -> HashPosition<'_> {
-        let hash = filter::hash(user);
+        let hash = bloom_filter::hash(user);
         let bucket = &self.0[(((hash >> 32) * self.0.len() as u64) >> 32) as usize];
         prefetch(bucket);
         HashPosition { bucket, tag: (hash as u8).max(1) }

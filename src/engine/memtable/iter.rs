@@ -17,7 +17,7 @@ use super::node::{Node, Permutation};
 use super::tree::{BPlusTree, PathStep};
 use super::{MemValue, Memtable};
 use crate::format::key::Trailer;
-use crate::format::ranges::{Covered, RangeTombstone};
+use crate::format::range_tombstone::{Covered, RangeTombstone};
 use crate::types::SeqNo;
 
 /// An iterator over a [`Memtable`], initially without a position. Pins the memtable.

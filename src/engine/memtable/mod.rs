@@ -32,7 +32,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::format::batch;
 use crate::format::key::Trailer;
-use crate::format::ranges::{RangeTombstone, RangeTombstones, ReaderBefore};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones, ReaderBefore};
 use crate::format::timeline::Timeline;
 use crate::types::{SeqNo, ValueKind};
 

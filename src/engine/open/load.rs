@@ -13,13 +13,13 @@ use crate::engine::tree::files::FIRST_FRAME;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, LogMeta, StoreInfo};
+use crate::format::filename::{self, FileName};
 use crate::format::frame::{self, BatchPayload, FrameKind, TimePayload};
 use crate::format::header::{FileKind, Header};
 use crate::format::keyspace::{Keyspace, STORE_ORDER};
-use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::COMPARATOR;
-use crate::format::{FORMAT_VERSION, batch, named};
+use crate::format::{FORMAT_VERSION, batch, identity};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::is_desktop_metadata;
@@ -111,7 +111,7 @@ impl LoadedStore {
 
     /// Returns the first file number above all numbers in the manifest and the directory.
     pub(super) fn next_number(&self) -> FileNumber {
-        let above = names::number_above(&self.names).0;
+        let above = filename::number_above(&self.names).0;
         // Rule 10: new file numbers are above every number seen on disk.
         FileNumber(self.state.next_file.0.max(above))
     }
@@ -135,14 +135,14 @@ pub(crate) enum MissingCurrent {
 /// [`Error::Corruption`] if CURRENT must have existed: there is an SSTable, or a WAL with a frame.
 pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<MissingCurrent> {
     let missing = |name: &str| {
-        Error::corruption(dir.join(names::CURRENT), None, format!("it is missing beside {name}"))
+        Error::corruption(dir.join(filename::CURRENT), None, format!("it is missing beside {name}"))
     };
     let mut taken = None;
     let names = vfs.list(dir)?;
     // In a checkpoint, SSTables are created before CURRENT.
-    let unfinished = names.iter().any(|name| name == names::CHECKPOINT_TEMP);
+    let unfinished = names.iter().any(|name| name == filename::CHECKPOINT_TEMP);
     for name in names {
-        match names::parse(&name) {
+        match filename::parse(&name) {
             FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
             // Rule 9: if these files exist, a missing CURRENT is corruption. A store whose creation
             // was interrupted can be created again.
@@ -215,7 +215,7 @@ pub(crate) fn load(
 fn detect_stale_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
     let mut marks = None;
     for name in vfs.list(dir).ok()? {
-        let FileName::Log(_) = names::parse(&name) else { continue };
+        let FileName::Log(_) = filename::parse(&name) else { continue };
         let Ok(file) = vfs.open(&dir.join(name), Access::Read) else { continue };
         let Ok(header) = record::read_header(&*file, FileKind::Wal) else { continue };
         if header.store == manifest.store.id
@@ -320,7 +320,7 @@ fn read_manifest(
     number: FileNumber,
     access: Access,
 ) -> Result<LoadedManifest> {
-    let path = dir.join(names::manifest(number));
+    let path = dir.join(filename::manifest(number));
     let file = open_referenced(vfs, &path, access, "CURRENT")?;
     let header = record::read_header(&*file, FileKind::Manifest).map_err(foreign_as_corruption)?;
     if header.number != number {
@@ -373,7 +373,7 @@ fn check_store(path: &Path, header: &Header, state: &State) -> Result<StoreInfo>
 
 fn check_tables_exist(dir: &Path, state: &State, names: &[String]) -> Result<()> {
     for (level, table) in state.tables() {
-        let name = names::table(table.number);
+        let name = filename::table(table.number);
         if names.binary_search(&name).is_err() {
             let detail = format!("it is missing, but the manifest has it in {level}");
             return Err(Error::corruption(dir.join(name), None, detail));
@@ -391,16 +391,16 @@ fn open_log(
     scan: impl FnOnce(&dyn File, &Header, Option<u64>) -> Result<LogScan>,
 ) -> Result<OpenLog> {
     let meta = log.meta;
-    let path = dir.join(names::log(meta.number));
+    let path = dir.join(filename::log(meta.number));
     let file = open_referenced(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
     // Rule 3: a WAL is at least as large as the manifest records.
-    if let Some(detail) = named::too_short(size, meta.size) {
+    if let Some(detail) = identity::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
     // Rule 3: this file is the WAL that the manifest refers to.
-    let other = named::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
+    let other = identity::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
     }
@@ -419,7 +419,7 @@ fn check_unlisted_logs(
     names: &[String],
 ) -> Result<()> {
     for name in names {
-        let FileName::Log(number) = names::parse(name) else { continue };
+        let FileName::Log(number) = filename::parse(name) else { continue };
         if number <= state.logs_dropped_upto || state.logs.contains_key(&number) {
             continue;
         }

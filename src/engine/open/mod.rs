@@ -44,7 +44,7 @@ use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
-use crate::format::{FORMAT_VERSION, names};
+use crate::format::{FORMAT_VERSION, filename};
 use crate::record;
 use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
@@ -102,9 +102,9 @@ fn lock_dir(dir: &Path, options: &Options) -> Result<(Arc<dyn Vfs>, Box<dyn Lock
     let attempt = || {
         prepare_dir(&*options.vfs, dir, options.create)?;
         let vfs = options.vfs.hold_dir(dir)?;
-        let vfs = vfs.with_permissions_of(&dir.join(names::CURRENT)).unwrap_or(vfs);
+        let vfs = vfs.with_permissions_of(&dir.join(filename::CURRENT)).unwrap_or(vfs);
         let pid = format!("{}\n", crate::runtime::process_id());
-        let lock = vfs.lock(&dir.join(names::LOCK), pid.as_bytes())?;
+        let lock = vfs.lock(&dir.join(filename::LOCK), pid.as_bytes())?;
         Ok((vfs, lock))
     };
     let may_be_transient = |error: &Error| {
@@ -183,7 +183,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
     let store = StoreId(options.runtime.random_u64());
     let names = held.0.list(held.1)?;
     // Start the file numbers above those of any partly created store.
-    let files = Arc::new(FileManager::new(&options, held, store, names::number_above(&names)));
+    let files = Arc::new(FileManager::new(&options, held, store, filename::number_above(&names)));
     let counters = Arc::new(HandleCounters::default());
     // The first WAL will either be synced often or stay small, so filling it with zeros pays off.
     let log = files.create_log(Fill::Zeros, 0, 0)?;

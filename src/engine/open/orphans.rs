@@ -5,7 +5,7 @@ use crate::engine::tree::files::FileManager;
 use crate::engine::tree::obsolete::rename_obsolete;
 use crate::engine::write::manifest::Manifest;
 use crate::error::Result;
-use crate::format::names::{self, FileName};
+use crate::format::filename::{self, FileName};
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::table::Table;
@@ -28,7 +28,7 @@ pub(super) fn remove_orphans(
         names = files.vfs.list(&files.dir)?;
     }
     for name in names {
-        let is_orphan = match names::parse(&name) {
+        let is_orphan = match filename::parse(&name) {
             FileName::Table(number) => state.tree.table(number).is_none(),
             FileName::Log(number) => {
                 !state.logs.contains_key(&number)
@@ -38,7 +38,7 @@ pub(super) fn remove_orphans(
             FileName::Manifest(number) => {
                 number > manifest || number < manifest && state.lineage.is_none()
             }
-            FileName::TableAside(_) => !names::is_table_kept(&name),
+            FileName::TableAside(_) => !filename::is_table_kept(&name),
             FileName::CurrentTemp | FileName::CheckpointTemp => true,
             FileName::OldLog(_) | FileName::Current | FileName::Lock | FileName::Other => false,
         };
@@ -46,9 +46,9 @@ pub(super) fn remove_orphans(
             continue;
         }
         let path = files.path(&name);
-        let removed = match names::parse(&name) {
+        let removed = match filename::parse(&name) {
             FileName::Log(number) if number <= flushed => {
-                files.vfs.rename(&path, &files.path(names::old_log(number)))
+                files.vfs.rename(&path, &files.path(filename::old_log(number)))
             }
             _ => files.vfs.remove(&path),
         };
@@ -67,7 +67,7 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
     let mut tables = Vec::new();
     for name in names {
         // Skip unreadable SSTables: they cannot hide any other entries.
-        if let FileName::Table(number) = names::parse(name)
+        if let FileName::Table(number) = filename::parse(name)
             && state.tree.table(number).is_none()
             && let Ok((table, _)) = Table::open_file(&*files.vfs, &files.path(name))
         {

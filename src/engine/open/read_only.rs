@@ -15,7 +15,7 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::version::Version;
 use crate::error::{Corruption, Error, Result};
 use crate::format::edit::LogMeta;
-use crate::format::names;
+use crate::format::filename;
 use crate::format::state::State;
 use crate::record;
 use crate::runtime::Runtime;
@@ -201,7 +201,7 @@ fn load_with_retries<T>(
             Err(error) => return Err(error),
         }
     }
-    Err(Error::Moved { path: dir.join(names::CURRENT) })
+    Err(Error::Moved { path: dir.join(filename::CURRENT) })
 }
 
 fn load_read_only(vfs: &dyn Vfs, dir: &Path) -> Result<LoadedStore> {

@@ -18,7 +18,7 @@ use crate::error::Result;
 use crate::format::attributes::{ATTRIBUTES_SIZE, Attributes};
 use crate::format::key::Trailer;
 use crate::format::keyspace::KeyBounds;
-use crate::format::ranges::{Covered, RangeTombstone};
+use crate::format::range_tombstone::{Covered, RangeTombstone};
 use crate::types::{SeqNo, ValueKind};
 
 /// A position among the key-value pairs of a consistent view of the store. Starts without a position.

@@ -9,7 +9,7 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::key::{KEY_SIZE_MAX, Trailer};
 use crate::format::keyspace::Keyspace;
 use crate::table::{BlockEntry, NoObserver, TableObserver};
@@ -199,7 +199,7 @@ fn find(
         if is_too_new {
             continue;
         }
-        let hash = *hash.get_or_insert_with(|| filter::hash(key));
+        let hash = *hash.get_or_insert_with(|| bloom_filter::hash(key));
         let guard = file.table_guard()?;
         let Some(table) = guard.as_ref() else { continue };
         if let Some((trailer, entry)) = table.get_watched(key, seqno, hash, observer)? {

@@ -18,7 +18,7 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::error::Result;
 use crate::format::key::{self, Trailer};
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::table::{self, TableIter};
 use crate::types::ValueKind;
 

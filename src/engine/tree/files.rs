@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::edit::LogMeta;
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::table::Origin;
-use crate::format::{FORMAT_VERSION, names};
+use crate::format::{FORMAT_VERSION, filename};
 use crate::record::WrittenFrame;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
@@ -117,11 +117,11 @@ impl FileManager {
     }
 
     pub(crate) fn log_path(&self, number: FileNumber) -> PathBuf {
-        self.path(names::log(number))
+        self.path(filename::log(number))
     }
 
     pub(crate) fn table_path(&self, number: FileNumber) -> PathBuf {
-        self.path(names::table(number))
+        self.path(filename::table(number))
     }
 
     /// Starts an SSTable under a temporary name, and returns its number and writer.
@@ -136,19 +136,19 @@ impl FileManager {
         let number = self.new_number();
         let origin = TableOrigin::new(self.store, number, level, origin, &*self.runtime);
         let origin = TableOrigin { job, inputs: inputs.to_vec(), ..origin };
-        let file = self.vfs.create(&self.path(names::table_temp(number)))?;
+        let file = self.vfs.create(&self.path(filename::table_temp(number)))?;
         Ok((number, TableWriter::new(file, options, origin)))
     }
 
     /// Gives a finished SSTable its final name. An edit may add it once the directory is synced.
     pub(crate) fn name_table(&self, number: FileNumber) -> Result<()> {
-        self.vfs.rename(&self.path(names::table_temp(number)), &self.table_path(number))
+        self.vfs.rename(&self.path(filename::table_temp(number)), &self.table_path(number))
     }
 
     /// Removes an SSTable, finished or not, that the manifest does not reference. If that fails,
     /// the next open removes it.
     pub(crate) fn remove_table(&self, number: FileNumber) {
-        for path in [self.path(names::table_temp(number)), self.table_path(number)] {
+        for path in [self.path(filename::table_temp(number)), self.table_path(number)] {
             let _ = self.vfs.remove(&path);
         }
     }
@@ -196,7 +196,7 @@ impl FileManager {
     /// Creates a manifest with only its header, not yet synced.
     pub(crate) fn create_manifest(&self) -> Result<(FileNumber, FileId, Arc<dyn File>)> {
         let (number, id) = (self.new_number(), self.new_id());
-        let path = self.path(names::manifest(number));
+        let path = self.path(filename::manifest(number));
         let file = self.vfs.create(&path)?;
         let header = self.header(FileKind::Manifest, number, id).encode();
         // Remove the file on failure, as in `create_log`.
@@ -210,20 +210,20 @@ impl FileManager {
     /// [`WriteFailure::Refused`] while CURRENT is unchanged. [`WriteFailure::Poison`] from the
     /// rename on, because the outcome is unknown until the directory is synced.
     pub(crate) fn set_current(&self, number: FileNumber) -> Result<(), WriteFailure> {
-        let temp = self.path(names::CURRENT_TEMP);
+        let temp = self.path(filename::CURRENT_TEMP);
         self.write_current_temp(number).map_err(WriteFailure::Refused)?;
-        let renamed = self.vfs.rename(&temp, &self.path(names::CURRENT));
+        let renamed = self.vfs.rename(&temp, &self.path(filename::CURRENT));
         // Rule 8: the rename is durable before anything relies on it.
         renamed.and_then(|()| self.sync_dir()).map_err(WriteFailure::Poison)
     }
 
     fn write_current_temp(&self, number: FileNumber) -> Result<()> {
-        let temp = self.path(names::CURRENT_TEMP);
+        let temp = self.path(filename::CURRENT_TEMP);
         if self.vfs.exists(&temp)? {
             self.vfs.remove(&temp)?;
         }
         let file = self.vfs.create(&temp)?;
-        file.write_at(names::encode_current(number).as_bytes(), 0)?;
+        file.write_at(filename::encode_current(number).as_bytes(), 0)?;
         // Rule 8: CURRENT's content is durable before it gets its name.
         file.sync()
     }

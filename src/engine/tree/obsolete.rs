@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::table_cache::{TableCache, TableFile};
-use crate::format::names;
+use crate::format::filename;
 use crate::format::table::TableMeta;
 use crate::vfs::Vfs;
 
@@ -25,7 +25,7 @@ impl TableCache {
     pub(crate) fn collect_garbage(&self) {
         let garbage = std::mem::take(&mut *self.garbage.lock());
         for number in garbage {
-            let _ = self.vfs.remove(&self.dir.join(names::table_obsolete(number)));
+            let _ = self.vfs.remove(&self.dir.join(filename::table_obsolete(number)));
         }
     }
 }
@@ -46,7 +46,7 @@ pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) 
             unsynced.clear();
         }
         let (name, obsolete_name) =
-            (names::table(table.number), names::table_obsolete(table.number));
+            (filename::table(table.number), filename::table_obsolete(table.number));
         if vfs.rename(&dir.join(name), &dir.join(obsolete_name)).is_err() {
             return index;
         }

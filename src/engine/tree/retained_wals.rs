@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::files::FileManager;
 use crate::error::{Error, Result};
-use crate::format::names::{self, FileName};
+use crate::format::filename::{self, FileName};
 use crate::format::table::TableMeta;
 use crate::runtime::Step;
 use crate::types::FileNumber;
@@ -65,7 +65,7 @@ impl RetainedWals {
             // If this fails, the next open retries it.
             match self.size_max {
                 0 => self.remove(files, &files.log_path(*log)),
-                _ => drop(vfs.rename(&files.log_path(*log), &files.path(names::old_log(*log)))),
+                _ => drop(vfs.rename(&files.log_path(*log), &files.path(filename::old_log(*log)))),
             }
         }
         let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
@@ -93,8 +93,9 @@ impl RetainedWals {
     /// Retains the SSTables of an ingest by creating hard links to them.
     pub(crate) fn keep_ingested(&self, files: &FileManager, tables: &[TableMeta]) {
         for number in tables.iter().map(|table| table.number).filter(|_| self.size_max > 0) {
-            let _ =
-                files.vfs.link(&files.table_path(number), &files.path(names::table_kept(number)));
+            let _ = files
+                .vfs
+                .link(&files.table_path(number), &files.path(filename::table_kept(number)));
         }
     }
 
@@ -102,7 +103,7 @@ impl RetainedWals {
     /// is not above `gone`. The newest `latest` SSTables are exempt from the size and count limits.
     pub(crate) fn trim_ingested(&self, files: &FileManager, latest: usize, gone: FileNumber) {
         let (vfs, mut kept) = (&*files.vfs, 0);
-        let all = newest_first(vfs, &files.dir, names::is_table_kept);
+        let all = newest_first(vfs, &files.dir, filename::is_table_kept);
         let spare =
             || vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
         let fits = |(index, path): &(usize, &PathBuf)| {
@@ -167,7 +168,7 @@ pub(crate) fn is_retryable_with_space(error: &Error) -> bool {
 /// Removes the retained WALs and ingest SSTables in a store's directory, and returns whether there
 /// were any.
 pub(crate) fn remove_all(vfs: &dyn Vfs, dir: &Path) -> bool {
-    let all = newest_first(vfs, dir, |name| is_old_log(name) || names::is_table_kept(name));
+    let all = newest_first(vfs, dir, |name| is_old_log(name) || filename::is_table_kept(name));
     all.iter().rev().filter(|path| vfs.remove(path).is_ok()).count() > 0
 }
 
@@ -191,16 +192,16 @@ fn size_of(vfs: &dyn Vfs, path: &Path, trims: bool) -> Result<u64> {
 }
 
 fn is_old_log(name: &str) -> bool {
-    matches!(names::parse(name), FileName::OldLog(_))
+    matches!(filename::parse(name), FileName::OldLog(_))
 }
 
 fn number_of(path: &Path) -> FileNumber {
-    path.file_name().and_then(|name| names::parse(name.to_str()?).number()).unwrap_or_default()
+    path.file_name().and_then(|name| filename::parse(name.to_str()?).number()).unwrap_or_default()
 }
 
 fn newest_first(vfs: &dyn Vfs, dir: &Path, is_wanted: fn(&str) -> bool) -> Vec<PathBuf> {
     let mut all = vfs.list(dir).unwrap_or_default();
     all.retain(|name| is_wanted(name));
-    all.sort_by_key(|name| std::cmp::Reverse(names::parse(name)));
+    all.sort_by_key(|name| std::cmp::Reverse(filename::parse(name)));
     all.iter().map(|name| dir.join(name)).collect()
 }

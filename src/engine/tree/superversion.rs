@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::version::Version;
 use crate::engine::memtable::Memtable;
 use crate::format::key::Trailer;
-use crate::format::ranges::Covered;
+use crate::format::range_tombstone::Covered;
 use crate::types::{FileNumber, SeqNo};
 
 /// A memtable that takes no more writes and waits to be flushed.

@@ -24,7 +24,7 @@ use super::files::FileManager;
 use super::memory_budget::MemoryBudget;
 use crate::engine::options::Options;
 use crate::error::{Error, Result};
-use crate::format::names;
+use crate::format::filename;
 use crate::format::table::TableMeta;
 use crate::runtime::{Worker, limits};
 use crate::table::{self, Table, TablePart};
@@ -112,7 +112,7 @@ impl Drop for TableOnDisk {
 
 impl TableOnDisk {
     fn path(&self) -> PathBuf {
-        self.table_cache.dir.join(names::table(self.meta.number))
+        self.table_cache.dir.join(filename::table(self.meta.number))
     }
 
     /// Opens the SSTable's file by name.
@@ -122,7 +122,7 @@ impl TableOnDisk {
             // The file may have been renamed as obsolete in the meantime.
             error if error.is_not_found() => {
                 let obsolete_path =
-                    self.table_cache.dir.join(names::table_obsolete(self.meta.number));
+                    self.table_cache.dir.join(filename::table_obsolete(self.meta.number));
                 self.table_cache.vfs.open(&obsolete_path, Access::Read).map_err(|_| error)
             }
             error => Err(error),

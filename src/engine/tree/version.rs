@@ -9,7 +9,7 @@ use crate::engine::compaction::{Debt, TreeShape};
 use crate::engine::tournament;
 use crate::error::Result;
 use crate::format::edit::Edit;
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::state::{State, TablePosition};
 use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;

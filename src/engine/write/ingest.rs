@@ -38,9 +38,9 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, Reason};
+use crate::format::filename;
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, Keyspace};
-use crate::format::names;
 use crate::format::table::{Origin, Properties, TableMeta};
 use crate::format::timeline::Timeline;
 use crate::table::{Table, TableIter, TableWriter, WriterOptions};
@@ -248,7 +248,7 @@ impl<'a> IngestWriter<'a> {
 
     fn rewrite(&self, old: &TableMeta, mut writer: TableWriter) -> Result<TableMeta> {
         let files = &self.store.files;
-        let path = files.path(names::table_temp(old.number));
+        let path = files.path(filename::table_temp(old.number));
         let table = Table::open(&*files.vfs, &path, old, None)?;
         for_each_entry(Arc::new(table), &mut |key, kind, value| {
             writer.add(key, Trailer::new(self.seqno, kind), value)

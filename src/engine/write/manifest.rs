@@ -15,8 +15,8 @@ use std::sync::atomic::Ordering;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure, check_in_place};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, Reason};
+use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
-use crate::format::names::{self, FileName};
 use crate::format::state::State;
 use crate::record::Writer;
 use crate::types::{FileId, FileNumber};
@@ -160,7 +160,7 @@ impl Manifest {
         self.start_next(hints)?;
         // Remove the oldest first, so that a crash leaves no gap between the remaining manifests.
         let older = manifests_before(&self.files, self.number).map_err(WriteFailure::Refused)?;
-        let remove = |number| self.files.vfs.remove(&self.files.path(names::manifest(number)));
+        let remove = |number| self.files.vfs.remove(&self.files.path(filename::manifest(number)));
         older.into_iter().try_for_each(remove).map_err(WriteFailure::Refused)
     }
 
@@ -234,7 +234,7 @@ fn write_new_manifest(
 
 /// Removes a manifest that CURRENT never pointed to. If that fails, the next open removes it.
 fn remove_uninstalled(files: &FileManager, number: FileNumber) {
-    let _ = files.vfs.remove(&files.path(names::manifest(number)));
+    let _ = files.vfs.remove(&files.path(filename::manifest(number)));
 }
 
 /// Makes a new manifest's first edit and its name durable; returns the writer for further edits, and the state.
@@ -280,7 +280,7 @@ pub(super) fn manifests_before(
     files: &FileManager,
     current: FileNumber,
 ) -> Result<Vec<FileNumber>> {
-    let number = |name: &String| match names::parse(name) {
+    let number = |name: &String| match filename::parse(name) {
         FileName::Manifest(number) if number < current => Some(number),
         _ => None,
     };
@@ -294,7 +294,7 @@ pub(super) fn manifests_before(
 fn trim_history(files: &FileManager, current: FileNumber) -> Result<()> {
     let mut kept = 0;
     for number in manifests_before(files, current)?.into_iter().rev() {
-        let path = files.path(names::manifest(number));
+        let path = files.path(filename::manifest(number));
         kept += files.vfs.open(&path, Access::Read)?.size()?;
         if kept > HISTORY_SIZE_MAX {
             files.vfs.remove(&path)?;

@@ -11,8 +11,8 @@ use crate::engine::tree::files::FIRST_FRAME;
 use crate::engine::tree::log_history::LogHistory;
 use crate::error::Result;
 use crate::format::edit::{Edit, PastTree};
+use crate::format::filename;
 use crate::format::header::FileKind;
-use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::record::{self, ScanItem, Scanner};
@@ -108,7 +108,7 @@ impl StoreWriter {
         let older =
             manifests_before(&self.files, current)?.into_iter().map(|number| (number, None));
         for (number, end) in older.chain([(current, Some(end))]) {
-            let path = self.files.path(names::manifest(number));
+            let path = self.files.path(filename::manifest(number));
             let Some(file) = open_if_exists(&*self.files.vfs, &path)? else { continue };
             let Some(header) =
                 record::none_if_damaged(record::read_header(&*file, FileKind::Manifest))?

@@ -35,7 +35,7 @@ use crate::format::attributes::Attributes;
 use crate::format::batch::{BatchPosition, WriteBatch};
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
-use crate::format::ranges;
+use crate::format::range_tombstone;
 use crate::table::{self, MissingPart, NoObserver};
 use crate::types::{SeqNo, ValueKind};
 
@@ -200,7 +200,7 @@ impl Transaction {
     }
 
     fn delete_within(&mut self, range: &KeyBounds) -> &mut Transaction {
-        match ranges::ends(range) {
+        match range_tombstone::ends(range) {
             Some((from, to)) => self.write(&from, ValueKind::DeleteRange, &to),
             None => self,
         }

@@ -278,7 +278,7 @@ fn hostile_sizes_are_refused() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_block_sealed_in_parts_has_the_same_content() {
     let noise =
-        |count: u32| (0..count).map(|n| crate::format::filter::hash(&n.to_le_bytes()) as u8);
+        |count: u32| (0..count).map(|n| crate::format::bloom_filter::hash(&n.to_le_bytes()) as u8);
     for literals in (0..600).chain([100_000]) {
         let value: Vec<u8> = noise(literals).chain(std::iter::repeat(0)).take(70_000).collect();
         let head = Builder::head_of(b"key", Trailer(0x101), value.len());

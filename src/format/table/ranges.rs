@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::fields::TaggedFields;
 use crate::format::coding::{ByteReader, put_field, put_sized, put_varint};
 use crate::format::key::KEY_SIZE_MAX;
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::types::SeqNo;
 
 /// An SSTable's own range tombstones, and how far the store's range tombstones were applied to it.

@@ -4,8 +4,8 @@
 use super::index::{decode_expiry, leaves};
 use super::{BlockPlace, Handle};
 use crate::format::block::{Block, Builder};
+use crate::format::bloom_filter::{HEADER_SIZE, LINE_SIZE};
 use crate::format::coding::{ByteReader, crc32, mix};
-use crate::format::filter::{HEADER_SIZE, LINE_SIZE};
 use crate::types::FileId;
 
 /// Number of cache lines in each Bloom filter partition except the last. Such a partition has 4
@@ -133,7 +133,7 @@ fn partition_offset(number: usize) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::filter;
+    use crate::format::bloom_filter;
     use crate::format::key::{InternalKey, Trailer};
     use crate::format::table::IndexBuilder;
 
@@ -141,8 +141,9 @@ mod tests {
     /// checksum.
     #[test]
     fn a_root_names_all_parts() {
-        let hashes: Vec<u64> = (0..10_000u32).map(|n| filter::hash(&n.to_le_bytes())).collect();
-        let filter = filter::build(&hashes, 10);
+        let hashes: Vec<u64> =
+            (0..10_000u32).map(|n| bloom_filter::hash(&n.to_le_bytes())).collect();
+        let filter = bloom_filter::build(&hashes, 10);
         let (mut builder, mut index) = (IndexBuilder::default(), Vec::new());
         for number in 0..1_000u64 {
             let user = format!("key{number:05}").into_bytes();

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, RecordPiece};
 use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFooter};
-use crate::format::{foreign, names};
+use crate::format::{filename, foreign};
 use crate::inspect::{FileType, identify};
 use crate::runtime::limits;
 use crate::vfs::{self, Access, File, Fill, Vfs, open_if_exists};
@@ -59,14 +59,14 @@ impl ForeignName<'_> {
 pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     let open = |name: &str| vfs.open(&dir.join(name), Access::Read).ok();
     let head = |name: &str, size| open(name).and_then(|it| vfs::read_all(&*it, size).ok());
-    let current = head(names::CURRENT, foreign::HEAD_SIZE).unwrap_or_default();
-    if names::decode_current(&current).is_ok() {
+    let current = head(filename::CURRENT, foreign::HEAD_SIZE).unwrap_or_default();
+    if filename::decode_current(&current).is_ok() {
         return None;
     }
     let names = vfs.list(dir).ok()?;
     let is_ours = |name: &String| {
         let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
-        names::parse(name).number().is_some() && open(name).is_some_and(is_ours)
+        filename::parse(name).number().is_some() && open(name).is_some_and(is_ours)
     };
     let is_foreign = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
-use crate::format::{foreign, names};
+use crate::format::{filename, foreign};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
@@ -93,7 +93,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
     let (name, by) = if let Some((_, name)) = markers.max() {
         (name, "a marker")
     } else {
-        let path = dir.join(names::CURRENT);
+        let path = dir.join(filename::CURRENT);
         let Some(current) = open_if_exists(vfs, &path)? else {
             return Ok(Err(finding(Code::CurrentMissing, &path, "it is missing")));
         };
@@ -101,7 +101,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         if !foreign::is_plain_current(&current) {
             return Ok(Err(finding(Code::CurrentDamaged, &path, "it names no manifest")));
         }
-        (String::from_utf8_lossy(&current).trim_end().to_owned(), names::CURRENT)
+        (String::from_utf8_lossy(&current).trim_end().to_owned(), filename::CURRENT)
     };
     let (path, what) = (dir.join(name), format!("it is missing, but {by} names it"));
     Ok(open_if_exists(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))

@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::format::coding::mix;
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
-use crate::format::named;
+use crate::format::identity;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
 use crate::record::{ScanItem, Scanner};
@@ -65,13 +65,13 @@ fn check_expectation(
     expect: &FileExpectation,
 ) -> Option<Finding> {
     if let Some(what) =
-        header.and_then(|header| named::header_mismatch(&header, None, expect.id, None))
+        header.and_then(|header| identity::header_mismatch(&header, None, expect.id, None))
     {
         let code = of_kind(kind, Code::LogStranger, Code::ManifestStranger);
         return Some(Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64));
     }
     let code = of_kind(kind, Code::LogCut, Code::ManifestCut);
-    Some(Finding::new(code, file.path(), named::too_short(size, expect.size)?).at(size, 0))
+    Some(Finding::new(code, file.path(), identity::too_short(size, expect.size)?).at(size, 0))
 }
 
 /// Whether a file that is shorter than a header looks like a truncated header, or contains only

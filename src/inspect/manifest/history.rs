@@ -16,9 +16,9 @@ use serde::Serialize;
 use super::{ManifestItem, read_manifest};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, PastTree};
+use crate::format::filename;
 use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, HEADER_SIZE};
-use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
@@ -141,7 +141,7 @@ impl ManifestHistory {
         let numbers = store::manifest_numbers(&vfs.list(dir)?).into_iter();
         for number in numbers.take_while(|number| *number < number_of(&current)) {
             // None if a rollover has just deleted it.
-            if let Some(file) = open_if_exists(vfs, &dir.join(names::manifest(number)))? {
+            if let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))? {
                 links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
         }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::history::{AppliedEdit, HistoryEvent};
 use crate::format::edit::{Edit, LogMeta, Reason};
-use crate::format::names::FileName;
+use crate::format::filename::FileName;
 use crate::format::table::TableMeta;
 use crate::inspect::store::name_of;
 use crate::types::{FileNumber, Level};

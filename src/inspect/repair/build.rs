@@ -13,12 +13,12 @@ use super::{BuildPlan, MergeUnit, Repaired};
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
+use crate::format::filename;
 use crate::format::frame::{self, ClosePayload, FrameKind, MarkPayload, frame_size};
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::key::{self, InternalKey, Trailer};
 use crate::format::keyspace::STORE_ORDER;
-use crate::format::names;
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
 use crate::inspect::table::doctor::copy_checked;
@@ -82,7 +82,7 @@ fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
     if vfs.create_dir_all(out)? {
         vfs.sync_dir(out.parent().unwrap_or(Path::new("")))?;
     }
-    vfs.create(&out.join(names::CHECKPOINT_TEMP))?;
+    vfs.create(&out.join(filename::CHECKPOINT_TEMP))?;
     vfs.sync_dir(out)
 }
 
@@ -107,7 +107,7 @@ impl StoreBuilder<'_> {
 
     fn copy(&mut self, unit: &MergeUnit) -> Result<()> {
         for table in &unit.tables {
-            let path = self.out.join(names::table(table.meta.number));
+            let path = self.out.join(filename::table(table.meta.number));
             let to = self.vfs.create(&path)?;
             if copy_checked(&*table.table.file, &BTreeMap::new(), &*to)? > 0 {
                 let what = "it changed while it was copied; the disk is failing";
@@ -176,7 +176,7 @@ impl StoreBuilder<'_> {
     ) -> Result<bool, E> {
         let mut tables = Vec::new();
         for (level, meta) in &self.tables {
-            let file = self.vfs.open(&self.out.join(names::table(meta.number)), Access::Read)?;
+            let file = self.vfs.open(&self.out.join(filename::table(meta.number)), Access::Read)?;
             let table = StoreTable::new(meta.number, file);
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
@@ -257,7 +257,7 @@ impl StoreBuilder<'_> {
         let number = self.new_number();
         let origin = TableOrigin::new(self.store, number, level, Origin::Repair, self.runtime);
         let origin = TableOrigin { inputs: inputs.to_vec(), ..origin };
-        let file = self.vfs.create(&self.out.join(names::table(number)))?;
+        let file = self.vfs.create(&self.out.join(filename::table(number)))?;
         Ok(TableWriter::new(file, WriterOptions::default(), origin))
     }
 
@@ -285,19 +285,19 @@ impl StoreBuilder<'_> {
         let applied = State::default().apply(&edit);
         applied.map_err(|reason| Error::corruption(self.out, None, reason))?;
 
-        let (id, path) = (self.new_id(), self.out.join(names::manifest(manifest)));
+        let (id, path) = (self.new_id(), self.out.join(filename::manifest(manifest)));
         let mut bytes = self.header(FileKind::Manifest, id, manifest);
         frame::encode(&mut bytes, id, HEADER_SIZE as u64, FrameKind::Edit, 0, &[&edit.encode()]);
         self.write(&path, &bytes, 0)?;
         let log_bytes = self.log(meta, manifest, bytes.len() as u64);
-        self.write(&self.out.join(names::log(log)), &log_bytes, LOG_SIZE)?;
+        self.write(&self.out.join(filename::log(log)), &log_bytes, LOG_SIZE)?;
         self.vfs.sync_dir(self.out)?;
 
-        let temp = self.out.join(names::CURRENT_TEMP);
-        self.write(&temp, names::encode_current(manifest).as_bytes(), 0)?;
-        self.vfs.rename(&temp, &self.out.join(names::CURRENT))?;
+        let temp = self.out.join(filename::CURRENT_TEMP);
+        self.write(&temp, filename::encode_current(manifest).as_bytes(), 0)?;
+        self.vfs.rename(&temp, &self.out.join(filename::CURRENT))?;
         self.vfs.sync_dir(self.out)?;
-        self.vfs.remove(&self.out.join(names::CHECKPOINT_TEMP))?;
+        self.vfs.remove(&self.out.join(filename::CHECKPOINT_TEMP))?;
         self.vfs.sync_dir(self.out)?;
         Ok(edit)
     }

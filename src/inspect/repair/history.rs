@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
 use crate::format::edit::{Counters, Edit};
+use crate::format::filename;
 use crate::format::header::FileKind;
-use crate::format::names;
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::inspect::store::{WalEvidence, manifest_numbers};
@@ -49,7 +49,7 @@ impl EditHistory {
     ) -> Result<EditHistory> {
         let mut history = EditHistory::default();
         let numbers = manifest_numbers(names).into_iter();
-        let paths: Vec<PathBuf> = numbers.map(|it| dir.join(names::manifest(it))).collect();
+        let paths: Vec<PathBuf> = numbers.map(|it| dir.join(filename::manifest(it))).collect();
         history.store = paths.iter().rev().find_map(|path| {
             let file = vfs.open(path, Access::Read).ok()?;
             record::read_header(&*file, FileKind::Manifest).ok().map(|header| header.store)

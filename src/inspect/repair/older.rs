@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::RepairPlan;
 use super::lenient::LenientVfs;
 use crate::error::{Error, Result};
-use crate::format::filter::{self, Filter};
+use crate::format::bloom_filter::{self, Filter};
 use crate::format::keyspace::Keyspace;
 use crate::format::state::State;
 use crate::inspect::finding::{Code, Finding};
@@ -56,7 +56,7 @@ pub(super) struct LostRange {
 impl LostRange {
     /// Whether the SSTable may have contained `key`, which must be in the range.
     fn may_hold(&self, key: &[u8]) -> bool {
-        self.filter.as_ref().is_none_or(|it| it.may_contain(filter::hash(key)))
+        self.filter.as_ref().is_none_or(|it| it.may_contain(bloom_filter::hash(key)))
     }
 
     /// Whether a newer version than this one may be lost.

@@ -10,8 +10,8 @@ use super::logs::LogPart;
 use super::survey::ingest_of;
 use super::{BuildPlan, Loss};
 use crate::error::{Error, Result};
+use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
-use crate::format::names::{self, FileName};
 use crate::format::table::COMPARATOR;
 use crate::format::table::{Origin, Properties};
 use crate::inspect::finding::{Code, Finding};
@@ -102,14 +102,14 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     for (name, path) in &others {
         // The tables of an ingest are renamed together, right before the edit.
         if let FileName::TableAside(number) = name
-            && path.ends_with(names::table_temp(*number))
+            && path.ends_with(filename::table_temp(*number))
         {
             unfinished
                 .extend(properties(vfs.open(path, Access::Read)?)?.as_ref().and_then(ingest_of));
         }
     }
     let state = view.state.as_ref();
-    let above = names::number_above(&view.names).0;
+    let above = filename::number_above(&view.names).0;
     let mut inventory = RepairInventory {
         store: state.and_then(|state| state.store.as_ref()).map(|it| it.id).or(history.store),
         logs: Vec::new(),
@@ -133,7 +133,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     }
     let has_state = inventory.has_state();
     let strays = others.into_iter().filter(|(name, path)| match name {
-        FileName::TableAside(_) => !names::is_table_kept(path),
+        FileName::TableAside(_) => !filename::is_table_kept(path),
         FileName::Table(_) | FileName::Log(_) => has_state,
         _ => false,
     });
@@ -228,7 +228,7 @@ impl RepairInventory {
             known.extend(table.properties(&mut Vec::new())?.into_iter().flat_map(|it| it.inputs));
         }
         for number in self.history.alive.difference(&known) {
-            let path = self.view.dir.join(names::table(*number));
+            let path = self.view.dir.join(filename::table(*number));
             if !vfs.exists(&path)? {
                 let what = "it is missing, but the last readable edits name it";
                 self.view.findings.push(Finding::new(Code::TableMissing, path, what));

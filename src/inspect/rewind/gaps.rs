@@ -14,7 +14,7 @@ use super::marks::{KeyMarks, key_successor};
 use super::proof::TableSet;
 use crate::error::{Error, Result};
 use crate::format::edit::{PastTree, Reason};
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::TableMeta;
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, ManifestHistory};
 use crate::inspect::versions::KeyRange;

@@ -10,7 +10,7 @@ use super::gaps::TreeHistory;
 use crate::error::{Error, Result};
 use crate::format::batch::Op;
 use crate::format::frame::LogRecord;
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::past::{LogHistory, PastLog};

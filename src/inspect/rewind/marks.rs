@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::types::SeqNo;
 

@@ -15,7 +15,7 @@ use super::marks::{KeyMarks, key_successor};
 use super::reader::SeenVersion;
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::ranges::RangeTombstone;
+use crate::format::range_tombstone::RangeTombstone;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::manifest::history::ManifestHistory;

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use crate::error::Result;
 use crate::format::block::{self, Block, BlockKind, Compression, TRAILER_SIZE};
+use crate::format::bloom_filter::Filter;
 use crate::format::coding::{self, mix};
-use crate::format::filter::Filter;
 use crate::format::table::{Handle, Properties, Root, leaves};
 use crate::inspect::finding::{Code, Finding};
 use crate::types::FileId;

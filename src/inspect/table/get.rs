@@ -6,7 +6,7 @@ use super::EntryReport;
 use super::parts::{PartName, Parts};
 use crate::error::{Error, Result};
 use crate::format::block::{Block, Compression};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
 use crate::inspect::finding::Finding;
@@ -89,7 +89,7 @@ pub fn get<E: From<Error>>(
 }
 
 /// Returns an SSTable's Bloom filter, if the filter is readable and the file has the given id.
-pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<filter::Filter> {
+pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<bloom_filter::Filter> {
     let parts = Parts::read(file).ok().filter(|parts| parts.report.id == Some(id))?;
     parts.filter.value.filter(|filter| filter.line_count() > 0)
 }
@@ -98,7 +98,7 @@ fn check_filter(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {
     match &parts.filter.value {
         None => FilterAnswer::Unknown,
         Some(filter) if filter.line_count() == 0 => FilterAnswer::None,
-        Some(filter) if filter.may_contain(filter::hash(user)) => FilterAnswer::Passes,
+        Some(filter) if filter.may_contain(bloom_filter::hash(user)) => FilterAnswer::Passes,
         Some(_) => FilterAnswer::Negative,
     }
 }

@@ -24,7 +24,7 @@ mod walk;
 use super::finding::Finding;
 use crate::error::Result;
 use crate::format::block::Compression;
-use crate::format::filter::Filter;
+use crate::format::bloom_filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;

@@ -10,7 +10,7 @@ use super::block::{StoredBlock, read_part};
 use super::search::{BlockSearch, ScannedRegion};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind};
-use crate::format::filter::Filter;
+use crate::format::bloom_filter::Filter;
 use crate::format::key::{self, InternalKey};
 use crate::format::table::{COMPARATOR, FOOTER_SIZE, Handle, Properties, Root, may_end_with};
 use crate::inspect::finding::{Code, Finding};

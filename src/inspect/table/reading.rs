@@ -6,7 +6,7 @@ use super::search::ScannedRegion;
 use super::{BlockReport, EntryReport, TableItem, TableTotals, TableVisitor};
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::key::InternalKey;
 use crate::format::table::{Footer, Handle, Properties};
 use crate::inspect::finding::{Code, Finding};
@@ -160,7 +160,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
                 continue;
             }
             block.user_key_into(entry, &mut self.user);
-            if !filter.may_contain(filter::hash(&self.user)) {
+            if !filter.may_contain(bloom_filter::hash(&self.user)) {
                 let user = &self.user;
                 hidden.get_or_insert_with(|| (0, user.escape_ascii().to_string())).0 += 1;
             }

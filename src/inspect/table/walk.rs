@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::error::{Error, Result};
 use crate::format::TABLE_VERSION;
 use crate::format::block::{Block, BlockKind, TRAILER_SIZE};
-use crate::format::filter::Filter;
+use crate::format::bloom_filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, Properties, TableMeta};
 use crate::inspect::bytes::{ByteSums, ByteUse};

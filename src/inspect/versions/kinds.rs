@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::format::attributes::Attributes;
-use crate::format::ranges;
+use crate::format::range_tombstone;
 use crate::inspect::view::StoreTable;
 use crate::types::{Level, SeqNo, ValueKind};
 
@@ -29,7 +29,7 @@ impl KeyRange {
     /// All keys with this prefix.
     #[must_use]
     pub fn prefix(prefix: &[u8]) -> KeyRange {
-        KeyRange { from: Some(prefix.to_vec()), to: ranges::after_prefix(prefix) }
+        KeyRange { from: Some(prefix.to_vec()), to: range_tombstone::after_prefix(prefix) }
     }
 
     /// Whether it contains `key`.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::KeyRange;
 use crate::error::Result;
 use crate::format::key::Trailer;
-use crate::format::ranges::RangeTombstones;
+use crate::format::range_tombstone::RangeTombstones;
 use crate::inspect::bytes::{ByteSums, ByteUse};
 use crate::inspect::finding::Finding;
 use crate::inspect::table::TableWalk;

@@ -3,14 +3,14 @@
 use super::seal;
 use crate::format::batch::{self, WriteBatch};
 use crate::format::block::{self, Block};
+use crate::format::bloom_filter::{self, Filter};
 use crate::format::edit::{DroppedLog, Edit, IngestId, PastTree};
-use crate::format::filter::{self, Filter};
+use crate::format::filename;
 use crate::format::frame::{
     self, BatchPayload, ClosePayload, Decoded, EndPayload, GapPayload, MarkPayload,
 };
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::key::Trailer;
-use crate::format::names;
 use crate::format::state::State;
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, LeafPlace, Properties, Root, TableMeta};
 use crate::table::Index;
@@ -145,7 +145,7 @@ pub(super) fn index(bytes: &[u8]) {
 pub(super) fn filter(bytes: &[u8]) {
     if let Ok(filter) = Filter::decode(bytes) {
         let _ = (filter.fill(), filter.probes(), filter.line_count(), filter.size());
-        let _ = filter.may_contain(filter::hash(bytes));
+        let _ = filter.may_contain(bloom_filter::hash(bytes));
         let _ = (filter.may_contain(0), filter.may_contain(u64::MAX));
     }
 }
@@ -194,8 +194,8 @@ pub(super) fn table_meta(bytes: &[u8]) {
 }
 
 pub(super) fn names(bytes: &[u8]) {
-    let _ = names::parse(&String::from_utf8_lossy(bytes)).number();
-    if let Ok(number) = names::decode_current(bytes) {
-        assert_eq!(names::encode_current(number).as_bytes(), bytes);
+    let _ = filename::parse(&String::from_utf8_lossy(bytes)).number();
+    if let Ok(number) = filename::decode_current(bytes) {
+        assert_eq!(filename::encode_current(number).as_bytes(), bytes);
     }
 }

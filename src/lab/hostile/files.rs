@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::seal;
 use crate::error::{Error, Result};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::header::FileKind;
 use crate::format::key::Trailer;
 use crate::inspect::follow::Follower;
@@ -131,7 +131,7 @@ fn read_whole(vfs: &SimVfs) -> Result<()> {
     for (user, trailer) in keys {
         iter.seek(&user, trailer)?;
         iter.seek_before(&user, Trailer::LAST)?;
-        table.get(&user, trailer.seqno(), filter::hash(&user))?;
+        table.get(&user, trailer.seqno(), bloom_filter::hash(&user))?;
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
 use super::*;
-use crate::format::ranges;
+use crate::format::range_tombstone;
 use crate::server::dataset::PAIR_SIZE;
 use crate::text::glob;
 
@@ -39,7 +39,7 @@ pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
 /// literal prefix.
 fn matching_range(pattern: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let head = glob::literal_prefix(pattern);
-    let end = ranges::after_prefix(&head).unwrap_or_default();
+    let end = range_tombstone::after_prefix(&head).unwrap_or_default();
     (head, end)
 }
 
@@ -117,7 +117,7 @@ fn all_matching(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 pub(crate) fn range_bounds(args: Arguments<'_>) -> (&[u8], Vec<u8>) {
     let arg = |index| args.get(index).unwrap_or_default();
     let option = (3..args.count()).find(|index| args.is(*index, "PREFIX"));
-    ranges::within_prefix(arg(1), arg(2), option.map_or(&[], |index| arg(index + 1)))
+    range_tombstone::within_prefix(arg(1), arg(2), option.map_or(&[], |index| arg(index + 1)))
 }
 
 fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {

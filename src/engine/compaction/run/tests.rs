@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
-use crate::format::names;
+use crate::format::filename;
 use crate::format::table::Origin;
 use crate::support::by_tier;
 use crate::table::{Compression, TableIter, TableOrigin, WriterOptions};
@@ -33,7 +33,7 @@ impl Dir {
     }
 
     fn path(number: u64) -> PathBuf {
-        PathBuf::from("db").join(names::table(FileNumber(number)))
+        PathBuf::from("db").join(filename::table(FileNumber(number)))
     }
 
     fn writer(&self, options: &WriterOptions) -> Result<TableWriter> {

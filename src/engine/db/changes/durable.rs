@@ -10,8 +10,8 @@ use super::frames::{FeedDir, FrameTail, Trail};
 use crate::engine::tree::log_history::LogHistory;
 use crate::error::{Error, Result};
 use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
+use crate::format::filename::{self, FileName};
 use crate::format::frame::{FrameKind, LogRecord};
-use crate::format::names::{self, FileName};
 use crate::format::table::TableMeta;
 use crate::record;
 use crate::types::{FileNumber, SeqNo};
@@ -247,7 +247,7 @@ impl DurableHistory {
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
             return Ok(None);
         }
-        let number = |name: &String| match names::parse(name) {
+        let number = |name: &String| match filename::parse(name) {
             FileName::Log(it) | FileName::OldLog(it) if it > self.ahead.number => Some(it),
             _ => None,
         };

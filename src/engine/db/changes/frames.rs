@@ -10,9 +10,9 @@ use std::sync::Arc;
 use super::durable::replaced;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager};
 use crate::error::Result;
+use crate::format::filename;
 use crate::format::frame::{self, Decoded, FRAME_HEADER_SIZE, FrameKind, Head};
 use crate::format::header::FileKind;
-use crate::format::names;
 use crate::record;
 use crate::types::{FileId, FileNumber};
 use crate::vfs::{File, Vfs, open_if_exists};
@@ -54,7 +54,7 @@ impl FeedDir {
     pub(super) fn log(&self, number: FileNumber) -> Result<FrameTail> {
         let live = self.open(number, &self.files.log_path(number), FileKind::Wal)?;
         match live.file {
-            None => self.open(number, &self.files.path(names::old_log(number)), FileKind::Wal),
+            None => self.open(number, &self.files.path(filename::old_log(number)), FileKind::Wal),
             Some(_) => Ok(live),
         }
     }
@@ -72,7 +72,7 @@ impl FeedDir {
     }
 
     pub(super) fn manifest(&self, number: FileNumber) -> Result<FrameTail> {
-        self.open(number, &self.files.path(names::manifest(number)), FileKind::Manifest)
+        self.open(number, &self.files.path(filename::manifest(number)), FileKind::Manifest)
     }
 
     fn open(&self, number: FileNumber, path: &Path, kind: FileKind) -> Result<FrameTail> {

@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::format::block::HUGE_SIZE;
 use crate::format::edit::{Counters, Edit, Reason};
 use crate::format::key::{self, Trailer};
-use crate::format::ranges::{RangeTombstone, RangeTombstones};
+use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::table::{Origin, TableMeta};
 use crate::runtime::Step;
 use crate::table::{Compression, WriterOptions};

@@ -9,7 +9,7 @@ use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::{Error, Result};
 use crate::format::block::BlockKind;
-use crate::format::ranges::RangeTombstones;
+use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::Properties;
 use crate::runtime::Step;
 use crate::table::read_block;

@@ -8,7 +8,7 @@ use super::garbage_scan::deleted_bytes;
 use crate::engine::memtable::Memtable;
 use crate::engine::write::writer::StoreWriter;
 use crate::format::key::Trailer;
-use crate::format::ranges::RangeTombstones;
+use crate::format::range_tombstone::RangeTombstones;
 use crate::runtime::Step;
 use crate::types::SeqNo;
 

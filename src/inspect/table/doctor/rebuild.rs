@@ -3,7 +3,7 @@
 use super::{BytePatch, Diagnosis};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind, Compression, Sealer, TRAILER_SIZE};
-use crate::format::filter;
+use crate::format::bloom_filter;
 use crate::format::table::{BlockPlace, Footer, Handle, IndexBuilder, IndexForm, Properties, Root};
 use crate::inspect::finding::Code;
 use crate::inspect::table::parts::{PartName, Parts};
@@ -142,7 +142,7 @@ fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec
     content[4..8].copy_from_slice(&(lines as u32).to_le_bytes());
     let end = visit_data_blocks(parts, &mut |_, block| {
         for entry in 0..block.count() {
-            filter::insert(&mut content, filter::hash(&block.user_key(entry)));
+            bloom_filter::insert(&mut content, bloom_filter::hash(&block.user_key(entry)));
         }
     })?;
     Ok(end.map(|_| sealed(id, BlockKind::Filter, &content, handle.offset)))

@@ -19,7 +19,7 @@ use super::{
     AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, keyspace_in,
     query_of,
 };
-use crate::format::ranges;
+use crate::format::range_tombstone;
 use crate::server::caller::{RespHeader, write_request};
 use crate::server::dataset::PAIR_SIZE;
 use crate::server::doors::{IDLE_TIMEOUT, ListenerState};
@@ -66,7 +66,7 @@ impl HttpClient<'_> {
         let (is_reversed, has_values) = (is_set("reverse"), !is_set("keys_only"));
         let after = find(&query, "after").map(|key| [key, b"\0"].concat()).unwrap_or_default();
         let from = given("from").max(&after);
-        let (from, to) = ranges::within_prefix(from, given("to"), given("prefix"));
+        let (from, to) = range_tombstone::within_prefix(from, given("to"), given("prefix"));
         let limit = find(&query, "limit").or((!is_set("count")).then_some(PAGE_LIMIT));
         let size = PAGE_SIZE.to_string();
         let mut words = vec![b"RANGE", from, &to, b"SIZE", size.as_bytes()];

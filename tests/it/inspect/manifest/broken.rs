@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::{env, fs};
 
 use beachdb::format::edit::{Edit, Reason, StoreInfo};
+use beachdb::format::filename;
 use beachdb::format::frame::FrameKind;
-use beachdb::format::names;
 use beachdb::inspect::frames::FileExpectation;
 use beachdb::inspect::manifest::{ManifestItem, read_manifest};
 use beachdb::inspect::{Code, Finding};
@@ -37,7 +37,7 @@ fn small(seed: u64, manifest_size: u64) -> Files {
     let name = |path: &Path| path.file_name().expect("a name").to_string_lossy().into_owned();
     let mut files: Files =
         vfs.dump().into_iter().map(|(path, bytes)| (name(&path), bytes)).collect();
-    files.retain(|(name, _)| name != names::LOCK);
+    files.retain(|(name, _)| name != filename::LOCK);
     files
 }
 
@@ -165,9 +165,9 @@ fn damaged(code: Code) -> Files {
         Code::ManifestOlder => {
             files = small(42, 300);
             let current = file_named(&mut files, "CURRENT");
-            *current = names::encode_current(FileNumber(2)).into_bytes();
+            *current = filename::encode_current(FileNumber(2)).into_bytes();
         }
-        Code::CurrentMissing => files.retain(|(name, _)| name != names::CURRENT),
+        Code::CurrentMissing => files.retain(|(name, _)| name != filename::CURRENT),
         Code::ManifestMissing => files.retain(|(name, _)| !name.starts_with("MANIFEST")),
         other => panic!("{other} is not a manifest's"),
     }
