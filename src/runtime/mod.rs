@@ -12,7 +12,7 @@ pub mod host;
 pub mod inline;
 #[cfg(unix)]
 pub mod limits;
-pub mod ordered;
+pub mod parallel;
 #[cfg(unix)]
 pub mod processes;
 #[cfg(unix)]
@@ -24,9 +24,9 @@ pub mod streams;
 #[cfg(unix)]
 pub mod threads;
 #[cfg(target_os = "linux")]
-mod trace;
+mod time_slice;
 #[cfg(target_os = "linux")]
-mod turns;
+mod trace;
 #[cfg(unix)]
 pub mod usage;
 
@@ -113,3 +113,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Sleeps for `us` microseconds.
     fn sleep_us(&self, us: u64);
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use parallel as ordered;

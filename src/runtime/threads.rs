@@ -18,9 +18,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use parking_lot::{Condvar, Mutex};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::runtime::inline::InlineRuntime;
 #[cfg(target_os = "linux")]
-use crate::runtime::turns;
+use super::time_slice;
+use crate::runtime::inline::InlineRuntime;
 use crate::runtime::{Priority, Runtime, Step, StepFn, Worker};
 
 /// Microseconds of the system's monotonic clock, which is the same for all processes on a machine.
@@ -188,7 +188,7 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
         let _exit_guard = ExitGuard(&worker);
         #[cfg(target_os = "linux")]
         if priority == Priority::Patient {
-            turns::lengthen_time_slice();
+            time_slice::lengthen_time_slice();
         }
         let step = step.lock().take();
         if let Some(step) = step {

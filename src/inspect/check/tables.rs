@@ -8,7 +8,7 @@ use crate::inspect::Halt;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::table::{FooterReport, TableItem, TableTotals, read_table};
 use crate::inspect::view::{StoreTable, StoreView};
-use crate::runtime::ordered::{self, ResultSink, Stopped};
+use crate::runtime::parallel::{self, ResultSink, Stopped};
 use crate::types::{SeqNo, StoreId};
 
 /// How many bytes of blocks to read between progress reports.
@@ -70,7 +70,7 @@ pub(super) fn read<E: From<Error>>(
     };
     let mut all = Vec::with_capacity(view.tables.len());
     let mut done = 0;
-    ordered::in_order(options.threads.max(1), view.tables.len(), &work, &mut |event| {
+    parallel::in_order(options.threads.max(1), view.tables.len(), &work, &mut |event| {
         match event {
             TableEvent::Found(finding) => return check.report_finding(finding),
             TableEvent::Failed(error) => {

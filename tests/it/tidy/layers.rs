@@ -87,7 +87,7 @@ const UNSAFE: &[&str] = &[
     "src/runtime/host.rs",
     "src/runtime/signals.rs",
     "src/runtime/trace.rs",
-    "src/runtime/turns.rs",
+    "src/runtime/time_slice.rs",
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",
     "src/vfs/host.rs",
