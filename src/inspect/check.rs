@@ -24,9 +24,9 @@ use serde::Serialize;
 use super::directory;
 use super::finding::{Code, Finding, Severity};
 use super::frames::FileExpectation;
+use super::live_files::{self, manifest_numbers};
+use super::log_history;
 use super::manifest::read_totals;
-use super::past;
-use super::store::{self, manifest_numbers};
 use super::view::StoreView;
 use super::wal::read_log;
 use crate::error::{Corruption, Error, Result};
@@ -94,7 +94,7 @@ pub fn check<E: From<Error>>(
     let mut report = CheckReport::default();
     check_one(vfs, dir, options, visit, &mut report)?;
     let log = dir.join(filename::CLUSTER_LOG);
-    if store::was_created(vfs, &log)? {
+    if live_files::was_created(vfs, &log)? {
         let options = CheckOptions { known: &[], ..*options };
         check_one(vfs, &log, &options, visit, &mut report)?;
     }
@@ -207,7 +207,7 @@ impl<E: From<Error>> Check<'_, E> {
     /// these files.
     fn old_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
         let mut found = Vec::new();
-        for log in past::old_logs(vfs, view)? {
+        for log in log_history::old_logs(vfs, view)? {
             self.report.count_file(log.file.size()?);
             let read = record::none_if_damaged(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
             if read.is_none_or(|totals| totals.damaged > 0) {

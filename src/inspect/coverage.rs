@@ -14,8 +14,8 @@ use strum::VariantArray;
 use super::FileType;
 use super::finding::{Code, Finding};
 use super::frames::{self, FileExpectation};
+use super::live_files;
 use super::region::{Purpose, Region};
-use super::store;
 use super::table;
 use super::view::StoreView;
 use crate::error::{Error, Result};
@@ -80,7 +80,7 @@ pub fn coverage<E: From<Error>>(
         let (path, name) = (dir.join(name), filename::parse(name));
         let (file, expect, is_named) = match files.get(&*path) {
             Some((file, expect)) => (Arc::clone(file), *expect, true),
-            None if name == FileName::Other && store::is_dir(vfs, &path) => continue,
+            None if name == FileName::Other && live_files::is_dir(vfs, &path) => continue,
             None => {
                 let Some(file) = open_if_exists(vfs, &path)? else { continue };
                 let is_named = match name {

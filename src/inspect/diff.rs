@@ -91,7 +91,7 @@ pub type DiffVisitor<'v, E> = dyn FnMut(DiffItem<'_>) -> Result<(), E> + 'v;
 /// As [`StoreView::take`], and [`Error::NotOurs`] for a file that is not an SSTable.
 pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result<Versions> {
     let range = range.clone();
-    if super::store::is_dir(vfs, path) {
+    if super::live_files::is_dir(vfs, path) {
         let query = VersionQuery { range, values: true, dead_files: false, now_ms };
         #[cfg(feature = "cli")]
         if dialect_of(vfs, path).is_some() {

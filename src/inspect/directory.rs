@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use super::finding::{Code, Finding};
 use super::frames::of_kind;
-use super::store::{self, number_of};
+use super::live_files::{self, number_of};
 use super::view::StoreView;
 use crate::error::Result;
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
@@ -185,7 +185,9 @@ fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<
 
 /// Keeps the findings whose files still exist and are still unreferenced.
 fn recheck(vfs: &dyn Vfs, view: &StoreView, findings: Vec<Finding>) -> Result<Vec<Finding>> {
-    let Some(again) = none_if_damaged(store::live(vfs, &view.dir))? else { return Ok(findings) };
+    let Some(again) = none_if_damaged(live_files::live(vfs, &view.dir))? else {
+        return Ok(findings);
+    };
     let names: BTreeSet<String> = vfs.list(&view.dir)?.into_iter().collect();
     let stays = |finding: &Finding| {
         let name = finding.path.file_name().and_then(|name| name.to_str());

@@ -7,7 +7,7 @@
 
 use super::bytes::{ByteSums, ByteUse, Sum};
 use super::finding::Finding;
-use super::store;
+use super::live_files;
 use super::versions::{DeadReason, KeyVersion, LastKey, Progress, VersionQuery, Versions};
 use super::view::StoreView;
 use crate::error::{Error, Result};
@@ -277,7 +277,7 @@ impl Du {
                 | FileName::TableAside(_)
                 | FileName::CurrentTemp
                 | FileName::CheckpointTemp => ByteUse::Orphans,
-                FileName::Other if store::is_dir(vfs, &path) => continue,
+                FileName::Other if live_files::is_dir(vfs, &path) => continue,
                 FileName::Other => ByteUse::Unknown,
             };
             if let Some(file) = open_if_exists(vfs, &path)? {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::finding::{Code, Finding};
-use super::past::LogHistory;
+use super::log_history::LogHistory;
 use super::versions::{
     DeadReason, KeyRange, KeyVersion, LastKey, Progress, VersionPlace, VersionQuery, Versions,
 };

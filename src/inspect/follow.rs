@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::frames::{self, FileExpectation, RawPart};
-use super::store;
+use super::live_files;
 use super::wal::{LogItem, LogReader, LogTotals};
 use crate::error::{Error, Result};
 use crate::format::filename::{self, FileName};
@@ -140,7 +140,7 @@ pub fn has_frame(file: &dyn File) -> Result<bool> {
 /// # Errors
 /// [`Error::Io`].
 pub fn open_log(vfs: &dyn Vfs, path: &Path) -> Result<Arc<dyn File>> {
-    vfs.open(path, Access::Read).or_else(|error| match store::name_of(path) {
+    vfs.open(path, Access::Read).or_else(|error| match live_files::name_of(path) {
         FileName::Log(number) if error.is_not_found() => vfs
             .open(&path.with_file_name(filename::old_log(number)), Access::Read)
             .map_err(|_| error),
@@ -157,7 +157,7 @@ pub fn next_log(vfs: &dyn Vfs, dir: &Path, log: &Path) -> Result<Option<PathBuf>
         FileName::Log(number) | FileName::OldLog(number) => Some(number),
         _ => None,
     };
-    let Some(this) = number(store::name_of(log)) else { return Ok(None) };
+    let Some(this) = number(live_files::name_of(log)) else { return Ok(None) };
     let logs =
         vfs.list(dir)?.into_iter().filter_map(|name| Some((number(filename::parse(&name))?, name)));
     Ok(logs.filter(|(other, _)| *other > this).min().map(|(_, name)| dir.join(name)))

@@ -11,17 +11,17 @@
 //!   number wins.
 
 mod check;
+mod discover;
 mod doctor;
 mod family;
 mod files;
-mod look;
+pub mod journal;
 pub mod parts;
 pub mod records;
 mod replay;
 mod table;
 mod values;
 pub(super) mod versions;
-pub mod written;
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use super::bytes::{ByteSums, ByteUse};
 use super::du::Du;
 use super::finding::{Code, Finding};
-use super::store;
+use super::live_files;
 use super::versions::KeyRange;
 use super::view::StoreLog;
 use crate::error::{Error, Result};
@@ -114,12 +114,13 @@ impl ForeignStore {
     pub(crate) fn open_without_scan(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let dialect = dialect_of(vfs, dir).unwrap_or(Dialect::LevelDb);
         let look = || {
-            let store = look::discover(vfs, dir, dialect)?;
+            let store = discover::discover(vfs, dir, dialect)?;
             let corruptions: Vec<_> =
                 store.findings.iter().filter(|it| it.is_damage()).cloned().collect();
             Ok((store, corruptions))
         };
-        let (mut store, _) = store::retry_until_stable(dir, look, |(_, corruptions)| corruptions)?;
+        let (mut store, _) =
+            live_files::retry_until_stable(dir, look, |(_, corruptions)| corruptions)?;
         if dialect == Dialect::LevelDb {
             return Ok(store);
         }
@@ -278,3 +279,7 @@ fn read(file: &dyn File, offset: u64, size: u64) -> Result<Vec<u8>> {
     bytes.truncate(read);
     Ok(bytes)
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use journal as written;

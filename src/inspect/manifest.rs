@@ -3,8 +3,8 @@
 //! The state covers only the edits before the first hole, because later edits may depend on missing
 //! ones.
 
+pub mod file_history;
 pub mod history;
-pub mod story;
 pub mod summary;
 
 use super::finding::{Code, Finding};
@@ -172,3 +172,7 @@ pub(super) fn decode(kind: FrameKind, payload: &[u8]) -> Result<Edit, String> {
         other => Err(format!("a {other} does not belong in a manifest")),
     }
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use file_history as story;

@@ -28,14 +28,14 @@ pub mod follow;
 #[cfg(feature = "cli")]
 pub mod foreign;
 pub mod frames;
+pub mod live_files;
+pub mod log_history;
 pub mod manifest;
-pub mod past;
 pub mod region;
 mod reopened;
 pub mod repair;
 pub mod rewind;
 pub mod salvage;
-pub mod store;
 pub mod table;
 pub mod versions;
 pub mod view;
@@ -115,3 +115,9 @@ fn wrong_kind(file: &dyn File, expected: &'static str) -> Result<Error> {
     };
     Ok(Error::NotOurs { path, expected, detail })
 }
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use live_files as store;
+#[doc(hidden)]
+pub use log_history as past;

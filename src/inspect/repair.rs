@@ -33,10 +33,10 @@
 mod arrange;
 mod build;
 mod history;
+mod inventory;
 mod lenient;
 mod logs;
-mod older;
-mod stock;
+mod lost_keys;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ use crate::format::range_tombstone::RangeTombstone;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
-pub use older::LostKey;
+pub use lost_keys::LostKey;
 use survey::SurveyedTable;
 
 /// The actions that a repair would take, and the data that it would lose.
@@ -162,7 +162,7 @@ pub struct Repaired {
 #[derive(Debug, Default)]
 struct BuildPlan {
     units: Vec<MergeUnit>,
-    lost: Vec<older::LostRange>,
+    lost: Vec<lost_keys::LostRange>,
     /// The view in which to search for the lost keys.
     view: Option<super::view::StoreView>,
     logs: Vec<logs::LogPart>,
@@ -234,7 +234,7 @@ impl RepairPlan {
 /// later format version; [`crate::Error::Io`] when the directory cannot be read. An unreadable part
 /// of a file is treated as corruption.
 pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Result<RepairPlan> {
-    let mut inventory = stock::take(&lenient::LenientVfs { vfs, corrects_flips: false }, dir)?;
+    let mut inventory = inventory::take(&lenient::LenientVfs { vfs, corrects_flips: false }, dir)?;
     let mut plan = RepairPlan {
         dir: dir.to_owned(),
         store: inventory.store,
@@ -263,7 +263,7 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
 impl RepairPlan {
     fn tables(
         &mut self,
-        inventory: &stock::RepairInventory,
+        inventory: &inventory::RepairInventory,
         progress: &mut dyn FnMut(&Path),
     ) -> Result<()> {
         let mut surveyed = Vec::new();
@@ -315,7 +315,7 @@ impl RepairPlan {
     }
 
     /// Assigns the SSTables to levels when there is no trusted manifest.
-    fn arrange(&mut self, surveyed: Vec<SurveyedTable>, inventory: &stock::RepairInventory) {
+    fn arrange(&mut self, surveyed: Vec<SurveyedTable>, inventory: &inventory::RepairInventory) {
         let mut tables = Vec::new();
         for table in surveyed {
             let why = if inventory.history.removed.contains(&table.meta.number) {

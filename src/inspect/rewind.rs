@@ -25,8 +25,8 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::finding::Finding;
+use super::log_history::LogHistory;
 use super::manifest::history::ManifestHistory;
-use super::past::LogHistory;
 use super::versions::{KeyRange, Progress, Versions};
 use super::view::StoreView;
 use crate::error::{Error, Result};

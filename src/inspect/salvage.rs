@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::frames::{FileExpectation, FileHeader};
-use super::store::number_of;
+use super::live_files::number_of;
 use super::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
 use crate::error::{Error, Result};
 use crate::format::FORMAT_VERSION;

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use super::finding::{Code, Finding};
 use super::follow::has_frame;
 use super::frames::{self, FileExpectation};
+use super::live_files::{self, LiveFiles, number_of};
 use super::reopened::ReopenedFile;
-use super::store::{self, LiveFiles, number_of};
 use crate::error::Result;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
@@ -143,14 +143,15 @@ impl StoreView {
     /// [`crate::Error::Unsupported`] for a later format version; [`crate::Error::Io`].
     pub fn take(vfs: &dyn Vfs, dir: &Path) -> Result<StoreView> {
         let attempt = || {
-            let names = store::list(vfs, dir)?;
-            let live = store::live(vfs, dir)?;
+            let names = live_files::list(vfs, dir)?;
+            let live = live_files::live(vfs, dir)?;
             if live.state.is_none() {
-                store::expect_created(vfs, dir)?;
+                live_files::expect_created(vfs, dir)?;
             }
             StoreView::open(vfs, dir, names, live)
         };
-        let (mut view, missing) = store::retry_until_stable(dir, attempt, |(_, missing)| missing)?;
+        let (mut view, missing) =
+            live_files::retry_until_stable(dir, attempt, |(_, missing)| missing)?;
         view.findings.extend(missing);
         Ok(view)
     }

@@ -34,7 +34,7 @@ use crate::inspect::table::{self, doctor};
 use crate::inspect::versions::{KeyRange, VersionQuery};
 use crate::inspect::view::StoreView;
 use crate::inspect::wal::read_log;
-use crate::inspect::{FileType, identify, repair, salvage, store};
+use crate::inspect::{FileType, identify, live_files, repair, salvage};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, Vfs};
@@ -175,7 +175,7 @@ fn options(vfs: &SimVfs) -> Options {
 /// Runs the store-wide inspection tools. Their errors are tolerated.
 fn inspect(vfs: &SimVfs) -> Result<()> {
     let dir = Path::new(DIR);
-    let _ = store::live(vfs, dir);
+    let _ = live_files::live(vfs, dir);
     let _ = check(vfs, dir, &CheckOptions::default(), &mut |found| {
         let _ = (found.to_string(), found.next_step());
         Ok::<(), Error>(())

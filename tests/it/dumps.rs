@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use beachdb::inspect::frames::FileExpectation;
-use beachdb::inspect::store::{self, LiveFiles};
+use beachdb::inspect::live_files::{self, LiveFiles};
 use beachdb::inspect::{manifest, table, wal};
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
@@ -436,7 +436,7 @@ fn a_closed_pipe_ends_a_dump_quietly() {
 /// Returns the number of corrupt places in the live files of a store on a simulated disk.
 fn count_corruptions(vfs: &SimVfs) -> Result<u64, Error> {
     let LiveFiles { manifest: path, manifest_expect, logs, tables, findings, .. } =
-        store::live(vfs, Path::new(DIR))?;
+        live_files::live(vfs, Path::new(DIR))?;
     let mut count = findings.iter().filter(|found| found.is_damage()).count() as u64;
     let open = |path: &Path| vfs.open(path, Access::Read);
     if let Some(path) = path {
@@ -480,7 +480,7 @@ fn the_state_after_a_crash_is_not_reported_as_corruption() {
 }
 
 fn torn_tails(vfs: &SimVfs) -> u64 {
-    let live = store::live(vfs, Path::new(DIR)).expect("a store");
+    let live = live_files::live(vfs, Path::new(DIR)).expect("a store");
     let count = |(path, expect): &(PathBuf, FileExpectation)| {
         let file = vfs.open(path, Access::Read).expect("a log");
         wal::read_log(&*file, expect, &mut |_| Ok::<(), Error>(())).expect("a reading").torn

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use beachdb::inspect::past::LogHistory;
+use beachdb::inspect::log_history::LogHistory;
 use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::{LogItem, LogRecord, read_log};
 use beachdb::runtime::Runtime;

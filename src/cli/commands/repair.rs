@@ -4,15 +4,15 @@ use super::keyspaces;
 use crate::Db;
 use crate::cli::args::RepairArgs;
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, quoted};
+use crate::inspect::live_files;
 use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired};
-use crate::inspect::store;
 use crate::inspect::versions::KeyVersion;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
 
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
-    store::expect_created(&OsVfs, dir)?;
+    live_files::expect_created(&OsVfs, dir)?;
     let mut progress = out.count_bar("read", None);
     let mut files = 0;
     let plan = repair::plan(&OsVfs, dir, &mut |_| {

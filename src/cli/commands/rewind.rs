@@ -10,7 +10,7 @@ use crate::cli::args::RewindArgs;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
 };
-use crate::inspect::past::LogHistory;
+use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{
     CopyRelation, RewindItem, RewindQuery, RewindTotals, rewind as search,
 };

@@ -23,7 +23,7 @@ use crate::inspect::du::{
 use crate::inspect::find::{
     FindItem, KeyQuery, TableProducer, VersionFate, find_among, past_versions,
 };
-use crate::inspect::past::LogHistory;
+use crate::inspect::log_history::LogHistory;
 use crate::inspect::versions::{
     self, DeadReason, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
 };

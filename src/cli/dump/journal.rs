@@ -5,8 +5,8 @@ use std::path::Path;
 use super::verdict;
 use crate::Error;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
+use crate::inspect::foreign::journal::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::frames::Hole;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding};
@@ -18,7 +18,7 @@ pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
     let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
     let detail = format!("{engines} wrote it, and {what} is only for BeachDB's own");
-    let expected = if crate::inspect::store::is_dir(&OsVfs, path) { "store" } else { "file" };
+    let expected = if crate::inspect::live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
 }
 

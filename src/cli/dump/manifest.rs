@@ -21,7 +21,7 @@ use crate::inspect::manifest::history::{
     HistoryEvent, HistoryTotals, ManifestHistory, MissingEdits,
 };
 use crate::inspect::manifest::{ManifestItem, read_manifest};
-use crate::inspect::{FileKind, State, store};
+use crate::inspect::{FileKind, State, live_files};
 use crate::vfs::{Access, File, Vfs};
 use tree::StoreVersion;
 
@@ -166,7 +166,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
 fn open(dump: &Dump<'_>, target: &HistoryArgs) -> CliResult<ManifestHistory> {
     let path = target.path()?;
     journal::reject_foreign(path, "every command but lsm")?;
-    if store::is_dir(&dump.vfs, path) {
+    if live_files::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
     }
     Ok(ManifestHistory::of_file(dump.vfs.open(path, Access::Read)?)?)

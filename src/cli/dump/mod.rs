@@ -22,7 +22,7 @@ use crate::cli::{
     run_parsed, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
-use crate::inspect::store::{self, LiveFiles};
+use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::EntryReport;
 use crate::inspect::{Finding, InternalKey, utc};
 use crate::vfs::os::OsVfs;
@@ -129,12 +129,12 @@ impl<'o> Dump<'o> {
         path: &Path,
         pick: &impl Fn(LiveFiles) -> Vec<(PathBuf, X)>,
     ) -> Result<Vec<OpenedFile<X>>> {
-        if !store::is_dir(&self.vfs, path) {
+        if !live_files::is_dir(&self.vfs, path) {
             let file = self.vfs.open(path, Access::Read);
             return Ok(vec![(file, X::default())]);
         }
         let (findings, shown, targets) = waiting::retry_while_moved(|| {
-            let mut live = store::live(&self.vfs, path)?;
+            let mut live = live_files::live(&self.vfs, path)?;
             let findings = std::mem::take(&mut live.findings);
             let (mut shown, mut targets) = (Vec::new(), Vec::new());
             for (file, extra) in pick(live) {
@@ -311,7 +311,7 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
     if let Some(file) = open_if_exists(vfs, path)? {
         return Ok(file);
     }
-    Err(if store::live(vfs, dir)?.contains(path) {
+    Err(if live_files::live(vfs, dir)?.contains(path) {
         Error::corruption(path, None, "it is missing, but the manifest names it")
     } else {
         Error::Moved { path: path.to_owned() }

@@ -16,9 +16,9 @@ use crate::cli::{
 };
 use crate::inspect::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
+use crate::inspect::live_files;
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::salvage::{self, Salvaged};
-use crate::inspect::store;
 use crate::inspect::wal::{LogItem, LogTotals, read_log};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
@@ -141,7 +141,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation| {
             dump_log(dump, (file, &expect), &mut filter, &mut all)
         };
-        if !args.wants_old_logs() || !store::is_dir(&dump.vfs, path) {
+        if !args.wants_old_logs() || !live_files::is_dir(&dump.vfs, path) {
             dump.dump_paths(std::slice::from_ref(path), |live| live.logs, dump_file)?;
             continue;
         }

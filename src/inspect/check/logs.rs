@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::header::HEADER_SIZE;
 use crate::format::state::State;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::store;
+use crate::inspect::live_files;
 use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::wal::{LogTotals, read_log};
 use crate::record::{self, LogContinuity};
@@ -36,7 +36,7 @@ pub(super) fn read_until_stable(vfs: &dyn Vfs, dir: &Path) -> Result<(StoreView,
         let report = read(vfs, &view)?;
         Ok((view, report))
     };
-    store::retry_until_stable(dir, attempt, |(_, report)| &report.findings)
+    live_files::retry_until_stable(dir, attempt, |(_, report)| &report.findings)
 }
 
 fn read(vfs: &dyn Vfs, view: &StoreView) -> Result<LogsReport> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{ForeignNotes, is_table, look, read};
+use super::{ForeignNotes, discover, is_table, read};
 use crate::error::{Error, Result};
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::record::{self, RecordPiece};
@@ -90,11 +90,16 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         }
         _ => None,
     };
-    let by_manifest =
-        || match look::manifest(vfs, dir, &names, Dialect::LevelDb, &mut ForeignNotes::default()) {
-            Err(Error::Unsupported { .. }) => Dialect::RocksDb,
-            _ => Dialect::LevelDb,
-        };
+    let by_manifest = || match discover::manifest(
+        vfs,
+        dir,
+        &names,
+        Dialect::LevelDb,
+        &mut ForeignNotes::default(),
+    ) {
+        Err(Error::Unsupported { .. }) => Dialect::RocksDb,
+        _ => Dialect::LevelDb,
+    };
     let (is_plain, named) =
         (foreign::is_plain_current(&current), names.iter().rev().find_map(by_name));
     // A foreign CURRENT and an engine-specific file name are enough, which avoids opening thousands

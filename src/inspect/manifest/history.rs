@@ -23,7 +23,7 @@ use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{FileExpectation, read_header};
-use crate::inspect::store::{self, number_of};
+use crate::inspect::live_files::{self, number_of};
 use crate::record::{self, ScanItem, Scanner};
 use crate::types::{FileNumber, Level, StoreId};
 use crate::vfs::{Access, File, Vfs, open_if_exists};
@@ -129,7 +129,7 @@ impl ManifestHistory {
     /// # Errors
     /// [`Error::NoStore`] when the directory has no store files; [`Error::Io`].
     pub fn of_store(vfs: &dyn Vfs, dir: &Path) -> Result<ManifestHistory> {
-        let live = store::live(vfs, dir)?;
+        let live = live_files::live(vfs, dir)?;
         let Some(current) = live.manifest else {
             // This is corruption: CURRENT or the manifest is missing.
             return Ok(ManifestHistory { links: Vec::new(), findings: live.findings });
@@ -138,7 +138,7 @@ impl ManifestHistory {
         let elsewhere = |found: &Finding| found.path != current || found.offset.is_none();
         let mut findings: Vec<Finding> = live.findings.into_iter().filter(elsewhere).collect();
         let mut links = Vec::new();
-        let numbers = store::manifest_numbers(&vfs.list(dir)?).into_iter();
+        let numbers = live_files::manifest_numbers(&vfs.list(dir)?).into_iter();
         for number in numbers.take_while(|number| *number < number_of(&current)) {
             // None if a rollover has just deleted it.
             if let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))? {

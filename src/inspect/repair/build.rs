@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::logs::LogPart;
-use super::older::{self, LostRange};
+use super::lost_keys::{self, LostRange};
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
 use crate::error::{Error, Result};
@@ -182,8 +182,8 @@ impl StoreBuilder<'_> {
         }
         let mut writer = None;
         let open = |range| Versions::of_tables(tables, range);
-        older::find(open, &|_| true, lost, &mut |key| {
-            let older::LostKey::Older(version) = key else { return Ok(()) };
+        lost_keys::find(open, &|_| true, lost, &mut |key| {
+            let lost_keys::LostKey::Older(version) = key else { return Ok(()) };
             if let Some(seqno) = delete_at {
                 let table = self.table(&mut writer, (Level(0), &[]), true)?;
                 table.add(version.key, Trailer::new(seqno, ValueKind::Delete), &[])?;

@@ -13,7 +13,7 @@ use crate::format::frame::LogRecord;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::past::{LogHistory, PastLog};
+use crate::inspect::log_history::{LogHistory, PastLog};
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::wal::{LogItem, read_log};

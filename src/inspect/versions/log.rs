@@ -18,7 +18,7 @@ use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FrameReport;
-use crate::inspect::store::name_of;
+use crate::inspect::live_files::name_of;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
 use crate::record::{ScanItem, Scanner};

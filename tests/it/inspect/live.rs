@@ -15,7 +15,7 @@ use beachdb::inspect::manifest::read_manifest;
 use beachdb::inspect::table::read_table;
 use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
-use beachdb::inspect::{Code, Finding, store};
+use beachdb::inspect::{Code, Finding, live_files};
 use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
@@ -144,7 +144,7 @@ fn cover(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
 
 /// Finds the live files, as the dump tools do when they start.
 fn find_live_files(vfs: &OsVfs, dir: &Path) -> Result<(), Error> {
-    let live = store::live(vfs, dir)?;
+    let live = live_files::live(vfs, dir)?;
     live.findings.iter().for_each(assert_no_damage);
     assert!(live.state.is_some());
     Ok(())

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use beachdb::inspect::past::LogHistory;
+use beachdb::inspect::log_history::LogHistory;
 use beachdb::inspect::rewind::{RewindItem, RewindQuery, RewindTotals, rewind};
 use beachdb::inspect::versions::KeyRange;
 use beachdb::inspect::view::StoreView;

@@ -7,14 +7,14 @@ use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::directory::check_directory;
 use crate::inspect::manifest::history::HistoryEvent;
 use crate::inspect::view::StoreView;
-use crate::inspect::{Finding, store};
+use crate::inspect::{Finding, live_files};
 
 /// Runs `beach-manifest check`.
 pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
     let path = target.path()?;
     let mut found = Vec::new();
     let mut files = 0;
-    if store::is_dir(&dump.vfs, path) {
+    if live_files::is_dir(&dump.vfs, path) {
         let view = StoreView::take(&dump.vfs, path)?;
         files += view.logs.len() as u64 + view.tables.len() as u64;
         found.extend(check_directory(&dump.vfs, &view)?);

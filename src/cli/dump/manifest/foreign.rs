@@ -6,10 +6,10 @@ use super::edits::non_empty;
 use super::{EditCounts, tree};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, TextTable, fields, plural, size};
-use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::{
+use crate::inspect::foreign::journal::{
     BlobAmount, ForeignEdit, ForeignJournal, ForeignState, NamedTable,
 };
+use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};

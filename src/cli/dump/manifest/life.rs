@@ -2,7 +2,7 @@
 
 use super::{HistoryArgs, read_history};
 use crate::cli::{CliResult, Dump, Status, TextTable, fields, plural, size};
-use crate::inspect::manifest::story::{Descendant, FileEvent, FileEventKind, FileHistory};
+use crate::inspect::manifest::file_history::{Descendant, FileEvent, FileEventKind, FileHistory};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
 

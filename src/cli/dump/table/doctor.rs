@@ -7,7 +7,7 @@ use super::print;
 use crate::cli::dump::verdict;
 use crate::cli::{CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::table::doctor::{self, Diagnosis};
-use crate::inspect::{foreign, store};
+use crate::inspect::{foreign, live_files};
 use crate::vfs::{Access, File, Vfs};
 
 /// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.
@@ -57,8 +57,10 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
 fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     let mut files = Vec::new();
     for path in paths {
-        let tables = match store::is_dir(&dump.vfs, path) {
-            true => store::live(&dump.vfs, path).map_or_else(|_| Vec::new(), |live| live.tables),
+        let tables = match live_files::is_dir(&dump.vfs, path) {
+            true => {
+                live_files::live(&dump.vfs, path).map_or_else(|_| Vec::new(), |live| live.tables)
+            }
             false => vec![(path.clone(), None)],
         };
         files.extend(tables.iter().filter_map(|(path, _)| dump.vfs.open(path, Access::Read).ok()));

@@ -13,13 +13,13 @@ use crate::inspect::foreign::parts::{
 };
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
-use crate::inspect::{Finding, store};
+use crate::inspect::{Finding, live_files};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Level, SeqNo};
 
 impl Dump<'_> {
     pub(in crate::cli::dump) fn is_foreign_store(&self, path: &Path) -> bool {
-        store::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
+        live_files::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
     }
 
     /// Opens the live SSTables of a foreign store, and reports corruption in its other files.

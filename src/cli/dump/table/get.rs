@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{foreign, print};
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, Dump, Status, fields, plural};
-use crate::inspect::store::{self, LiveFiles};
+use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
@@ -19,7 +19,7 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
         );
         return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
     }
-    let totals = match store::is_dir(&dump.vfs, path) {
+    let totals = match live_files::is_dir(&dump.vfs, path) {
         true => in_store(&mut dump, path, user)?,
         false => {
             let file = dump.vfs.open(path, Access::Read)?;

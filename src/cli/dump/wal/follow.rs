@@ -12,7 +12,7 @@ use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::store;
+use crate::inspect::live_files;
 use crate::inspect::wal::{LogItem, LogTotals};
 use crate::vfs::open_if_exists;
 
@@ -31,7 +31,7 @@ pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output
         all: LogTotals::default(),
         skips_existing: args.tail,
     };
-    if store::is_dir(&following.dump.vfs, path) {
+    if live_files::is_dir(&following.dump.vfs, path) {
         following.store(args, path)?;
     } else {
         following.log(path, FileExpectation::default(), None)?;
@@ -53,7 +53,7 @@ impl Following<'_, '_> {
     /// Follows the WAL files of a store, starting with the first live file. Ends only with an error
     /// or a signal.
     fn store(&mut self, args: &WalArgs, dir: &Path) -> CliResult<()> {
-        let live = store::live(&self.dump.vfs, dir)?;
+        let live = live_files::live(&self.dump.vfs, dir)?;
         for found in live.findings.iter().filter(|found| found.is_damage()) {
             self.dump.out.error(format!("{found}; selecting files by name instead"));
         }
@@ -65,7 +65,7 @@ impl Following<'_, '_> {
         };
         if args.wants_old_logs() {
             let (logs, _) = args.window.logs(dir, &mut self.dump)?;
-            for log in logs.iter().filter(|log| log.number < store::number_of(&path)) {
+            for log in logs.iter().filter(|log| log.number < live_files::number_of(&path)) {
                 dump_log(&mut self.dump, (&*log.file, &log.expect), self.filter, &mut self.all)?;
             }
         }

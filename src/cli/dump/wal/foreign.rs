@@ -6,11 +6,11 @@ use std::io::Write;
 use super::print::{self, RecordFilter};
 use crate::SeqNo;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, plural};
-use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
-use crate::inspect::foreign::written::{
+use crate::inspect::foreign::journal::{
     self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp,
     ForeignState, PieceRole,
 };
+use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 
@@ -90,19 +90,19 @@ impl ForeignLogDump<'_> {
         record: &ForeignRecord<'_>,
     ) -> CliResult<()> {
         let (kind, detail) = match role {
-            PieceRole::Compression if written::is_packed(record.bytes) == Ok(false) => {
+            PieceRole::Compression if journal::is_packed(record.bytes) == Ok(false) => {
                 ("setup", "records are not packed".to_owned())
             }
             PieceRole::Compression => ("setup", "records are packed with Zstandard".to_owned()),
             PieceRole::TimeSizes => {
-                let sizes = written::time_sizes(record.bytes);
+                let sizes = journal::time_sizes(record.bytes);
                 self.timestamp_sizes.extend(sizes.iter().copied());
                 let sizes =
                     sizes.iter().map(|(family, size)| format!("{size} bytes in family {family}"));
                 ("setup", format!("keys end with a time: {}", sizes.collect::<Vec<_>>().join(", ")))
             }
             PieceRole::Previous => {
-                let [log, size, last] = written::previous_log(record.bytes).unwrap_or_default();
+                let [log, size, last] = journal::previous_log(record.bytes).unwrap_or_default();
                 (
                     "setup",
                     format!("follows log {log}, which has {size} bytes and ends with seqno {last}"),

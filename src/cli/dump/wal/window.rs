@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::SeqNo;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
-use crate::inspect::past::{LogHistory, PastLog};
+use crate::inspect::log_history::{LogHistory, PastLog};
 use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::{Period, utc};
 use crate::text::moment;

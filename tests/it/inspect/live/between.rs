@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use beachdb::inspect::store;
+use beachdb::inspect::live_files;
 use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding};
@@ -52,7 +52,7 @@ fn a_manifest_that_just_rolled_over_is_not_reported_as_missing() {
         }
         Ok(())
     });
-    let live = store::live(&vfs, Path::new(DIR)).expect("a look");
+    let live = live_files::live(&vfs, Path::new(DIR)).expect("a look");
     assert!(met.load(Ordering::SeqCst), "the writer was at it");
     assert_eq!(live.findings, []);
     assert!(live.state.is_some());
@@ -71,7 +71,7 @@ fn a_stale_current_is_blamed_and_not_its_manifest() {
     db.close().expect("close");
     let image = sim.crash(&CrashPlan::KEEP_ALL);
     image.install(&current, &older).expect("installed");
-    let found = store::live(&image, Path::new(DIR)).expect("a look").findings;
+    let found = live_files::live(&image, Path::new(DIR)).expect("a look").findings;
     let told: Vec<_> = found.iter().map(|found| (found.code, found.path.as_path())).collect();
     assert_eq!(told, [(Code::ManifestOlder, current.as_path())]);
 }

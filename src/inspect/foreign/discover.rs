@@ -19,7 +19,7 @@ use crate::format::{filename, foreign};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::FileExpectation;
-use crate::inspect::store;
+use crate::inspect::live_files;
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
@@ -109,7 +109,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
 
 pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {
     let mut notes = ForeignNotes::default();
-    let (state, manifest) = manifest(vfs, dir, &store::list(vfs, dir)?, dialect, &mut notes)?;
+    let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
     let families = state.families.iter().map(|(number, it)| {
         let (name, comparator) = (Some(it.name.clone()), it.comparator.clone());
         (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0) })
@@ -128,7 +128,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     };
     // List the files after reading the manifest. A WAL created in between is then included, and a
     // WAL deleted in between is reported as missing.
-    let names = store::list(vfs, dir)?;
+    let names = live_files::list(vfs, dir)?;
     let files = store.classify_files(vfs, &names, manifest.as_deref())?;
     if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
         let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
@@ -160,7 +160,7 @@ impl ForeignStore {
         // The newest files are the most likely to be deleted soon, so hold them open first.
         for (count, name) in (0..).zip(names.iter().rev()) {
             let path = self.dir.join(name);
-            if store::is_dir(vfs, &path) {
+            if live_files::is_dir(vfs, &path) {
                 continue;
             }
             let Some(file) = opener.open(&path, count)? else { continue };

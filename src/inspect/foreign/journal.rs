@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
-use super::{ForeignNotes, ForeignStore, look};
+use super::{ForeignNotes, ForeignStore, discover};
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
-use crate::inspect::{Code, FileType, Finding, identify, store};
+use crate::inspect::{Code, FileType, Finding, identify, live_files};
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 use Dialect::{LevelDb, Pebble, RocksDb};
 
@@ -57,7 +57,7 @@ impl ForeignJournals {
     /// # Errors
     /// [`Error::Unsupported`]; [`Error::Io`].
     pub fn of(vfs: &dyn Vfs, path: &Path) -> Result<Option<ForeignJournals>> {
-        if store::is_dir(vfs, path) {
+        if live_files::is_dir(vfs, path) {
             return super::dialect_of(vfs, path).map(|it| Self::of_dir(vfs, path, it)).transpose();
         }
         let Ok(file) = vfs.open(path, Access::Read) else { return Ok(None) };
@@ -66,16 +66,16 @@ impl ForeignJournals {
     }
 
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
-        let names = store::list(vfs, dir)?;
+        let names = live_files::list(vfs, dir)?;
         let mut notes = ForeignNotes::default();
-        let (state, manifest) = match look::manifest(vfs, dir, &names, dialect, &mut notes) {
+        let (state, manifest) = match discover::manifest(vfs, dir, &names, dialect, &mut notes) {
             Ok((state, manifest)) => (Some(state), manifest),
             // The WALs are still readable, and so are the edits before the unsupported edit.
             Err(Error::Unsupported { path, .. }) => (None, Some(path)),
             Err(error) => return Err(error),
         };
         let findings = notes.findings;
-        let state = state.filter(|_| !findings.iter().any(look::is_unrecoverable));
+        let state = state.filter(|_| !findings.iter().any(discover::is_unrecoverable));
         let store = match state.as_ref().map(|_| ForeignStore::open_without_scan(vfs, dir)) {
             Some(Err(Error::Unsupported { .. })) => None,
             store => store.transpose()?,
@@ -88,7 +88,7 @@ impl ForeignJournals {
         for name in &names {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
-                _ if store::is_dir(vfs, &path) => continue,
+                _ if live_files::is_dir(vfs, &path) => continue,
                 ForeignName::Log(number) => {
                     Some((RecordFile::log(dialect, number), !old.contains(&number)))
                 }

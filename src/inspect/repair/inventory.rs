@@ -15,8 +15,8 @@ use crate::format::header::FileKind;
 use crate::format::table::COMPARATOR;
 use crate::format::table::{Origin, Properties};
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::live_files::{self, LiveFiles, WalEvidence, number_of};
 use crate::inspect::manifest::read_totals;
-use crate::inspect::store::{self, LiveFiles, WalEvidence, number_of};
 use crate::inspect::view::{StoreTable, StoreView};
 use crate::record;
 use crate::types::{FileNumber, SeqNo, StoreId};
@@ -72,12 +72,12 @@ impl RepairInventory {
 pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let mut names = vfs.list(dir)?;
     names.sort();
-    let mut live = store::live(vfs, dir)?;
+    let mut live = live_files::live(vfs, dir)?;
     let mut findings = std::mem::take(&mut live.findings);
     if live.state.is_none() {
         live = recover_manifest(vfs, dir)?.unwrap_or(live);
     }
-    let by_name = store::by_name(vfs, dir)?;
+    let by_name = live_files::by_name(vfs, dir)?;
     let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.logs))?;
     let (mut view, mut missing) = StoreView::open(vfs, dir, names, live)?;
     // SSTables that have a final name but are not referenced by any edit. The edit that adds them
@@ -160,7 +160,7 @@ fn stale_manifest_reason(
 /// CURRENT points to, if all its corruption can be corrected. Without CURRENT, it is the manifest
 /// that the newest WAL was closed with, if no edit came later.
 fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
-    let found = store::by_name(vfs, dir)?;
+    let found = live_files::by_name(vfs, dir)?;
     let newest = WalEvidence::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
     let closed = newest.as_ref().and_then(|log| log.closed);
     let named = match record::read_current(vfs, dir) {
@@ -169,7 +169,7 @@ fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
     };
     let Some(number) = named.or(closed.map(|(number, _)| number)) else { return Ok(None) };
     let vfs = LenientVfs { vfs, corrects_flips: true };
-    let live = store::from_manifest(&vfs, dir, number, found)?;
+    let live = live_files::from_manifest(&vfs, dir, number, found)?;
     let (Some(state), Some(path)) = (&live.state, &live.manifest) else { return Ok(None) };
     let (read, _) = read_totals(&*vfs.open(path, Access::Read)?, &live.manifest_expect)?;
     let owner = state.store.as_ref().map(|store| store.id);

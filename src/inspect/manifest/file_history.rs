@@ -9,7 +9,7 @@ use super::history::{AppliedEdit, HistoryEvent};
 use crate::format::edit::{Edit, LogMeta, Reason};
 use crate::format::filename::FileName;
 use crate::format::table::TableMeta;
-use crate::inspect::store::name_of;
+use crate::inspect::live_files::name_of;
 use crate::types::{FileNumber, Level};
 
 /// The history of the file with a given number. Pass it the events of the manifest history in
