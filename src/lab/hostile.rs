@@ -106,7 +106,7 @@ fn value(bytes: &[u8]) {
 /// The request parser returns the same requests and errors however the input is split into chunks.
 #[cfg(feature = "server")]
 fn request(bytes: &[u8]) {
-    use crate::server::protocol::{RequestLimits, read_all};
+    use crate::server::resp::parser::{RequestLimits, read_all};
     let limits =
         RequestLimits { arguments: 1000, argument_size: 1 << 16, is_unauthenticated: false };
     let whole = read_all(bytes, bytes.len().max(1), limits);

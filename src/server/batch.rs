@@ -1,8 +1,8 @@
 //! Sends a batch of operations to the event loop as one transaction, for HTTP and for the command line.
 
-use super::caller::{RespValue, write_request};
 use super::commands::{UNDONE, UNMET};
 use super::dataset::NAME_SIZE_MAX;
+use super::resp::client::{RespValue, write_request};
 use crate::text::operation::{BatchEnd, OperationResult, PendingBatch};
 
 /// A chunk ends when it reaches this many bytes. Its replies are read before the next chunk is

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::auth::{OWNER, User};
 use super::commands::{self, Command};
 use super::dataset::LARGE_SIZE;
-use super::large::{LargeValues, MemoryClaim};
 use super::log::Waits;
-use super::protocol::{Arguments, RequestLimits, RequestParser};
+use super::memory_pool::{LargeValues, MemoryClaim};
+use super::resp::parser::{Arguments, RequestLimits, RequestParser};
 use super::state::{ClientInfo, ServerState};
-use super::users::{OWNER, User};
 use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::Runtime;
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use undo::Effects;
 
-use super::large::MemoryClaim;
+use super::memory_pool::MemoryClaim;
 use super::state::{self, DATABASES, Databases, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use super::ahead;
 use super::client::{Client, ClientSession, ReplyMode};
 use super::commands::{
     self, ADMIN, Command, EXEC, GROWS, IMMEDIATE, LOCAL, NO_AUTH, NO_MULTI, ORDERED, READ,
@@ -10,8 +9,9 @@ use super::commands::{
 };
 use super::dataset::{Dataset, RequestError};
 use super::log::Wait;
-use super::protocol::{Arguments, RequestLimits};
-use super::reply::Reply;
+use super::prefetch;
+use super::resp::parser::{Arguments, RequestLimits};
+use super::resp::reply::Reply;
 use super::state::{ServerState, SlowCommand, count};
 use crate::runtime::Runtime;
 
@@ -104,7 +104,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             }
         }
         if client.reads && answered >= prefetched {
-            prefetched = answered + ahead::prefetch_keys(client, data);
+            prefetched = answered + prefetch::prefetch_keys(client, data);
         }
         if let Err(reason) = process_next(client, data) {
             break reason;

@@ -15,8 +15,8 @@
 
 mod cluster;
 mod connections;
+mod maintenance;
 mod run;
-mod upkeep;
 
 use std::io;
 use std::sync::Arc;
@@ -27,18 +27,18 @@ use mio::net::{TcpListener, UnixListener};
 use mio::{Events, Interest, Poll, Token, Waker};
 use parking_lot::Mutex;
 
-use super::ahead::prefetch_from_disk;
+use super::auth::OWNER;
 use super::client::{Client, READ_SIZE, SpareMemory};
 use super::commit::{CommitError, CommitGroup, GroupRun, SharedGroup, run_group};
 use super::connection::{Connection, Socket};
 use super::dataset::{Dataset, LARGE_SIZE};
 use super::dispatch::{BlockReason, process_requests, reject_next};
-use super::helpers::{BlockingTask, LoopEvent, LoopNotifier, WorkerPool};
-use super::introduction::ForwardedSession;
+use super::forwarded_session::ForwardedSession;
 use super::log::Wait;
+use super::prefetch::prefetch_from_disk;
 use super::reopening::{Reopening, StateSlot};
 use super::state::{ClientInfo, ServerState, count, sockets_max};
-use super::users::OWNER;
+use super::worker_pool::{BlockingTask, LoopEvent, LoopNotifier, WorkerPool};
 use crate::cluster::{CommitFailure, Replica};
 use crate::runtime::Runtime;
 use crate::runtime::sockets::keep_alive;

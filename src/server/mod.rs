@@ -6,9 +6,8 @@
 //!                                   └── worker pool: requests that need the disk
 //! ```
 
-mod ahead;
+mod auth;
 mod batch;
-mod caller;
 mod checkpoint;
 mod client;
 mod commands;
@@ -17,27 +16,28 @@ mod connection;
 mod cursors;
 mod dataset;
 mod dispatch;
-mod doors;
 mod event_loop;
-mod helpers;
-mod introduction;
-mod large;
-mod local;
+mod forwarded_session;
+mod http;
+mod listeners;
 mod log;
 pub(crate) mod lua;
+mod memory_pool;
 mod metrics;
 mod number;
 mod parameters;
-pub(crate) mod protocol;
+mod prefetch;
 mod reopening;
-mod reply;
+pub(crate) mod resp;
 mod scripts;
 mod service_manager;
 mod state;
 #[cfg(test)]
 mod tests;
-mod users;
+mod tls;
+mod unix_socket;
 mod watches;
+mod worker_pool;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -51,20 +51,20 @@ use crate::cluster::{NodeOptions, Replica};
 use crate::live::EventFeed;
 use crate::runtime::sockets::raise_backlog;
 use crate::{Db, Error, Options, Result};
+use auth::UserFile;
+pub use auth::{Role, User};
 pub(crate) use batch::QueuedBatch;
-pub use caller::{RespClient, RespValue};
-pub use doors::TlsFiles;
-pub(crate) use doors::check_origin;
-use doors::{ListenerProtocol, Listeners, TlsConfig, connections_max};
 use event_loop::EventLoop;
-use local::SocketPath;
-pub use local::address_noted;
+pub use listeners::TlsFiles;
+pub(crate) use listeners::check_origin;
+use listeners::{ListenerProtocol, Listeners, TlsConfig, connections_max};
 use parameters::Parameters;
 use reopening::{Reopening, StateSlot};
+pub use resp::client::{RespClient, RespValue};
 pub use service_manager::ServiceManager;
 use state::{ServerState, sockets_max};
-use users::UserFile;
-pub use users::{Role, User};
+use unix_socket::SocketPath;
+pub use unix_socket::address_noted;
 
 /// A server with its sockets open.
 #[derive(Debug)]

@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::auth::{User, UserFile};
 use super::cursors::ScanCursors;
-use super::large::LargeValues;
 use super::log::ClientLog;
+use super::memory_pool::LargeValues;
 use super::metrics::ServerMetrics;
 use super::parameters::Parameters;
 use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
-use super::users::{User, UserFile};
 use super::watches::Watches;
 use crate::cluster::Replica;
 use crate::live::EventFeed;

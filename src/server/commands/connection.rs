@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use super::keys::database;
 use super::*;
+use crate::server::auth::{DEFAULT_USER, OWNER, Role};
 use crate::server::client::ReplyMode;
 use crate::server::state::ClientInfo;
-use crate::server::users::{DEFAULT_USER, OWNER, Role};
 
 const HANDSHAKE: u32 = NO_SCRIPT | LOADING | STALE | FAST | NO_AUTH;
 

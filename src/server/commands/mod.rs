@@ -1,15 +1,15 @@
 //! The command table. It defines each command's handler and arity, the output of `COMMAND`, and the
 //! command list in `docs/server.md`.
 
+mod admin;
 mod apply;
 mod bits;
 mod cluster;
 mod connection;
-mod deadlines;
 mod describe;
+mod expiry;
 mod keys;
 mod numbers;
-mod operations;
 mod ranges;
 mod scripts;
 mod strings;
@@ -28,8 +28,8 @@ pub(crate) use transactions::{EXEC, UNDONE, UNMET};
 use super::client::{ClientSession, QueuedRequests};
 use super::dataset::{Dataset, NAME_SIZE_MAX, RequestError, STRING_SIZE_MAX, WRONG_TYPE, refuse};
 use super::number::parse_integer;
-use super::protocol::Arguments;
-use super::reply::Reply;
+use super::resp::parser::Arguments;
+use super::resp::reply::Reply;
 use super::state::ServerState;
 use crate::runtime::Runtime;
 use crate::{Attributes, Db, Value};
@@ -191,13 +191,13 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
             numbers::COMMANDS,
             bits::COMMANDS,
             keys::COMMANDS,
-            deadlines::COMMANDS,
+            expiry::COMMANDS,
             ranges::COMMANDS,
             transactions::COMMANDS,
             apply::COMMANDS,
             scripts::COMMANDS,
             connection::COMMANDS,
-            operations::COMMANDS,
+            admin::COMMANDS,
             describe::COMMANDS,
             cluster::COMMANDS,
         ];

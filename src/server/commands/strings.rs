@@ -1,6 +1,6 @@
 //! Strings: set, read, and modify.
 
-use super::deadlines::{ExpiryOption, MS, S, TimeUnit};
+use super::expiry::{ExpiryOption, MS, S, TimeUnit};
 use super::ranges::check_reply_size;
 use super::*;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::{Dataset, RequestError};
 use crate::server::client::ClientSession;
-use crate::server::protocol::Arguments;
+use crate::server::resp::parser::Arguments;
 use crate::server::state::count;
 use crate::{Transaction, UndoMark};
 

@@ -20,8 +20,8 @@ use crate::server::commands::{
 use crate::server::dataset::{RequestError, TRANSACTION_TOO_LARGE};
 use crate::server::dispatch::{DISK_FULL, check_allowed};
 use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, native};
-use crate::server::protocol::Arguments;
-use crate::server::reply::Reply;
+use crate::server::resp::parser::Arguments;
+use crate::server::resp::reply::Reply;
 
 /// How many lines one script may log, and how many characters of each.
 const LOGGED_MAX: usize = 10;

@@ -5,7 +5,7 @@ use mlua::{Function, IntoLua, Lua, LuaString, Table, Value};
 use super::interpreter::{Interpreter, MEMORY_MAX};
 use crate::server::lua::{Exhausted, NativeError};
 use crate::server::number::parse_integer;
-use crate::server::reply::Reply;
+use crate::server::resp::reply::Reply;
 
 /// How deeply the tables of a reply may be nested.
 const DEPTH_MAX: usize = 200;

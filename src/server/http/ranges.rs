@@ -13,16 +13,16 @@ use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::answers::{HttpError, HttpResponse, object, streamed};
 use super::keys::HeldValue;
+use super::response::{HttpError, HttpResponse, object, streamed};
 use super::{
     AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, keyspace_in,
     query_of,
 };
 use crate::format::range_tombstone;
-use crate::server::caller::{RespHeader, write_request};
 use crate::server::dataset::PAIR_SIZE;
-use crate::server::doors::{IDLE_TIMEOUT, ListenerState};
+use crate::server::listeners::{IDLE_TIMEOUT, ListenerState};
+use crate::server::resp::client::{RespHeader, write_request};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};
 use crate::{Db, Error};

@@ -6,10 +6,6 @@
 //! HTTP ─── async RESP client ──────┘
 //! ```
 
-mod asker;
-mod http;
-mod tls;
-
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,15 +21,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
-use super::helpers::{LoopEvent, LoopNotifier};
+use super::http::HttpClient;
+pub(crate) use super::http::check_origin;
 use super::reopening::StateSlot;
 use super::state::{count, sockets_max};
+pub(super) use super::tls::TlsConfig;
+pub use super::tls::TlsFiles;
+use super::worker_pool::{LoopEvent, LoopNotifier};
 use crate::runtime::sockets::keep_alive;
 use crate::{Error, Result};
-use http::HttpClient;
-pub(crate) use http::check_origin;
-pub(super) use tls::TlsConfig;
-pub use tls::TlsFiles;
 
 /// A client that is silent for this long has to reconnect.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,12 +2,12 @@
 //! commands for the event loop, which executes them and checks permissions.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
-mod answers;
 mod changes;
 mod events;
 mod keys;
-mod page;
 mod ranges;
+mod response;
+mod web_ui;
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -24,12 +24,12 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::ListenerState;
-use super::asker::AsyncRespClient;
-use crate::server::caller::RespValue;
+use super::listeners::ListenerState;
+use super::resp::async_client::AsyncRespClient;
+use super::resp::client::RespValue;
 use crate::text::encode::decode_base64;
 use crate::text::{fields, parse_duration};
-use answers::{HttpError, HttpResponse, object, text};
+use response::{HttpError, HttpResponse, object, text};
 
 /// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("../../../docs/openapi.json");
@@ -151,7 +151,7 @@ impl<'a> HttpClient<'a> {
             return if is_read { self.file(request, name).await } else { only_reads() };
         }
         if let Some(response) =
-            path.strip_prefix("/page/").filter(|_| is_read).and_then(page::asset)
+            path.strip_prefix("/page/").filter(|_| is_read).and_then(web_ui::asset)
         {
             return Ok(response);
         }

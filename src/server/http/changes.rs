@@ -12,11 +12,11 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
-use super::super::{IDLE_TIMEOUT, ListenerState};
-use super::answers::{HttpError, HttpResponse, streamed};
 use super::keys::HeldValue;
+use super::response::{HttpError, HttpResponse, streamed};
 use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
+use crate::server::listeners::{IDLE_TIMEOUT, ListenerState};
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
 

@@ -5,33 +5,33 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::server::caller::{RespHeader, RespValue, write_request};
+use super::client::{RespHeader, RespValue, write_request};
 
 /// A connection to the event loop.
 #[derive(Debug)]
-pub(super) struct AsyncRespClient {
+pub(crate) struct AsyncRespClient {
     stream: BufReader<UnixStream>,
     line: Vec<u8>,
 }
 
 impl AsyncRespClient {
-    pub(super) fn new(stream: UnixStream) -> AsyncRespClient {
+    pub(crate) fn new(stream: UnixStream) -> AsyncRespClient {
         AsyncRespClient { stream: BufReader::new(stream), line: Vec::new() }
     }
 
     /// Whether the event loop's end is still open. Only valid while no reply is pending.
-    pub(super) fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         let read = self.stream.get_ref().try_read(&mut [0]);
         read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
     /// Sends part of a request.
-    pub(super) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes).await
     }
 
     /// Sends a request and waits for its reply.
-    pub(super) async fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<RespValue> {
+    pub(crate) async fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<RespValue> {
         let mut request = Vec::new();
         write_request(&mut request, words);
         self.send(&request).await?;
@@ -39,14 +39,14 @@ impl AsyncRespClient {
     }
 
     /// Reads the first line of the next reply or array element.
-    pub(super) async fn read_header(&mut self) -> io::Result<RespHeader> {
+    pub(crate) async fn read_header(&mut self) -> io::Result<RespHeader> {
         self.line.clear();
         self.stream.read_until(b'\n', &mut self.line).await?;
         RespHeader::parse(&self.line)
     }
 
     /// Reads the payload of a bulk string whose header announced `size` bytes.
-    pub(super) async fn read_bulk(&mut self, size: usize) -> io::Result<Vec<u8>> {
+    pub(crate) async fn read_bulk(&mut self, size: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(size + 2);
         (&mut self.stream).take(size as u64 + 2).read_to_end(&mut bytes).await?;
         if bytes.len() != size + 2 {
@@ -57,7 +57,7 @@ impl AsyncRespClient {
     }
 
     /// Reads the next complete reply.
-    pub(super) async fn read_reply(&mut self) -> io::Result<RespValue> {
+    pub(crate) async fn read_reply(&mut self) -> io::Result<RespValue> {
         Ok(match self.read_header().await? {
             RespHeader::Whole(answer) => answer,
             RespHeader::Bytes(size) => RespValue::Bytes(Some(self.read_bulk(size).await?)),

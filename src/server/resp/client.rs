@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use super::local::SocketPath;
+use crate::server::unix_socket::SocketPath;
 
 /// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]

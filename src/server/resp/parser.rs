@@ -6,8 +6,8 @@
 
 use std::ops::Index;
 
-use super::dataset::STRING_SIZE_MAX;
-use super::number::parse_integer;
+use crate::server::dataset::STRING_SIZE_MAX;
+use crate::server::number::parse_integer;
 
 /// The maximum size of an inline command or a length line, in bytes.
 const LINE_SIZE_MAX: usize = 64 << 10;

@@ -6,7 +6,7 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue}
 use hyper::{Request, StatusCode};
 use tokio::task::block_in_place;
 
-use super::answers::{HttpError, HttpResponse, text};
+use super::response::{HttpError, HttpResponse, text};
 use super::{HttpClient, RespValue, find, keyspace_in, query_of};
 use crate::Error;
 use crate::live::ShownFiles;

@@ -17,7 +17,7 @@ use blake2::{Blake2s256, Digest as _};
 use parking_lot::RwLock;
 
 use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds};
-use super::protocol::Arguments;
+use super::resp::parser::Arguments;
 use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;

@@ -11,15 +11,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::answers::{HttpError, HttpResponse, empty, object, text};
+use super::response::{HttpError, HttpResponse, empty, object, text};
 use super::{
     AsyncRespClient, HttpClient, Query, RespValue, check_reply, duration_in, find, keyspace_in,
     query_of,
 };
 use crate::server::batch::QueuedBatch;
-use crate::server::caller::{RespHeader, write_bulk, write_request};
 use crate::server::dataset::STRING_SIZE_MAX;
-use crate::server::doors::{IDLE_TIMEOUT, SHARES};
+use crate::server::listeners::{IDLE_TIMEOUT, SHARES};
+use crate::server::resp::client::{RespHeader, write_bulk, write_request};
 use crate::text::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
 };

@@ -13,7 +13,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::answers::{HttpError, HttpResponse, streamed};
+use super::response::{HttpError, HttpResponse, streamed};
 use super::{HttpClient, LoopSession, check_reply, query_of};
 use crate::Result;
 use crate::live::{FeedItem, ObserverState, ShownFiles};

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::client::{Client, each_request};
 use super::commands::{self, Command, READ};
 use super::dataset::Dataset;
-use super::protocol::Arguments;
+use super::resp::parser::Arguments;
 use super::state::ServerState;
 use crate::Db;
 use crate::format::keyspace::Key;
@@ -77,8 +77,8 @@ pub(crate) fn prefetch_from_disk(client: &Client, server: &ServerState) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::protocol::RequestLimits;
     use super::*;
+    use crate::server::resp::parser::RequestLimits;
 
     #[test]
     fn pipelined_read_keys_are_visited_up_to_a_limit() {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::auth::OWNER;
 use super::client::{ClientSession, ReplyMode};
 use super::state::{DATABASES, ServerState};
-use super::users::OWNER;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ impl ForwardedSession {
             return None;
         }
         let info = session.info.lock();
-        let name_of_user = |it: &Arc<super::users::User>| match Arc::ptr_eq(it, &OWNER) {
+        let name_of_user = |it: &Arc<super::auth::User>| match Arc::ptr_eq(it, &OWNER) {
             true => None,
             false => Some(it.name.clone()),
         };

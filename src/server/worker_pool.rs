@@ -14,7 +14,7 @@ use super::checkpoint;
 use super::client::Client;
 use super::commit::{CommitError, CommitGroup, GroupRun, SharedGroup};
 use super::dispatch::{BlockReason, process_blocking};
-use super::introduction::ForwardedSession;
+use super::forwarded_session::ForwardedSession;
 use super::reopening::StateSlot;
 use super::state::ServerState;
 use crate::cluster::{ClusterEvent, CommitFailure};
