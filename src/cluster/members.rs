@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
-use super::machine::StoreSnapshot;
 use super::shared::{ClusterEvent, NodeShared, RaftHandle};
-use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection};
+use super::state_machine::StoreSnapshot;
+use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
 /// How often to check which servers have caught up, and how long the log is.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);

@@ -10,31 +10,31 @@
 //!  peers ── rpc_server └─ rpc_client ── peers
 //! ```
 
-mod enrolment;
+mod bootstrap;
 mod entry;
-mod guests;
+mod forward;
 mod log;
-mod machine;
 mod members;
 mod node;
-mod peers;
-mod reception;
+mod rpc_client;
+mod rpc_server;
 mod shared;
 #[cfg(test)]
 mod simulation;
+mod state_machine;
 #[cfg(test)]
 mod tests;
-mod wire;
+mod transport;
 
-pub use enrolment::{NodeOptions, NodeStart, check, is_of_cluster, leave};
+pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
-pub use guests::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
+pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub use log::{RaftLog, is_raft_log};
-pub use machine::{StateMachine, StoreSnapshot, last_proposal};
 pub use members::{ClusterStatus, MemberChange, MemberStatus};
 pub use node::{CommitFailure, Replica};
 pub use shared::{ClusterEvent, ClusterEventSink};
-pub use wire::{PeerKeys, PeerTls};
+pub use state_machine::{StateMachine, StoreSnapshot, last_proposal};
+pub use transport::{PeerKeys, PeerTls};
 
 /// Wraps an error for openraft. An error from the Raft log or the store stops Raft, and with it the
 /// server.

@@ -19,15 +19,15 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::enrolment::{NodeOptions, incoming_dir, open_raft_log};
+use super::bootstrap::{NodeOptions, incoming_dir, open_raft_log};
 use super::entry::{Proposal, ProposalEnd, RaftTypes};
-use super::machine::StateMachine;
 use super::members::{ClusterStatus, MemberChange};
-use super::peers::Peers;
-use super::reception::accept_peers;
+use super::rpc_client::Peers;
+use super::rpc_server::accept_peers;
 use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
-use super::wire::PeerTransport;
-use super::{guests, io_error};
+use super::state_machine::StateMachine;
+use super::transport::PeerTransport;
+use super::{forward, io_error};
 use crate::runtime::Runtime as _;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
@@ -215,8 +215,8 @@ impl Replica {
     }
 
     /// Forwards a client to the leader. If there is no leader, the client waits for a limited time.
-    pub fn forward_to_leader(&self, client: guests::ForwardedClient) {
-        self.runtime().spawn(guests::forward_to_leader(Arc::clone(&self.shared), client));
+    pub fn forward_to_leader(&self, client: forward::ForwardedClient) {
+        self.runtime().spawn(forward::forward_to_leader(Arc::clone(&self.shared), client));
     }
 
     fn runtime(&self) -> &Runtime {
@@ -359,7 +359,7 @@ pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
 #[doc(hidden)]
 impl Replica {
     #[deprecated(note = "renamed to `forward_to_leader`")]
-    pub fn refer(&self, client: guests::ForwardedClient) {
+    pub fn refer(&self, client: forward::ForwardedClient) {
         self.forward_to_leader(client)
     }
 }

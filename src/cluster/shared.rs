@@ -17,8 +17,8 @@ use tokio::task::block_in_place;
 use super::entry::{ClusterNode, NodeIdentity, RaftTypes};
 use super::io_error;
 use super::log::RaftLog;
-use super::machine::{StateMachine, StoreSnapshot};
-use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTransport};
+use super::state_machine::{StateMachine, StoreSnapshot};
+use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTransport};
 use crate::Db;
 
 /// The running Raft instance.

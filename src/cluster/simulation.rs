@@ -25,9 +25,9 @@ use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 
 use super::entry::{ClusterNode, Members, Proposal, RaftTypes, StoredLogId};
-use super::machine::{StateMachine, StoreSnapshot, last_proposal};
 use super::node::{CommitFailure, confirm_read, propose, raft_config};
 use super::shared::RaftHandle;
+use super::state_machine::{StateMachine, StoreSnapshot, last_proposal};
 use super::tests::TestEnv;
 use super::{RaftLog, io_error};
 use crate::lab::SeededRng;

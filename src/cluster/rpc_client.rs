@@ -21,9 +21,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::entry::{ClusterNode, RaftTypes};
 use super::io_error;
-use super::machine::StoreSnapshot;
 use super::shared::NodeShared;
-use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection, PeerRequest, write_entries};
+use super::state_machine::StoreSnapshot;
+use super::transport::{
+    ConnectionPurpose, PeerConnection, PeerRejection, PeerRequest, write_entries,
+};
 use crate::{StoredKey, WriteBatch};
 
 /// How long an append may take: a slow disk is no reason to send the entries again.

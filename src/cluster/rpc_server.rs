@@ -16,9 +16,9 @@ use tokio_util::either::Either;
 
 use super::entry::RaftTypes;
 use super::io_error;
-use super::machine::StoreSnapshot;
 use super::shared::{ClusterEvent, NodeShared};
-use super::wire::{
+use super::state_machine::StoreSnapshot;
+use super::transport::{
     ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerRequest, PeerStream,
     read_entries,
 };

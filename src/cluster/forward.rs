@@ -12,7 +12,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
 use super::shared::NodeShared;
-use super::wire::{ConnectionPurpose, PeerConnection, PeerRejection};
+use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
 /// How long a client waits for a leader.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(10);
