@@ -15,7 +15,7 @@ mod bytes;
 #[cfg(any(feature = "server", feature = "browser"))]
 mod feed;
 #[cfg(any(feature = "server", feature = "browser"))]
-mod picture;
+mod json;
 #[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) mod practice;
 
@@ -27,4 +27,4 @@ pub use feed::EventFeed;
 #[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) use feed::FeedItem;
 #[cfg(any(feature = "server", feature = "browser"))]
-pub(crate) use picture::{ObserverState, trace_line};
+pub(crate) use json::{ObserverState, trace_line};

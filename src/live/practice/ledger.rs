@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{InitialContent, shop};
+use super::{InitialContent, seed_data};
 
 /// A key's URL path, and its value; `None` if it was deleted.
 pub(crate) type LedgerWrite = (String, Option<Vec<u8>>);
@@ -34,7 +34,7 @@ impl Ledger {
     pub(crate) fn of(beginning: InitialContent) -> Ledger {
         let mut ledger = Ledger::default();
         let InitialContent::Shop(tables) = beginning else { return ledger };
-        for (key, value) in shop::writes(tables) {
+        for (key, value) in seed_data::writes(tables) {
             ledger.acknowledge((format!("/v1/keys/{key}"), value.map(Vec::from)));
         }
         ledger

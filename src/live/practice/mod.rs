@@ -2,7 +2,7 @@
 //! content, and the ledger of acknowledged writes.
 
 mod ledger;
-mod shop;
+mod seed_data;
 
 use std::path::Path;
 
@@ -44,7 +44,7 @@ impl InitialContent {
     pub(crate) fn create(self, options: Options, dir: &Path) -> Result<()> {
         let db = practice_options(options).open(dir)?;
         if let InitialContent::Shop(tables) = self {
-            shop::populate(&db, tables)?;
+            seed_data::populate(&db, tables)?;
         }
         db.close()
     }
