@@ -34,7 +34,7 @@ use crate::runtime::limits;
 // Used by nearly every command.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::{
-    ByteString, Encoding, ValueDecoder, deadlines, encode, fields, parse_duration,
+    ByteString, Encoding, ValueDecoder, encode, expiry, fields, parse_duration,
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;

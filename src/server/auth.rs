@@ -21,7 +21,7 @@ use super::resp::parser::Arguments;
 use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
-use crate::text::{Encoding, glob, saved};
+use crate::text::{Encoding, charset, glob};
 use crate::{Error, Result};
 
 /// What users may do; each may what those before it may.
@@ -256,7 +256,7 @@ impl UserFile {
     pub(crate) fn reload(&self) -> Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let text = File::open(path)
-            .and_then(saved::read)
+            .and_then(charset::read)
             .map_err(|error| Error::io("read", path, error))?;
         let wrong = |why| Error::InvalidArgument(format!("{}: {why}", path.display()));
         *self.users.write() = parse(&text).map_err(wrong)?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ByteString, deadlines, fields, json};
+use super::{ByteString, expiry, fields, json};
 use crate::{
     Attributes, Change, ChangePosition, Changes, Db, Keyspace, Op, Result, SeqNo, Transaction,
 };
@@ -77,7 +77,7 @@ impl ChangeLines {
             lines.extend(match op {
                 Op::Put { .. } | Op::PutWith { .. } => {
                     let (attributes, value) = Attributes::of(op.kind(), op.value());
-                    let attributes = deadlines::to_system_clock(attributes, self.ahead_ms);
+                    let attributes = expiry::to_system_clock(attributes, self.ahead_ms);
                     json::line(&fields!(t, op: "put", keyspace: name, key, value: ByteString(value), ..attributes))
                 }
                 Op::Delete { .. } => json::line(&fields!(t, op: "del", keyspace: name, key)),

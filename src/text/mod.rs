@@ -2,15 +2,15 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod changes;
-pub(crate) mod deadlines;
+pub(crate) mod charset;
+pub(crate) mod datetime;
 pub mod decoded;
 pub mod encode;
+pub(crate) mod expiry;
 pub(crate) mod glob;
 mod javascript;
 pub(crate) mod json;
-pub(crate) mod moment;
 pub(crate) mod operation;
-pub(crate) mod saved;
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
 use super::{Args, ClapResult, definition};
-use crate::text::saved;
+use crate::text::charset;
 
 /// Appends the options from the file that neither the command line nor the environment sets.
 pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
@@ -25,7 +25,7 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
         clap::Error::raw(ErrorKind::ValueValidation, format!("{}{why}\n", path.display()))
     };
     let text =
-        File::open(path).and_then(saved::read).map_err(|error| invalid(format!(": {error}")))?;
+        File::open(path).and_then(charset::read).map_err(|error| invalid(format!(": {error}")))?;
     let options = options();
     let mut seen = Vec::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::cli::bulk::{Format, SheetArgs};
-use crate::text::{moment, parse_duration};
+use crate::text::{datetime, parse_duration};
 
 /// What `beach` can do. A browser has only the verbs that read, and that do not prepare for writing.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -391,7 +391,7 @@ pub(crate) struct RewindArgs {
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
     pub prefix: Option<OsString>,
     /// Back to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time), 2026-03-01T13:30:05Z
-    #[arg(long, value_name = "TIME", group = "moment", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", group = "moment", value_parser = datetime::parse)]
     pub to: Option<u64>,
     /// Back to right after this operation; `beach find` shows the numbers, so one less than the mistake's
     #[arg(long, value_name = "N", group = "moment")]

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use super::InputError;
 use crate::inspect::recognise;
-use crate::text::saved::{self, Charset};
+use crate::text::charset::{self, Charset};
 
 /// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
 pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
@@ -52,7 +52,7 @@ impl Lines {
             return Err(InputError::in_line(1, UTF_32));
         }
         Ok(Lines {
-            input: saved::utf8(input, charset).map_err(InputError::Io)?,
+            input: charset::utf8(input, charset).map_err(InputError::Io)?,
             pushed_back: Cursor::default(),
             line: Vec::new(),
             ending: b"",

@@ -9,8 +9,8 @@ use clap::builder::BoolishValueParser;
 use super::rows::{self, Cells, Quotes, Row};
 use super::{Format, InputError, Lines, Record, list_first_names};
 use crate::VALUE_SIZE_MAX;
+use crate::text::charset::Charset;
 use crate::text::encode::{Encoding, excerpt};
-use crate::text::saved::Charset;
 
 /// The separators to try if none is given. The chosen separator is the one that makes the requested
 /// column names whole cells.

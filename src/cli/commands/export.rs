@@ -5,7 +5,7 @@ use super::session;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
 use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, Status, plural};
 use crate::inspect::versions::KeyRange;
-use crate::text::deadlines;
+use crate::text::expiry;
 use crate::{Attributes, Keyspace};
 
 /// The progress bar moves after this many records.
@@ -34,7 +34,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
         warn_if_unknown(args, keyspace, out);
         for pair in snapshot.prefix(keyspace) {
             let (key, value) = pair?;
-            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
+            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
             let record = Record { keyspace: name.clone(), key, value: value.to_vec(), attributes };
             exporter.write(&record, out)?;
         }

@@ -16,7 +16,7 @@ use crate::cli::{
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
-use crate::text::{deadlines, glob};
+use crate::text::{expiry, glob};
 use crate::{Attributes, Db, Keyspace, Options, Result, VALUE_SIZE_MAX, Value, WriteBatch};
 
 /// Stores a value.
@@ -274,8 +274,7 @@ fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<(Vec<Found
         let keyspace = session::existing_keyspace(args, &db)?;
         let values = db.multi_get(keys.iter().map(|key| keyspace.key(key)))?;
         let ahead_ms = db.ahead_ms();
-        let owned =
-            |it: Value| (it.to_vec(), deadlines::to_system_clock(it.attributes(), ahead_ms));
+        let owned = |it: Value| (it.to_vec(), expiry::to_system_clock(it.attributes(), ahead_ms));
         let now_ms = db.now_ms().saturating_sub(ahead_ms);
         Ok((values.into_iter().map(|value| value.map(owned)).collect(), now_ms))
     })
@@ -377,7 +376,7 @@ pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResu
             continue;
         }
         if !options.count {
-            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
+            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
             print_pair(args, options, &key, (&value, attributes), out)?;
         }
     }

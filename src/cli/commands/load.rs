@@ -11,7 +11,7 @@ use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
 use crate::text::changes::SERVER_KEYSPACE;
-use crate::text::deadlines;
+use crate::text::expiry;
 use crate::text::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 
@@ -132,7 +132,7 @@ impl Loader<'_> {
                 stored_key(db, &mut keyspaces, keyspace, &key).map_err(|it| refused(it, ""))?;
             let advice = "; sort the lines with LC_ALL=C sort, or leave out --sorted";
             let put =
-                writer.put_with(&key, &value, deadlines::to_store_clock(attributes, db.ahead_ms()));
+                writer.put_with(&key, &value, expiry::to_store_clock(attributes, db.ahead_ms()));
             put.map_err(|error| refused(error, advice))?;
             records += 1;
             if records % BATCH_COUNT == 0 {

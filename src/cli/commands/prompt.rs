@@ -26,7 +26,7 @@ use crate::Db;
 use crate::cli::args::{self, definition};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
 use crate::inspect::versions::KeyRange;
-use crate::text::saved;
+use crate::text::charset;
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
@@ -41,7 +41,7 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
         true => run_interactive(args, out),
         false => {
             session::STDIN_IS_SCRIPT.set(true);
-            let input = saved::utf8(input::standard_input(), None);
+            let input = charset::utf8(input::standard_input(), None);
             let ran =
                 input.map_err(script_read_error).and_then(|input| run_script(args, input, out));
             let released = session::release();

@@ -16,7 +16,7 @@ use crate::inspect::rewind::{
 };
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
-use crate::text::deadlines;
+use crate::text::expiry;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
@@ -142,7 +142,7 @@ impl RewindPrinter<'_> {
     ) -> CliResult<()> {
         let op = if value.is_some() { "put" } else { "del" };
         let (value, attributes) = value.unzip();
-        let attributes = attributes.map(|it| deadlines::to_system_clock(it, self.ahead_ms));
+        let attributes = attributes.map(|it| expiry::to_system_clock(it, self.ahead_ms));
         let (key, value) = (out.key_fields(key), value.map(ByteString));
         let (t, guess) = (out.is_json().then_some("op"), is_guess.then_some(true));
         out.ndjson(fields!(t, op, ..key, value, ..attributes, guess))

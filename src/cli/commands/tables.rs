@@ -28,7 +28,7 @@ use crate::inspect::versions::{
     self, DeadReason, KeyRange, KeyVersion, VersionDetail, VersionPlace, VersionQuery, Versions,
 };
 use crate::inspect::{Finding, Period, Timeline, utc};
-use crate::text::{deadlines, glob};
+use crate::text::{expiry, glob};
 use crate::vfs::os::OsVfs;
 
 /// How many of the largest prefixes `du` shows by default.
@@ -72,8 +72,8 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
 /// Converts the expiry times in a difference to the system clock, which `apply` expects.
 fn with_system_clock_expiry<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
     let DiffItem::Key { key, old, new } = item else { return item };
-    let old = old.map(|(value, it)| (value, deadlines::to_system_clock(it, a.ahead_ms)));
-    let new = new.map(|(value, it)| (value, deadlines::to_system_clock(it, b.ahead_ms)));
+    let old = old.map(|(value, it)| (value, expiry::to_system_clock(it, a.ahead_ms)));
+    let new = new.map(|(value, it)| (value, expiry::to_system_clock(it, b.ahead_ms)));
     DiffItem::Key { key, old, new }
 }
 

@@ -11,7 +11,7 @@ use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User};
-use crate::text::saved;
+use crate::text::charset;
 
 /// `user`.
 #[derive(Clone, Debug, clap::Args)]
@@ -44,7 +44,7 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
         format!("{:016x}{:016x}", runtime.random_u64(), runtime.random_u64())
     };
     let password = own.clone().unwrap_or_else(new);
-    let before = match File::open(&options.file).and_then(saved::read) {
+    let before = match File::open(&options.file).and_then(charset::read) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.map_err(CommandError::file("read", &options.file))?,
     };
@@ -72,7 +72,7 @@ pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResu
 /// The password in the first line of a file.
 pub(super) fn read_password(file: &Path) -> CliResult<String> {
     let bytes = input::read(file, 4096)?;
-    let text = saved::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
+    let text = charset::read(Cursor::new(bytes)).map_err(CommandError::file("read", file))?;
     let text = text.split(['\r', '\n']).next().unwrap_or_default().to_owned();
     let why = match &*text {
         "" => "has no password",

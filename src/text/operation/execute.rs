@@ -4,7 +4,7 @@
 
 use std::str::FromStr;
 
-use crate::text::deadlines;
+use crate::text::expiry;
 use crate::{Attributes, Error, Transaction, Value};
 
 // The names of the operations.
@@ -103,7 +103,7 @@ fn attributes(tx: &impl BatchTransaction, options: &[&[u8]]) -> Result<Attribute
             attributes.expires_ms = Some(tx.now_ms().saturating_add(number(digits)?));
         } else if name.eq_ignore_ascii_case(PXAT) {
             let by_system_clock = Attributes { expires_ms: Some(number(digits)?), ..attributes };
-            attributes = deadlines::to_store_clock(by_system_clock, tx.ahead_ms());
+            attributes = expiry::to_store_clock(by_system_clock, tx.ahead_ms());
         } else {
             return Err(syntax_error());
         }

@@ -7,7 +7,7 @@ use crate::cli::{CliResult, Dump, Output, finding, waiting};
 use crate::inspect::log_history::{LogHistory, PastLog};
 use crate::inspect::view::{StoreLog, StoreView};
 use crate::inspect::{Period, utc};
-use crate::text::moment;
+use crate::text::datetime;
 use crate::vfs::os::OsVfs;
 
 /// Bounds for what is shown; both ends belong to it.
@@ -16,10 +16,10 @@ pub(crate) struct LogWindow {
     /// Show only what was written since then: 5m (ago), 14:30, '2026-03-01 14:30' (local time), 2026-03-01T13:30:00Z
     ///
     /// Logs know the time to the second. If they do not go back that far, a warning says from when on they do.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
     pub since: Option<u64>,
     /// Show only what was written until then, with all of that second
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| moment::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| datetime::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
     pub until: Option<u64>,
     /// Show only records from this sequence number on; damage is always shown
     #[arg(long, value_name = "N")]
