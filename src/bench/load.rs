@@ -15,7 +15,7 @@ use mio::event::Event;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
-use super::figures::{Latency, Percentiles};
+use super::metrics::{Latency, Percentiles};
 use super::stream::{Values, lane_rng};
 use crate::runtime::Runtime;
 use crate::runtime::inline::SplitMix64;

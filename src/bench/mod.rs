@@ -12,10 +12,10 @@
 //! Results are also checked for correctness: reads report how many keys they found, and
 //! [`Bench::verify`] compares the store with the keys that the streams wrote.
 
-mod conduct;
-mod figures;
 #[cfg(feature = "server")]
 mod load;
+mod metrics;
+mod runner;
 mod settings;
 pub(crate) mod stream;
 mod verify;
@@ -28,10 +28,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use conduct::{Second, WorkloadObserver};
-pub(crate) use figures::{Percentiles, StatsChange, stalls};
 #[cfg(feature = "server")]
 pub(crate) use load::{LoadSettings, load};
+pub(crate) use metrics::{Percentiles, StatsChange, stalls};
+pub(crate) use runner::{Second, WorkloadObserver};
 pub(crate) use settings::Settings;
 pub(crate) use verify::Verification;
 pub(crate) use workload::{Workload, WorkloadKind};
@@ -217,7 +217,7 @@ impl Bench {
         db: &Db,
         workload: Workload,
         observer: &mut dyn WorkloadObserver,
-    ) -> Result<conduct::JobResults> {
+    ) -> Result<runner::JobResults> {
         observer.tick(0, Some(1));
         let began_ns = self.runtime.monotonic_ns();
         match workload {
@@ -229,7 +229,7 @@ impl Bench {
         }
         let ended_ns = self.runtime.monotonic_ns();
         let tally = ThreadCounts { ops: 1, began_ns, ended_ns, ..ThreadCounts::new() };
-        Ok(conduct::JobResults { tallies: vec![tally], background: None, worst_second: None })
+        Ok(runner::JobResults { tallies: vec![tally], background: None, worst_second: None })
     }
 
     fn value_size(&self, workload: Workload) -> usize {
@@ -243,11 +243,11 @@ impl Bench {
         workload: Workload,
         value_size: usize,
         observer: &mut dyn WorkloadObserver,
-    ) -> Result<conduct::JobResults> {
+    ) -> Result<runner::JobResults> {
         let jobs = self.jobs(db, workload, &Values::new(value_size));
         let all = jobs.front.iter().chain(&jobs.back);
         let streams: Vec<Stream> = all.map(|job| job.stream.clone()).collect();
-        let results = conduct::run_jobs(jobs, &self.runtime, observer)?;
+        let results = runner::run_jobs(jobs, &self.runtime, observer)?;
         if let Some(written) = &mut self.written
             && (workload.writes() || results.background.is_some())
         {
@@ -258,7 +258,7 @@ impl Bench {
         Ok(results)
     }
 
-    fn jobs(&self, db: &Arc<Db>, workload: Workload, values: &Values) -> conduct::Jobs {
+    fn jobs(&self, db: &Arc<Db>, workload: Workload, values: &Values) -> runner::Jobs {
         let settings = &self.settings;
         let (total, space) = (settings.ops(workload), settings.key_count(workload));
         let first = self.run_count * LANES_PER_WORKLOAD;
@@ -284,6 +284,6 @@ impl Bench {
         });
         let us = |length: Duration| u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         let total = (total != u64::MAX && !is_scan).then_some(total);
-        conduct::Jobs { front, back, total, duration_us: settings.duration.map(us) }
+        runner::Jobs { front, back, total, duration_us: settings.duration.map(us) }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use super::figures::Latency;
+use super::metrics::Latency;
 use super::stream::{KeyBuilder, KeyOp, Stream, Values};
 use super::workload::Workload;
 use crate::runtime::Runtime;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use super::figures::stalls;
+use super::metrics::stalls;
 use super::work::{Controls, ThreadCounts, ThreadJob};
 use crate::runtime::{Priority, Runtime, Step, Worker, usage};
 use crate::{Db, Result, Stats};
