@@ -7,11 +7,11 @@
 pub(crate) mod args;
 pub(crate) mod bulk;
 pub(crate) mod commands;
-#[cfg(feature = "server")]
-pub(crate) mod crew;
 pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
+#[cfg(feature = "server")]
+pub(crate) mod local_cluster;
 #[cfg(not(unix))]
 mod no_progress;
 pub(crate) mod output;

@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{foreign, session};
+use super::{foreign, store};
 use crate::cli::args::StatsArgs;
 use crate::cli::{
     Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, plural, size,
@@ -24,21 +24,21 @@ pub(super) use lsm::{lsm, print_levels, print_lsm};
 /// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
     #[cfg(feature = "server")]
-    if let Some(counts) = super::served::RemoteStore::compact(args, &[b"LOG"])? {
+    if let Some(counts) = super::remote::RemoteStore::compact(args, &[b"LOG"])? {
         return out.end(Status::Done, fields!(tables: counts.first()));
     }
-    let db = session::open_writer(args, false, out)?;
+    let db = store::open_writer(args, false, out)?;
     db.flush()?;
     let tables = db.tables().len();
-    session::close(db, false)?;
+    store::close(db, false)?;
     out.end(Status::Done, fields!(tables))
 }
 
 /// Writes a checkpoint of the store to a new directory. Uses a read-only handle, so it works while
 /// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
-    session::warn_of_missing_parent(target, out);
-    let made = session::read(args, out, |db| db.checkpoint(target))?;
+    store::warn_of_missing_parent(target, out);
+    let made = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
     out.hint(format_args!(
@@ -64,7 +64,7 @@ pub(super) fn stats(args: &Args, options: &StatsArgs, out: &mut Output) -> CliRe
     if let Some((store, _)) = foreign::open(args, out)? {
         return foreign_stats(&store, out);
     }
-    let db = session::open_reader(args, out)?;
+    let db = store::open_reader(args, out)?;
     let (figures, stats) = (stats_fields(&db), db.stats());
     let mut table = table_of(&figures);
     let (write, space) = (stats.write_amplification(), stats.space_amplification);

@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use super::batches::BatchWriter;
 use super::input::{self, to_command_error};
-use super::session;
+use super::store;
 use crate::SeqNo;
 use crate::cli::args::ApplyArgs;
 use crate::cli::bulk::{InputError, Lines, Operation, parse_operation};
@@ -14,7 +14,7 @@ use crate::text::operation::{BatchEnd, Conditions, PendingBatch};
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
     let (input, _) = input::open(&options.file)?;
-    let writer = BatchWriter::new(args, session::durability(options.no_sync))?;
+    let writer = BatchWriter::new(args, store::durability(options.no_sync))?;
     let (batch, conditions) = (writer.new_batch(), Conditions::default());
     let mut applier =
         Applier { options, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{check, session};
+use super::{check, store};
 use crate::Error;
 use crate::backup::{self, BackupDir};
 use crate::cli::args::BackupArgs;
@@ -15,10 +15,10 @@ use crate::vfs::os::OsVfs;
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
     let store = args.store.dir()?;
-    session::warn_of_missing_parent(&backup_args.dir, out);
+    store::warn_of_missing_parent(&backup_args.dir, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
-        session::read(args, out, |db| {
+        store::read(args, out, |db| {
             let open = || BackupDir::open(&backup_args.dir, store);
             let backups = waiting::retry_while_locked(args.store.wait, open)?;
             let made = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
@@ -64,7 +64,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     for newer in backup::skipped_backups(from, &backup)? {
         out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
     }
-    session::warn_of_missing_parent(target, out);
+    store::warn_of_missing_parent(target, out);
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {
         backup::restore(&backup, target, options)
     });

@@ -7,8 +7,8 @@
 use std::ops::Bound;
 
 #[cfg(feature = "server")]
-use super::served::RemoteStore;
-use super::session;
+use super::remote::RemoteStore;
+use super::store;
 use crate::cli::{Args, CliResult, Output};
 use crate::text::operation::{
     BatchEnd, BatchTransaction, Executed, OperationResult, PendingBatch, check_sizes, execute,
@@ -57,7 +57,7 @@ impl<'a> BatchWriter<'a> {
         if let Some(server) = self.server(out)? {
             return server.commit(&batch);
         }
-        let (end, seqno) = commit(&*session::keep_open(self.args, out)?, batch, durability)?;
+        let (end, seqno) = commit(&*store::keep_open(self.args, out)?, batch, durability)?;
         self.seqno = Some(seqno);
         self.has_written |= matches!(end, BatchEnd::Written(_));
         Ok(end)
@@ -74,7 +74,7 @@ impl<'a> BatchWriter<'a> {
         }
         let seqno = match self.seqno {
             Some(seqno) => seqno,
-            None => session::keep_open(self.args, out)?.snapshot().seqno(),
+            None => store::keep_open(self.args, out)?.snapshot().seqno(),
         };
         Ok(*self.seqno.insert(seqno))
     }
@@ -90,11 +90,11 @@ impl<'a> BatchWriter<'a> {
     /// Closes the store. If the command failed after creating the store and never wrote to it,
     /// removes the store.
     pub(super) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {
-        match session::stop_keeping(self.args)? {
+        match store::stop_keeping(self.args)? {
             Some(db) if has_failed && !self.has_written && db.recovery().created => {
-                session::remove_new_store(self.args, db, self.had_directory, out)
+                store::remove_new_store(self.args, db, self.had_directory, out)
             }
-            Some(db) => session::close(db, no_sync),
+            Some(db) => store::close(db, no_sync),
             None => Ok(()),
         }
     }
@@ -103,10 +103,10 @@ impl<'a> BatchWriter<'a> {
     /// process and returns `None`.
     #[cfg(feature = "server")]
     fn server(&mut self, out: &mut Output) -> CliResult<Option<&mut RemoteStore>> {
-        if self.server.is_none() && session::kept(self.args.store.dir()?).is_none() {
+        if self.server.is_none() && store::kept(self.args.store.dir()?).is_none() {
             self.server = RemoteStore::of(self.args)?;
             if self.server.is_none() {
-                match session::keep_open(self.args, out) {
+                match store::keep_open(self.args, out) {
                     // A server has started while this process waited for the lock.
                     Err(error @ crate::cli::CommandError::Served(_)) => {
                         self.server = Some(RemoteStore::of(self.args)?.ok_or(error)?);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::session;
+use super::store;
 use crate::cli::{Args, CliResult, Output, Status, fields};
 use crate::text::changes::ChangeLines;
 
@@ -17,7 +17,7 @@ pub(super) fn changes(
 ) -> CliResult {
     // Drop the store handle immediately. Otherwise its open SSTables would keep using disk space
     // after they are deleted.
-    let mut feed = session::read(args, out, |db| ChangeLines::since(&db, since))?;
+    let mut feed = store::read(args, out, |db| ChangeLines::since(&db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
     loop {

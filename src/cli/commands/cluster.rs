@@ -5,9 +5,9 @@ mod demo;
 use std::io;
 use std::sync::Arc;
 
-use super::session;
-use super::stage::DemoServerArgs;
-use crate::cli::crew::parse_status;
+use super::demo_server::DemoServerArgs;
+use super::store;
+use crate::cli::local_cluster::parse_status;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{ClusterStatus, leave};
 use crate::server::{RespClient, RespValue};
@@ -133,7 +133,7 @@ fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {
 
 fn recover(args: &Args, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
-    let db = session::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
+    let db = store::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
         "applied {} that had not been applied yet; the store now belongs to no cluster: start a new one from it with --bootstrap",

@@ -5,8 +5,8 @@ mod served;
 
 use std::ffi::OsStr;
 
+use super::store;
 use crate::cli::args::{ExplainArgs, ExplainVerb};
-use crate::cli::commands::session;
 use crate::cli::output::BOLD;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
@@ -56,8 +56,8 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let is_served = served.is_some();
     let (trace, value) = match served {
         Some((trace, value)) => (trace, Ok(value)),
-        None => session::read(args, out, |db| {
-            match db.get_traced(session::keyspace(args, &db)?.key(&key)) {
+        None => store::read(args, out, |db| {
+            match db.get_traced(store::keyspace(args, &db)?.key(&key)) {
                 (_, Err(error @ crate::Error::Moved { .. })) => Err(error),
                 (trace, value) => Ok((trace, value.map(|value| value.map(|value| value.len())))),
             }

@@ -1,7 +1,7 @@
 //! `dump`: exports a store as NDJSON, TSV or CSV.
 
 use super::foreign::PairReader;
-use super::session;
+use super::store;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
 use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, Status, plural};
 use crate::inspect::versions::KeyRange;
@@ -20,7 +20,7 @@ pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output)
     if let Some(reader) = PairReader::open(args, out)? {
         return dump_foreign(args, reader, Exporter::start(format, style, out)?, out);
     }
-    let db = session::open_reader(args, out)?;
+    let db = store::open_reader(args, out)?;
     let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
     let keyspaces = match &args.store.keyspace {
         // Records without a keyspace can be loaded into any keyspace.

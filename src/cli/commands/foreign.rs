@@ -5,7 +5,7 @@ use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 
 use super::range;
-use super::session::Catalog;
+use super::store::Catalog;
 use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::Finding;

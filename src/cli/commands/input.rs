@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use super::session;
+use super::store;
 use crate::Error;
 use crate::cli::bulk::InputError;
 use crate::cli::{CliResult, CommandError};
@@ -16,7 +16,7 @@ const BUFFER_SIZE: usize = 256 << 10;
 #[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
 pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     if path == Path::new("-") {
-        if session::STDIN_IS_SCRIPT.get() {
+        if store::STDIN_IS_SCRIPT.get() {
             let what = "standard input is the script itself; name a file instead of -";
             return Err(CommandError::Usage(what.to_owned()));
         }
@@ -79,7 +79,7 @@ impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
 
         let mut is_ready = is_ready_within(&self.0, PAUSE_MAX);
         if !is_ready {
-            session::release().map_err(io::Error::other)?;
+            store::release().map_err(io::Error::other)?;
         }
         // A blocking read would not notice a signal that the command has deferred.
         while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {

@@ -1,6 +1,6 @@
 //! `keyspaces`: lists the keyspaces, or deletes one.
 
-use super::{foreign, session};
+use super::{foreign, store};
 use crate::Keyspace;
 use crate::cli::{Args, CliResult, Output, Status, fields};
 
@@ -8,7 +8,7 @@ use crate::cli::{Args, CliResult, Output, Status, fields};
 pub(super) fn list(args: &Args, out: &mut Output) -> CliResult {
     let (found, status) = match foreign::open(args, out)? {
         Some((store, _)) => (store.keyspaces(), foreign::report_damage(store.findings(), out)?),
-        None => (session::read(args, out, |db| db.keyspaces())?, Status::Done),
+        None => (store::read(args, out, |db| db.keyspaces())?, Status::Done),
     };
     for (name, keyspace) in &found {
         out.report(fields!("keyspace", name, number: keyspace.0))?;
@@ -29,15 +29,15 @@ pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
 /// Deletes everything in a keyspace. An empty keyspace is reported as not found, because the name
 /// may be misspelt.
 pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
-    let db = session::open_writer(args, false, out)?;
+    let db = store::open_writer(args, false, out)?;
     let keyspace = db.snapshot().keyspace(name)?;
     if db.prefix(keyspace).next().transpose()?.is_none() {
-        let nearest = session::nearest(name, db.keyspaces()?.into_iter().map(|(name, _)| name));
+        let nearest = store::nearest(name, db.keyspaces()?.into_iter().map(|(name, _)| name));
         let nearest = nearest.map_or(String::new(), |it| format!("; the nearest name is {it}"));
         out.hint(format_args!("not found: {name}{nearest}"));
         return out.end(Status::Negative, fields!());
     }
     let seq = db.delete_prefix(keyspace)?;
-    session::close(db, false)?;
+    store::close(db, false)?;
     out.end(Status::Done, fields!(seq))
 }

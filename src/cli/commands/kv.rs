@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::foreign::PairReader;
 #[cfg(feature = "server")]
-use super::served::RemoteStore;
-use super::{input, range, session};
+use super::remote::RemoteStore;
+use super::{input, range, store};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
@@ -48,7 +48,7 @@ pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult
         return put_if(args, options, (&key, value), old, out);
     }
     write(args, true, options.no_sync, out, |db, batch| {
-        batch.put_with(session::keyspace(args, db)?.key(&key), &value, attributes(options, db));
+        batch.put_with(store::keyspace(args, db)?.key(&key), &value, attributes(options, db));
         Ok(())
     })
 }
@@ -67,9 +67,9 @@ fn put_if(
     old: Option<Vec<u8>>,
     out: &mut Output,
 ) -> CliResult {
-    let db = session::open_writer(args, true, out)?;
+    let db = store::open_writer(args, true, out)?;
     let had_value = old.is_some();
-    let keyspace = if had_value { session::existing_keyspace } else { session::keyspace };
+    let keyspace = if had_value { store::existing_keyspace } else { store::keyspace };
     let (place, attributes) = (keyspace(args, &db)?.key(key), attributes(options, &db));
     let written = db.transact(move |tx| -> Result<bool> {
         let is_old = tx.get(&place)?.as_deref() == old.as_deref();
@@ -78,9 +78,9 @@ fn put_if(
         }
         Ok(is_old)
     })?;
-    session::hint_if_unknown_keyspace(args, &db, out);
+    store::hint_if_unknown_keyspace(args, &db, out);
     let seq = db.stats().last_seqno.0;
-    session::close(db, false)?;
+    store::close(db, false)?;
     end_conditional(key, had_value, written, seq, out)
 }
 
@@ -102,10 +102,10 @@ fn end_conditional(
 pub(super) fn incr(args: &Args, key: &OsStr, by: i64, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     let add_here = |out: &mut Output| {
-        let db = session::open_writer(args, true, out)?;
-        let value = db.increment(session::keyspace(args, &db)?.key(&key), by)?;
+        let db = store::open_writer(args, true, out)?;
+        let value = db.increment(store::keyspace(args, &db)?.key(&key), by)?;
         let seq = db.stats().last_seqno.0;
-        session::close(db, false)?;
+        store::close(db, false)?;
         CliResult::Ok((value, seq))
     };
     #[cfg(feature = "server")]
@@ -157,7 +157,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         return out.end(Status::Done, fields!(seq: server.last_seqno()?));
     }
     write(args, false, options.no_sync, out, |db, batch| {
-        let keyspace = session::existing_keyspace(args, db)?;
+        let keyspace = store::existing_keyspace(args, db)?;
         if keyspace == Keyspace::NONEXISTENT {
             return Ok(());
         }
@@ -182,12 +182,12 @@ fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> CliRes
         server.hint_if_unknown_keyspace(args, out);
         return end_conditional(key, true, written, server.last_seqno()?, out);
     }
-    let db = session::open_writer(args, false, out)?;
-    let place = session::existing_keyspace(args, &db)?.key(key);
+    let db = store::open_writer(args, false, out)?;
+    let place = store::existing_keyspace(args, &db)?.key(key);
     let written = db.compare_and_set(place, Some(old), None)?;
-    session::hint_if_unknown_keyspace(args, &db, out);
+    store::hint_if_unknown_keyspace(args, &db, out);
     let seq = db.stats().last_seqno.0;
-    session::close(db, false)?;
+    store::close(db, false)?;
     end_conditional(key, true, written, seq, out)
 }
 
@@ -198,12 +198,12 @@ fn write(
     out: &mut Output,
     fill: impl FnOnce(&Db, &mut WriteBatch) -> Result<()>,
 ) -> CliResult {
-    let db = session::open_writer(args, create, out)?;
+    let db = store::open_writer(args, create, out)?;
     let mut batch = WriteBatch::new();
     fill(&db, &mut batch)?;
-    session::hint_if_unknown_keyspace(args, &db, out);
-    let seqno = db.write(batch, session::durability(no_sync))?;
-    session::close(db, no_sync)?;
+    store::hint_if_unknown_keyspace(args, &db, out);
+    let seqno = db.write(batch, store::durability(no_sync))?;
+    store::close(db, no_sync)?;
     out.end(Status::Done, fields!(seq: seqno))
 }
 
@@ -270,8 +270,8 @@ fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<(Vec<Found
         return Ok((values, server.now_ms()?));
     }
     let options = Options::new().filters(keys.len() > FEW_KEYS);
-    session::read_with(args, out, &options, |db| {
-        let keyspace = session::existing_keyspace(args, &db)?;
+    store::read_with(args, out, &options, |db| {
+        let keyspace = store::existing_keyspace(args, &db)?;
         let values = db.multi_get(keys.iter().map(|key| keyspace.key(key)))?;
         let ahead_ms = db.ahead_ms();
         let owned = |it: Value| (it.to_vec(), expiry::to_system_clock(it.attributes(), ahead_ms));
@@ -354,8 +354,8 @@ pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResu
         let left_out = reader.left_out;
         return end(count, reader.end(out)?, left_out, out);
     }
-    let db = session::open_reader(args, out)?;
-    let range = range::within(args, session::existing_keyspace(args, &db)?, range);
+    let db = store::open_reader(args, out)?;
+    let range = range::within(args, store::existing_keyspace(args, &db)?, range);
     let pairs = (!range::is_empty(&range)).then(|| db.range(range::bounds(&range)));
     let mut pairs = pairs.into_iter().flatten();
     let ahead_ms = db.ahead_ms();

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::batches::BatchWriter;
 use super::input::{self, to_command_error};
-use super::session;
+use super::store;
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
 use crate::cli::{
@@ -36,11 +36,11 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
     let mut loader = Loader { options, reader, progress, signals, loaded, skipped };
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
-        let db = session::open_writer(args, true, out)?;
+        let db = store::open_writer(args, true, out)?;
         let ended = loader.ingest(args, &db);
         match ended.is_err() && db.recovery().created {
-            true => (ended, session::remove_new_store(args, db, had_directory, out)),
-            false => (ended, session::close(db, false)),
+            true => (ended, store::remove_new_store(args, db, had_directory, out)),
+            false => (ended, store::close(db, false)),
         }
     } else {
         // Closing the store syncs all batches at once, also those before an error.
@@ -114,7 +114,7 @@ struct Loader<'a> {
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
     fn ingest(&mut self, args: &Args, db: &Db) -> CliResult {
-        let mut keyspaces = HashMap::from([(None, session::keyspace(args, db)?)]);
+        let mut keyspaces = HashMap::from([(None, store::keyspace(args, db)?)]);
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
         while let Some(item) = self.reader.next() {

@@ -12,6 +12,8 @@ mod changes;
 mod check;
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
+#[cfg(feature = "server")]
+mod demo_server;
 mod explain;
 mod export;
 mod foreign;
@@ -26,15 +28,13 @@ pub(crate) mod play;
 #[cfg(unix)]
 mod prompt;
 mod range;
+#[cfg(feature = "server")]
+mod remote;
 mod repair;
 mod rewind;
 #[cfg(feature = "server")]
 pub(crate) mod serve;
-#[cfg(feature = "server")]
-mod served;
-mod session;
-#[cfg(feature = "server")]
-mod stage;
+mod store;
 mod tables;
 #[cfg(unix)]
 mod tour;
@@ -60,7 +60,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         return Err(CommandError::Usage(what.to_owned()));
     }
     if !shares_store(verb) {
-        session::release()?;
+        store::release()?;
     }
     out.engine = foreign::engine(args, verb)?;
     match dispatch(args, verb, out) {

@@ -1,17 +1,17 @@
 //! `play`: a practice store with a web UI. This process serves the web UI. The store runs in a
 //! second process, so that the user can kill it from the web UI.
 
-mod door;
+mod proxy;
 mod store;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::stage::{self, DemoServerArgs};
+use super::demo_server::{self, DemoServerArgs};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, Output};
 use crate::page::PageMode;
-use door::Practice;
+use proxy::Practice;
 
 /// `play`.
 #[derive(Clone, Debug, clap::Args)]
@@ -28,9 +28,11 @@ pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {
     if let Some(dir) = &options.store {
         return store::serve(dir, out);
     }
-    stage::run_until_signal(&options.stage, "a practice store", out, |listener| {
+    demo_server::run_until_signal(&options.stage, "a practice store", out, |listener| {
         let practice = Practice::begin(ScratchDir::create("play")?)?;
         let mode = PageMode::Practice(crate::live::practice::ENTRIES);
-        stage::open(listener, mode, move |request| Arc::clone(&practice).handle_request(request))
+        demo_server::open(listener, mode, move |request| {
+            Arc::clone(&practice).handle_request(request)
+        })
     })
 }

@@ -21,7 +21,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
-use super::{input, range, session};
+use super::{input, range, store};
 use crate::Db;
 use crate::cli::args::{self, definition};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
@@ -40,11 +40,11 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
     match io::stdin().is_terminal() && out.is_terminal() {
         true => run_interactive(args, out),
         false => {
-            session::STDIN_IS_SCRIPT.set(true);
+            store::STDIN_IS_SCRIPT.set(true);
             let input = charset::utf8(input::standard_input(), None);
             let ran =
                 input.map_err(script_read_error).and_then(|input| run_script(args, input, out));
-            let released = session::release();
+            let released = store::release();
             ran.and_then(|status| released.map(|()| status))
         }
     }
@@ -238,7 +238,7 @@ impl LineHelper {
     /// Keys with this prefix that are safe to show on a terminal.
     fn keys(&self, start: &str) -> CliResult<Vec<String>> {
         let db = Db::open_read_only(self.args.store.dir()?)?;
-        let keyspace = session::keyspace(&self.args, &db)?;
+        let keyspace = store::keyspace(&self.args, &db)?;
         let range = range::in_keyspace(keyspace, KeyRange::prefix(start.as_bytes()));
         let pairs = db.range(range::bounds(&range)).take(KEYS_MAX).map_while(Result::ok);
         let keys = pairs.filter_map(|(key, _)| String::from_utf8(key).ok());

@@ -23,7 +23,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     print(&plan, out)?;
     let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
     if let Some(target) = target {
-        super::session::warn_of_missing_parent(target, out);
+        super::store::warn_of_missing_parent(target, out);
     }
     out.flush_stdout()?;
     let (runtime, leaves_out) = (ThreadRuntime::default(), options.leave_out_older);

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::range;
-use super::session::{self, Catalog};
+use super::store::{self, Catalog};
 use super::tables::Inspection;
 use crate::cli::args::RewindArgs;
 use crate::cli::{
@@ -37,7 +37,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let keyspace = catalog.keyspace(name)?;
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
     if keyspace == Keyspace::NONEXISTENT {
-        let nearest = session::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
+        let nearest = store::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
         let what = format!("no keyspace was ever called {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
     }
@@ -78,7 +78,7 @@ fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
 /// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.
 fn open_copies(paths: &[PathBuf]) -> CliResult<Vec<StoreView>> {
     let dirs = paths.iter().map(|path| backup::all(path)).collect::<Result<Vec<_>, Error>>()?;
-    dirs.iter().flatten().map(|dir| session::view(dir)).collect()
+    dirs.iter().flatten().map(|dir| store::view(dir)).collect()
 }
 
 struct RewindPrinter<'a> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::session;
+use super::store;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
 use crate::cli::{Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields};
@@ -165,7 +165,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         let it = it.memory_size(serve_args.memory).memtable_size(memtable_size).clock(clock);
         it.listener(Arc::clone(&listener))
     };
-    let db = session::open_writer_with(args, true, out, set)?;
+    let db = store::open_writer_with(args, true, out, set)?;
     options.store = Some(set(args.store.options()));
     let server = Server::bind(db, dir, &options).map_err(|error| bind_error(serve_args, error))?;
     let _shutdown = ShutdownGuard::begin();
@@ -314,7 +314,7 @@ fn node_options(
 fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     options.check()?;
     let dir = args.store.dir()?;
-    let db = match session::open_reader(args, out) {
+    let db = match store::open_reader(args, out) {
         Err(CommandError::Engine(Error::NoStore { .. })) if is_vacant(dir) => None,
         opened => Some(opened?),
     };
@@ -348,7 +348,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
 /// Checks that this user can open the files that a server writes to, since another user may have
 /// created them. Opening them changes nothing.
 fn check_files(dir: &Path) -> CliResult<()> {
-    let view = session::view(dir)?;
+    let view = store::view(dir)?;
     let logs = view.logs.iter().filter(|log| log.is_live).map(|log| &log.file);
     let files = view.manifest.iter().chain(logs).map(|file| file.path().to_owned());
     for path in files.chain([dir.join("LOCK")]) {

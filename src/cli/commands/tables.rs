@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::json;
 
-use super::session::{self, Catalog};
+use super::store::{self, Catalog};
 use super::{foreign, range};
 use crate::Keyspace;
 use crate::cli::args::{DiffArgs, DuArgs, FindArgs};
@@ -200,7 +200,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
     let given = args.common.decode("KEY", &options.key)?;
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, out)?.unzip();
-    let (keyspace, now_ms) = chosen.map_or_else(|| session::catalog(args, dir, out), Ok)?;
+    let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
     let decoder = out.key_decoder();
     let head = match (options.is_pattern, decoder) {
         (false, _) => given.clone(),
@@ -228,7 +228,7 @@ pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResu
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
         find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default()))?
     } else {
-        let view = session::view(dir)?;
+        let view = store::view(dir)?;
         let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
@@ -356,7 +356,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, out: &mut Output) -> CliResult {
     // Open the store before anything is printed.
     let ((_, now_ms), store) = match foreign::open(args, out)? {
         Some((store, chosen)) => (chosen, Ok(store)),
-        None => (session::catalog(args, dir, out)?, Err(session::view(dir)?)),
+        None => (store::catalog(args, dir, out)?, Err(store::view(dir)?)),
     };
     let query = VersionQuery { now_ms, ..VersionQuery::default() };
     let mut inspection = Inspection::begin("du", streams, out);

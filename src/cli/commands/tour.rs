@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::{admin, session};
+use super::{admin, store};
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
 use crate::runtime::streams::is_ready;
@@ -31,7 +31,7 @@ const ACKED: u64 = 100;
 
 /// Builds a store, uses it, breaks it, and explains what happens.
 pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliResult {
-    if pauses && session::STDIN_IS_SCRIPT.get() {
+    if pauses && store::STDIN_IS_SCRIPT.get() {
         let what = "standard input is the script itself, so --pause cannot wait for it";
         return Err(CommandError::Usage(what.to_owned()));
     }

@@ -2,9 +2,9 @@
 
 mod check;
 mod edits;
+mod file_history;
 mod foreign;
 mod html;
-mod life;
 mod summarize;
 mod tree;
 
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde::Serialize;
 
-use super::{Dump, journal};
+use super::{Dump, foreign_log};
 use crate::FileNumber;
 use crate::cli::{CliResult, CommandError, Common, Output, fields, finding, plural};
 use crate::inspect::frames::FileExpectation;
@@ -153,7 +153,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let dump = &mut Dump::new(out);
     match verb {
         ManifestVerb::Lsm { at, target } => tree::lsm(dump, target, *at),
-        ManifestVerb::File { number, target } => life::file(dump, target, *number),
+        ManifestVerb::File { number, target } => file_history::file(dump, target, *number),
         ManifestVerb::Diff { from, to, target } => tree::diff(dump, target, *from, *to),
         ManifestVerb::Summarize { target } => summarize::summarize(dump, target),
         ManifestVerb::Check { target } => check::check(dump, target),
@@ -165,7 +165,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
 /// Opens the history of a store or of one manifest.
 fn open(dump: &Dump<'_>, target: &HistoryArgs) -> CliResult<ManifestHistory> {
     let path = target.path()?;
-    journal::reject_foreign(path, "every command but lsm")?;
+    foreign_log::reject_foreign(path, "every command but lsm")?;
     if live_files::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
     }

@@ -4,7 +4,7 @@
 //! be read, the error goes to standard error and the dump continues with the next file. NDJSON
 //! output then has no summary line. The exit status is the most severe status of any file.
 
-mod journal;
+mod foreign_log;
 mod manifest;
 mod table;
 mod wal;

@@ -8,9 +8,10 @@ mod window;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use super::foreign_log;
+use crate::cli::dump::parse_offset;
 use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::dump::wal::window::LogWindow;
-use crate::cli::dump::{journal, parse_offset};
 use crate::cli::{
     ByteString, CliResult, CommandError, Common, Dump, Output, Status, fields, plural,
 };
@@ -98,11 +99,11 @@ pub(crate) enum WalVerb {
 pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     match &args.verb {
         Some(WalVerb::Salvage { bad, out: good, dry_run }) => {
-            journal::reject_foreign(bad, "salvage")?;
+            foreign_log::reject_foreign(bad, "salvage")?;
             return salvage(bad, good.as_deref().filter(|_| !dry_run), out);
         }
         Some(WalVerb::At { file, offset }) => {
-            journal::reject_foreign(file, "explaining a byte")?;
+            foreign_log::reject_foreign(file, "explaining a byte")?;
             return at(file, *offset, out);
         }
         None => {}
@@ -112,13 +113,13 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     if args.window.since.or(args.window.until).is_some() {
         args.paths
             .iter()
-            .try_for_each(|path| journal::reject_foreign(path, "selecting by time"))?;
+            .try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
     }
     if args.follow || args.tail {
         if cfg!(not(unix)) {
             return Err(CommandError::needs_the_program());
         }
-        args.paths.iter().try_for_each(|path| journal::reject_foreign(path, "following"))?;
+        args.paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "following"))?;
         return follow::follow(args, &mut filter, out);
     }
     let mut dump = Dump::new(out);

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::campaign;
-use crate::cli::crew::LocalCluster;
+use crate::cli::local_cluster::LocalCluster;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
 use crate::lab::SeededRng;
 use crate::lab::linear::{ClientAction, is_linearizable};

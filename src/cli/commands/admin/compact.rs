@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::lsm;
 use crate::cli::args::RangeArgs;
-use crate::cli::commands::{range, session};
+use crate::cli::commands::{range, store};
 use crate::cli::{
     Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, size,
 };
@@ -23,12 +23,12 @@ pub(in crate::cli::commands) fn compact(
 ) -> CliResult {
     let range = range::of(args, options, None)?;
     #[cfg(feature = "server")]
-    if session::is_served(args.store.dir()?) {
+    if store::is_served(args.store.dir()?) {
         return compact_via_server(args, &range, out);
     }
-    let db = session::open_writer(args, false, out)?;
-    session::hint_if_unknown_keyspace(args, &db, out);
-    let range = range::within(args, session::existing_keyspace(args, &db)?, range);
+    let db = store::open_writer(args, false, out)?;
+    store::hint_if_unknown_keyspace(args, &db, out);
+    let range = range::within(args, store::existing_keyspace(args, &db)?, range);
     // From here on, a signal cancels the running compaction and closes the store cleanly.
     let shutdown = ShutdownGuard::begin();
     let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
@@ -36,7 +36,7 @@ pub(in crate::cli::commands) fn compact(
         run(&db, &range, &shutdown, out)?;
     }
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
-    session::close(db, false)?;
+    store::close(db, false)?;
     shutdown.check()?;
     print(&before, &after, flushed, stats.compaction_counters().map(|(_, figure)| figure), out)?;
     Ok(Status::Done)
@@ -46,12 +46,12 @@ pub(in crate::cli::commands) fn compact(
 /// server does for other clients meanwhile.
 #[cfg(feature = "server")]
 fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliResult {
-    use crate::cli::commands::served::RemoteStore;
+    use crate::cli::commands::remote::RemoteStore;
     use crate::cli::waiting;
 
     let read_totals =
         |db: std::rc::Rc<Db>| Ok((lsm::total(&db.tables()), db.stats().memtable_entries));
-    let (before, flushed) = session::read(args, out, read_totals)?;
+    let (before, flushed) = store::read(args, out, read_totals)?;
     let name = args.store.keyspace.as_deref();
     let [from, to] = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
     let words = [name.unwrap_or("default").as_bytes(), from, to];

@@ -3,7 +3,7 @@
 use super::amplification;
 use crate::Keyspace;
 use crate::cli::args::RangeArgs;
-use crate::cli::commands::{foreign, range, session};
+use crate::cli::commands::{foreign, range, store};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
 };
@@ -34,8 +34,8 @@ pub(in crate::cli::commands) fn lsm(
     if let Some((store, (keyspace, _))) = foreign::open(args, out)? {
         return foreign_lsm(&store, &range::within(args, keyspace, range), out);
     }
-    let (db, within, names) = session::read(args, out, |db| {
-        let range = range::within(args, session::keyspace(args, &db)?, range.clone());
+    let (db, within, names) = store::read(args, out, |db| {
+        let range = range::within(args, store::keyspace(args, &db)?, range.clone());
         // The keyspace names may be unreadable in a corrupt store, but the tree can still be shown.
         let (within, names) =
             (tables_in_range(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());

@@ -2,7 +2,7 @@
 //! servers and can kill, pause and disconnect them.
 
 mod load;
-mod sight;
+mod status;
 
 use std::io;
 use std::net::TcpListener;
@@ -17,18 +17,18 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::runtime::Runtime;
 
-use crate::cli::commands::stage::{
+use crate::cli::commands::demo_server::{
     self, Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion,
     send, stream,
 };
-use crate::cli::crew::{LocalCluster, ServerCondition, free_addresses};
+use crate::cli::local_cluster::{LocalCluster, ServerCondition, free_addresses};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
 use crate::page::PageMode;
 use crate::runtime::processes::ProcessSignal;
 use crate::server::{RespClient, RespValue};
 use load::Load;
-use sight::ServerMonitor;
+use status::ServerMonitor;
 
 const SERVERS: u64 = 3;
 
@@ -64,7 +64,7 @@ struct RunningDemo {
 
 /// Runs the demo until a signal arrives.
 pub(super) fn demo(options: &DemoServerArgs, out: &mut Output) -> CliResult {
-    stage::run_until_signal(options, "a cluster of three servers", out, RunningDemo::begin)
+    demo_server::run_until_signal(options, "a cluster of three servers", out, RunningDemo::begin)
 }
 
 /// The command `beach serve`, without this process's `BEACH_` variables.
@@ -101,7 +101,7 @@ impl RunningDemo {
             running.spawn(move |demo| demo.write(client))?;
         }
         let answer = move |request| Arc::clone(&demo).handle_request(request);
-        running.web_server = Some(stage::open(listener, PageMode::Cluster, answer)?);
+        running.web_server = Some(demo_server::open(listener, PageMode::Cluster, answer)?);
         Ok(running)
     }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT};
-use crate::cli::crew::RequestOutcome::{self, Refused, Replied, Unknown};
+use crate::cli::local_cluster::RequestOutcome::{self, Refused, Replied, Unknown};
 use crate::cli::waiting;
 use crate::lab::SeededRng;
 use crate::lab::linear::{ClientAction, KeyAction};

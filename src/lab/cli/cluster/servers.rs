@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::ClusterTestError;
 use super::network::ServerNetworks;
 use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
-use crate::cli::crew::{LocalCluster, free_addresses};
+use crate::cli::local_cluster::{LocalCluster, free_addresses};
 use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, waiting};
 use crate::cluster::{NodeOptions, NodeStart};
 use crate::lab::oracle::owned;

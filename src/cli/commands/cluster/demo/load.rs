@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
 use super::ClusterDemo;
-use crate::cli::crew::{RequestOutcome, query_status};
+use crate::cli::local_cluster::{RequestOutcome, query_status};
 use crate::cli::{fields, waiting};
 use crate::server::{RespClient, RespValue};
 

@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::session;
+use super::store;
 use crate::Attributes;
 use crate::cli::{Args, CliResult, CommandError, Output};
 use crate::server::{QueuedBatch, RespClient, RespValue};
@@ -50,7 +50,7 @@ impl RemoteStore {
                 RespValue::Bytes(name) => String::from_utf8(name?).ok(),
                 _ => None,
             });
-            session::hint_if_keyspace_not_in(args, "the store", names, out);
+            store::hint_if_keyspace_not_in(args, "the store", names, out);
         }
     }
 

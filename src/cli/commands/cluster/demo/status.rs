@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::ClusterDemo;
-use crate::cli::crew::{ServerCondition, query_status};
+use crate::cli::local_cluster::{ServerCondition, query_status};
 use crate::cli::{fields, waiting};
 use crate::cluster::ClusterStatus;
 
