@@ -4,7 +4,7 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 #![expect(unsafe_code, reason = "calls of and by the script around the module")]
 
-mod plug;
+mod power_loss;
 mod practice;
 
 use std::cell::RefCell;

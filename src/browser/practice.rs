@@ -7,7 +7,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use tokio::sync::broadcast::Receiver;
 
-use super::plug::{PowerLoss, SyncPoint, SyncPoints};
+use super::power_loss::{PowerLoss, SyncPoint, SyncPoints};
 use crate::live::practice::{
     self, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, practice_options,
 };
@@ -164,7 +164,7 @@ impl PracticeStore {
             }
             ("GET", None, "/v1/events") => self.process.emit_state()?,
             ("GET", None, "/practice/files") => {
-                return Ok(Some(super::plug::files(&self.process.disk)));
+                return Ok(Some(super::power_loss::files(&self.process.disk)));
             }
             ("POST", None, "/practice/tick") => {
                 self.process.runtime.sleep_us(TICK_US);
@@ -247,6 +247,11 @@ impl PracticeStore {
         // Recovery modifies the disk, so give it a copy.
         self.recover(kept.kill(), Some(true))?;
         let put = (during == "put").then(|| self.process.db.stats().last_seqno > before);
-        Ok(super::plug::report(&disk, &kept, (&self.process.disk, self.process.db.recovery()), put))
+        Ok(super::power_loss::report(
+            &disk,
+            &kept,
+            (&self.process.disk, self.process.db.recovery()),
+            put,
+        ))
     }
 }
