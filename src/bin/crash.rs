@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    beachdb::lab::cli::run(std::env::args_os())
+    beachdb::cli::crash::run(std::env::args_os())
 }

@@ -275,7 +275,7 @@ mod tests {
         definition::<crate::cli::dump::WalArgs>().debug_assert();
         definition::<crate::cli::dump::TableArgs>().debug_assert();
         definition::<crate::cli::dump::ManifestArgs>().debug_assert();
-        definition::<crate::lab::cli::CrashArgs>().debug_assert();
+        definition::<crate::cli::crash::CrashArgs>().debug_assert();
     }
 
     /// Tries each global option before the subcommand, and before and after its arguments.

@@ -7,6 +7,8 @@
 pub(crate) mod args;
 pub(crate) mod bulk;
 pub(crate) mod commands;
+#[cfg(unix)]
+pub mod crash;
 pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
@@ -27,8 +29,6 @@ pub(crate) mod waiting;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-#[cfg(unix)]
-pub use crate::lab::cli as crash;
 use crate::runtime::limits;
 
 // Used by nearly every command.

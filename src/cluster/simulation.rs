@@ -31,7 +31,7 @@ use super::state_machine::{StateMachine, StoreSnapshot, last_proposal};
 use super::tests::TestEnv;
 use super::{RaftLog, io_error};
 use crate::lab::SeededRng;
-use crate::lab::linear::{ClientAction, KeyAction, is_linearizable};
+use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Clock, Db, Durability, Error, Key, Keyspace, Transaction};

@@ -14,48 +14,51 @@
 //! during recovery. `power`, `faults` and `metamorphic` run similar checks on a simulated disk, one
 //! history at a time.
 
-pub mod artifact;
-mod bank;
-mod campaign;
-#[cfg(feature = "cli")]
-pub mod cli;
-mod controller;
-mod copies;
-mod counts;
-pub mod crowd;
-pub mod damage;
-mod dice;
-mod failpoints;
-pub mod faults;
-pub mod history;
-pub mod hostile;
-#[cfg(feature = "server")]
-pub mod linear;
-pub mod metamorphic;
-pub mod minimize;
-pub mod mixed;
+pub mod fuzz;
+pub mod kill;
+pub mod model;
 pub mod mutants;
-pub mod oracle;
-pub mod player;
-pub mod power;
-mod protocol;
-pub mod repair;
-mod replay;
-mod site;
-mod snapshots;
-mod together;
-mod tools;
-mod victim;
-mod worker;
-mod workload;
+pub mod sim;
 
-pub use controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};
-pub use dice::SeededRng;
-pub use failpoints::{FAILPOINTS, with_failpoint};
-pub use site::tiny_options;
-pub use worker::{WorkerConfig, work};
-pub use workload::StreamKind;
+pub use kill::controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};
+pub use kill::failpoints::{FAILPOINTS, with_failpoint};
+pub use kill::test_dir::tiny_options;
+pub use kill::worker::{WorkerConfig, work};
+pub use kill::workload::StreamKind;
+pub use model::rng::SeededRng;
 
 // These earlier names keep existing programs compiling.
 #[doc(hidden)]
 pub use self::{SeededRng as SeededDice, WorkerConfig as Duty, with_failpoint as armed};
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use crate::cli::crash as cli;
+#[doc(hidden)]
+pub use fuzz as hostile;
+#[doc(hidden)]
+pub use kill::concurrent_faults as crowd;
+#[doc(hidden)]
+pub use model::history;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub use model::linearizability as linear;
+#[doc(hidden)]
+pub use model::oracle;
+#[doc(hidden)]
+pub use model::runner as player;
+#[doc(hidden)]
+pub use sim::artifact;
+#[doc(hidden)]
+pub use sim::damage;
+#[doc(hidden)]
+pub use sim::faults;
+#[doc(hidden)]
+pub use sim::metamorphic;
+#[doc(hidden)]
+pub use sim::minimize;
+#[doc(hidden)]
+pub use sim::mixed;
+#[doc(hidden)]
+pub use sim::power;
+#[doc(hidden)]
+pub use sim::repair;

@@ -5,11 +5,11 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
+use crate::cli::crash::CrashArgs;
 use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, args::definition, fields, plural,
 };
-use crate::lab::cli::CrashArgs;
 
 fn all_programs() -> [Command; 5] {
     [

@@ -54,7 +54,7 @@ const FILE_USERS: &[&str] = &[
     "src/vfs/os.rs",
     "src/vfs/os/",
     "src/cli/",
-    "src/lab/cli/",
+    "src/cli/crash/",
     "src/server/",
     "src/backup.rs",
     "src/bin/site.rs",
@@ -68,10 +68,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("std::os::unix::fs", FILE_USERS),
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
-    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/lab/cli/", "src/bench/"]),
-    ("std::thread", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
-    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
-    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/lab/cli/", "src/server/"]),
+    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/cli/crash/", "src/bench/"]),
+    ("std::thread", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
+    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
+    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
 ];
 
 /// What `format` must not use, since it is pure.

@@ -1,0 +1,197 @@
+//! Code shared by the campaigns: arguments, running tasks on all processors, and the final report.
+
+use std::fmt::Display;
+use std::ops::AddAssign;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use super::artifacts;
+use super::run::Profile;
+use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, waiting};
+use crate::lab::model::history::TestCase;
+use crate::lab::model::oracle::catch_panic;
+use crate::lab::sim::artifact::{Artifact, FaultScenario};
+use crate::runtime::Runtime;
+use crate::runtime::limits::processors;
+use crate::runtime::threads::ThreadRuntime;
+
+/// A campaign of at least this many histories must have covered every kind of event that it tests.
+const COVERAGE_CYCLES_MIN: u64 = 100;
+
+/// How often the monitoring thread checks the time and the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How much a campaign on the simulated disk does.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ExtentArgs {
+    /// How much to do
+    #[arg(long, default_value = "ci")]
+    pub profile: Profile,
+    /// How many seeded histories to run [default: by profile]
+    #[arg(long, value_name = "N")]
+    pub cycles: Option<u64>,
+    /// The seed of the first history; each one after it takes the next number
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub seed: u64,
+    /// Start no new history after SECS seconds
+    #[arg(long, value_name = "SECS")]
+    pub duration: Option<u64>,
+}
+
+/// Options of the campaigns that play histories.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CampaignArgs {
+    #[command(flatten)]
+    pub extent: ExtentArgs,
+    /// The directory that a failure is written to
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub artifacts: PathBuf,
+}
+
+impl ExtentArgs {
+    /// Returns the number of histories to run: `--cycles` if given, otherwise the profile's
+    /// default.
+    pub(super) fn cycles(&self, ci: u64, full: u64) -> u64 {
+        self.cycles.unwrap_or(self.profile.pick(ci, full))
+    }
+}
+
+/// Returns the given seed, or a random seed if there is none.
+pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
+    seed.unwrap_or_else(|| ThreadRuntime::default().random_u64() >> 16)
+}
+
+/// Rejects a non-empty directory, because the test would not know which content to expect.
+#[cfg(feature = "server")]
+pub(super) fn expect_empty(dir: &std::path::Path) -> CliResult<()> {
+    if crate::cli::scratch::is_non_empty(dir) {
+        let what = format!("{} is not empty; remove it, or name another directory", dir.display());
+        return Err(CommandError::Usage(what));
+    }
+    Ok(())
+}
+
+/// The result of the tasks.
+pub(super) struct TaskResults<T, F> {
+    /// The sum of the results of the successful tasks.
+    pub(super) sum: T,
+    /// The failed task with the lowest number, and its failure.
+    pub(super) failure: Option<(u64, F)>,
+    /// The number of tasks that finished, including failed tasks.
+    pub(super) played: u64,
+    /// Whether all tasks succeeded.
+    pub(super) is_complete: bool,
+}
+
+/// Returns `0 violations` or `1 violation`. A campaign stops at its first violation.
+pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
+    plural(failure.is_some().into(), "violation")
+}
+
+/// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
+/// task panics, the artifact records `unknown` as the cause.
+pub(super) fn run_histories<T: Default + AddAssign + Send>(
+    args: &CampaignArgs,
+    out: &Output,
+    tasks: (&'static str, u64),
+    unknown: &FaultScenario,
+    setup: impl Fn(u64) -> TestCase + Sync,
+    task: impl Fn(&TestCase, u64) -> Result<T, Box<Artifact>> + Sync,
+) -> CliResult<TaskResults<T, Box<Artifact>>> {
+    run(&args.extent, out, tasks, processors(), |number| {
+        let setup = setup(number);
+        catch_panic(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
+    })
+}
+
+/// Runs `count` tasks with a progress bar, until one fails or the time is up.
+///
+/// A signal ends the process immediately, because a task can take minutes and has nothing to clean
+/// up outside the simulated disk.
+pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
+    args: &ExtentArgs,
+    out: &Output,
+    (label, count): (&'static str, u64),
+    threads: usize,
+    task: impl Fn(u64) -> Result<T, F> + Sync,
+) -> CliResult<TaskResults<T, F>> {
+    let began = waiting::now();
+    let mut progress = out.count_bar(label, Some(count));
+    let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let (sum, failures) = (Mutex::new(T::default()), Mutex::new(Vec::new()));
+    let work = || {
+        while !stop.load(Ordering::SeqCst) {
+            let number = next.fetch_add(1, Ordering::SeqCst);
+            if number >= count {
+                return;
+            }
+            match task(number) {
+                Ok(part) => {
+                    *sum.lock() += part;
+                    done.fetch_add(1, Ordering::SeqCst);
+                }
+                Err(found) => {
+                    failures.lock().push((number, found));
+                    stop.store(true, Ordering::SeqCst);
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        while workers.iter().any(|worker| !worker.is_finished()) {
+            waiting::pause(POLL_INTERVAL);
+            progress.set(done.load(Ordering::SeqCst));
+            let is_late = args.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+            stop.fetch_or(is_late, Ordering::SeqCst);
+        }
+    });
+    drop(progress);
+    let (done, failures) = (done.into_inner(), failures.into_inner());
+    let played = done + failures.len() as u64;
+    let failure = failures.into_iter().min_by_key(|(number, _)| *number);
+    Ok(TaskResults { sum: sum.into_inner(), failure, played, is_complete: done == count })
+}
+
+/// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A
+/// campaign of many histories also fails if a count in `coverage` is 0, because it then did not
+/// test what it is meant to.
+pub(super) fn conclude<T>(
+    args: &CampaignArgs,
+    cycles: u64,
+    ended: &TaskResults<T, Box<Artifact>>,
+    sums: impl Serialize,
+    coverage: &[(&str, u64)],
+    out: &mut Output,
+) -> CliResult {
+    let violations = u64::from(ended.failure.is_some());
+    out.summary(fields!(seed: args.extent.seed, cycles, ..sums, violations))?;
+    let missing = uncovered(coverage);
+    if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
+        out.flush_stdout()?;
+        let what = format!("the campaign proves nothing: it met no {}", missing.join(", no "));
+        return Err(CommandError::Vacuous(what));
+    }
+    let Some((_, artifact)) = &ended.failure else { return Ok(Status::Done) };
+    let path = artifacts::write(&args.artifacts, artifact)?;
+    let Artifact { cause, broken, .. } = &**artifact;
+    verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
+}
+
+/// Returns the names of the events that never occurred.
+pub(super) fn uncovered(coverage: &[(&str, u64)]) -> Vec<String> {
+    coverage.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
+}
+
+/// Prints the violation, if any, and returns the exit status. Every campaign calls this after its
+/// summary.
+pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult {
+    let Some(violation) = violation else { return Ok(Status::Done) };
+    out.flush_stdout()?;
+    out.error(violation);
+    Ok(Status::Violated)
+}

@@ -1,0 +1,275 @@
+//! `beach-crash cluster`: kills, pauses, stops and isolates the servers of a cluster while clients send requests to any of
+//! them.
+//!
+//! The test checks that:
+//! - the clients' history of each key is linearizable;
+//! - transfers between accounts never change the total;
+//! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
+//! - all servers hold the same data at the end.
+#![allow(
+    clippy::disallowed_methods,
+    reason = "what clients saw is kept in a file, which is no store's"
+)]
+
+mod clients;
+mod network;
+mod servers;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::campaign;
+use crate::cli::local_cluster::LocalCluster;
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
+use crate::lab::SeededRng;
+use crate::lab::model::linearizability::{ClientAction, is_linearizable};
+use crate::runtime::processes::ProcessSignal;
+use clients::{ClientWorkload, RoundKey};
+use network::ServerNetworks;
+use servers::{DiskFault, compare, set_disk_fault, start_cluster};
+pub(super) use servers::{MemberArgs, run_member};
+
+/// `cluster`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ClusterKillArgs {
+    /// The directory for the stores: absent or empty
+    #[arg(long, required_unless_present = "history")]
+    pub dir: Option<PathBuf>,
+    /// How long to run, in seconds
+    #[arg(long, value_name = "SECS", default_value = "60")]
+    pub duration: u64,
+    /// How many servers to run, 1 to 7
+    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=7))]
+    pub servers: u64,
+    /// Also cut the network between servers, both ways or one way; needs root and `ip`
+    #[arg(long)]
+    pub networks: bool,
+    /// The seed of what is done to the servers, and when [default: random]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// Check the history that a failed run recorded again, and run nothing
+    #[arg(long, value_name = "FILE", conflicts_with = "dir")]
+    pub history: Option<PathBuf>,
+}
+
+/// Once all servers are back, the cluster must have a leader within this time.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of recent rounds whose keys clients may still use. The histories of earlier rounds
+/// are checked and dropped.
+const OPEN_ROUNDS: u64 = 40;
+
+/// A violated guarantee, or a server that failed.
+type ClusterTestError = Box<dyn std::error::Error>;
+
+/// The number of injected faults of each kind.
+#[derive(Debug, Default, serde::Serialize)]
+struct InjectedFaults {
+    kills: u64,
+    pauses: u64,
+    ends: u64,
+    cuts: u64,
+    slow_disks: u64,
+    full_disks: u64,
+    /// Servers that lost their disk, and were replaced by new servers.
+    replaced: u64,
+    /// The longest time until the cluster had a leader again, once all servers were back.
+    healed_ms: u64,
+}
+
+/// Runs clients while injecting faults into the servers.
+pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
+    if let Some(history) = &args.history {
+        return recheck_history(history, out);
+    }
+    let dir = args.dir.as_deref().unwrap_or(Path::new("."));
+    campaign::expect_empty(dir)?;
+    let seed = campaign::seed_or_random(args.seed);
+    let shutdown = ShutdownGuard::begin();
+    let failed = CommandError::trying("run the servers");
+    let networks = args.networks.then(|| ServerNetworks::create(args.servers)).transpose();
+    let mut networks = networks.map_err(CommandError::trying("make networks for the servers"))?;
+    let cluster = start_cluster(dir, args.servers, networks.as_ref()).map_err(&failed)?;
+    let workload = ClientWorkload::new(cluster.addresses());
+    let mut faults = InjectedFaults::default();
+    let opened = workload.open_accounts();
+    let began = waiting::now();
+    let mut progress = out.count_bar("seconds", Some(args.duration));
+    let mut inject_and_check = || -> Result<(), ClusterTestError> {
+        let mut rng = SeededRng::new(seed, 0);
+        while began.elapsed().as_secs() < args.duration && shutdown.check().is_ok() {
+            progress.set(began.elapsed().as_secs());
+            inject_fault((&cluster, networks.as_mut()), &mut rng, &mut faults, &workload)?;
+            workload.take_violation().map_or(Ok(()), Err)?;
+            check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
+        }
+        Ok(())
+    };
+    let played = std::thread::scope(|scope| {
+        for client in 0..clients::CLIENTS {
+            let workload = &workload;
+            scope.spawn(move || workload.run_client(client, SeededRng::new(seed, client + 1)));
+        }
+        let played = opened.and_then(|()| inject_and_check());
+        workload.end();
+        played
+    });
+    drop(progress);
+    // The signal may have reached the servers too.
+    shutdown.check()?;
+    let played = played.and_then(|()| Ok(workload.take_violation().map_or(Ok(()), Err)?));
+    let wrong = played
+        .and_then(|()| check(dir, u64::MAX, &workload))
+        .and_then(|()| compare(&cluster))
+        .err();
+    let (actions, unknown) = workload.counts();
+    out.line(format_args!(
+        "{actions} answers, {unknown} unknown, {}, {}, {}, {}, {}, {}, {}, a leader after {} ms at most, {}, seed {seed}",
+        plural(faults.kills, "kill"),
+        plural(faults.pauses, "pause"),
+        plural(faults.ends, "shutdown"),
+        plural(faults.cuts, "cut"),
+        plural(faults.slow_disks, "slow disk"),
+        plural(faults.full_disks, "full disk"),
+        plural(faults.replaced, "replacement"),
+        faults.healed_ms,
+        campaign::violations(&wrong),
+    ))?;
+    out.summary(fields!(seed, actions, unknown, ..faults, violations: u64::from(wrong.is_some())))?;
+    let dir = dir.display();
+    campaign::verdict(wrong.map(|what| format!("{what}; the stores are kept in {dir}")), out)
+}
+
+/// Injects one random fault, heals it, and lets the cluster run undisturbed for a while.
+fn inject_fault(
+    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
+    rng: &mut SeededRng,
+    faults: &mut InjectedFaults,
+    workload: &ClientWorkload,
+) -> Result<(), ClusterTestError> {
+    let count = cluster.count();
+    let victim = rng.below(count);
+    match rng.below(if networks.is_some() { 11 } else { 8 }) {
+        0 | 1 => {
+            // Sometimes this kills all servers at once.
+            let victims: Vec<u64> =
+                (0..count).filter(|it| *it == victim || rng.below(3) == 0).collect();
+            victims.iter().for_each(|victim| cluster.kill(*victim));
+            faults.kills += victims.len() as u64;
+            for victim in victims {
+                pause_below(1000, rng);
+                cluster.restart(victim)?;
+            }
+        }
+        2 => {
+            cluster.send_signal(victim, ProcessSignal::Pause);
+            pause_below(3000, rng);
+            cluster.send_signal(victim, ProcessSignal::Continue);
+            faults.pauses += 1;
+        }
+        3 => {
+            cluster.shut_down(victim)?;
+            faults.ends += 1;
+            pause_below(500, rng);
+            cluster.restart(victim)?;
+        }
+        4 => {
+            faults.cuts += 1;
+            workload.send_to(victim, &["RAFT", "ISOLATE", "ON"]);
+            pause_below(4000, rng);
+            workload.send_to(victim, &["RAFT", "ISOLATE", "OFF"]);
+        }
+        5 => {
+            faults.slow_disks += 1;
+            set_disk_fault(cluster.dir(victim), Some(DiskFault::Slow))?;
+            pause_below(5000, rng);
+            set_disk_fault(cluster.dir(victim), None)?;
+        }
+        6 => {
+            faults.full_disks += 1;
+            set_disk_fault(cluster.dir(victim), Some(DiskFault::Full))?;
+            pause_below(5000, rng);
+            set_disk_fault(cluster.dir(victim), None)?;
+            // The server may have shut down by itself. Restart it either way.
+            let _ = cluster.shut_down(victim);
+            cluster.restart(victim)?;
+        }
+        7 => {
+            faults.replaced += 1;
+            cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+            let lost = cluster.node(victim).to_string();
+            cluster.kill(victim);
+            workload.retry_until_ok(&["RAFT", "REMOVE", &lost])?;
+            cluster.replace(victim, count + faults.replaced)?;
+            if rng.below(2) == 0 {
+                // Kill the new server while it is receiving the snapshot.
+                pause_below(200, rng);
+                cluster.kill(victim);
+                cluster.restart(victim)?;
+            }
+        }
+        _ => {
+            faults.cuts += 1;
+            let is_one_way = rng.below(2) == 0;
+            let networks = networks.ok_or("there are no networks")?;
+            // Partition the victim from each other server with a probability of two thirds.
+            for other in (0..count).filter(|it| *it != victim) {
+                if rng.below(3) > 0 {
+                    networks.partition(victim, other)?;
+                    if !is_one_way {
+                        networks.partition(other, victim)?;
+                    }
+                }
+            }
+            pause_below(5000, rng);
+            networks.heal()?;
+        }
+    }
+    let began = waiting::now();
+    workload.wait_for_leader()?;
+    faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
+    pause_below(1500, rng);
+    Ok(())
+}
+
+fn pause_below(ms: u64, rng: &mut SeededRng) {
+    waiting::pause(Duration::from_millis(rng.below(ms)));
+}
+
+type Histories = BTreeMap<RoundKey, Vec<ClientAction>>;
+
+/// Reads the final value of each key of the rounds before `round`, and checks that each key's
+/// history is linearizable.
+fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), ClusterTestError> {
+    let histories = workload.take_before(round);
+    let keys: Vec<RoundKey> = histories.keys().copied().collect();
+    let last = workload.read_all(&keys)?;
+    for ((key, mut history), last) in histories.into_iter().zip(last) {
+        history.push(last);
+        if !is_linearizable(&history) {
+            let file = dir.join("history.json");
+            let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
+                Ok(()) => format!("beach-crash cluster --history {}", file.display()),
+                Err(error) => format!("it could not be saved: {error}"),
+            };
+            return Err(format!("what clients saw of {key} is not linearizable ({kept})").into());
+        }
+    }
+    Ok(())
+}
+
+fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
+    let text = std::fs::read(file).map_err(CommandError::file("read", file))?;
+    let history: Vec<ClientAction> = serde_json::from_slice(&text)
+        .map_err(|error| CommandError::Usage(format!("{}: {error}", file.display())))?;
+    let is_sound = is_linearizable(&history);
+    for ClientAction { client, began, ended, action } in &history {
+        let ended = ended.map_or_else(|| "?".to_owned(), |ended| ended.to_string());
+        out.line(format_args!("{began:>14} {ended:>14}  client {client}: {action:?}"))?;
+    }
+    let verdict = if is_sound { "this is linearizable" } else { "this is not linearizable" };
+    out.line(verdict)?;
+    let status = if is_sound { Status::Done } else { Status::Violated };
+    out.end(status, fields!(actions: history.len(), is_sound))
+}

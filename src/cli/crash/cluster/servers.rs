@@ -1,0 +1,162 @@
+//! The servers of a cluster, each in its own process.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::ClusterTestError;
+use super::network::ServerNetworks;
+use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
+use crate::cli::local_cluster::{LocalCluster, free_addresses};
+use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, waiting};
+use crate::cluster::{NodeOptions, NodeStart};
+use crate::lab::model::oracle::owned;
+use crate::lab::tiny_options;
+use crate::server::{Server, ServerOptions};
+use crate::vfs::Vfs;
+use crate::vfs::fault::{FaultVfs, OpKind};
+use crate::vfs::os::OsVfs;
+use crate::{Clock, Db, Error, Key, Keyspace};
+
+/// How long after the last write the servers may still differ.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Arguments of a server of the campaign.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct MemberArgs {
+    /// Its store
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// Its number
+    #[arg(long)]
+    pub node: u64,
+    /// Where clients find it
+    #[arg(long)]
+    pub listen: SocketAddr,
+    /// Where the others find it
+    #[arg(long)]
+    pub peer_listen: SocketAddr,
+    /// The address of a member, to join its cluster
+    #[arg(long)]
+    pub join: Option<String>,
+    /// It is the first server: it starts the cluster
+    #[arg(long)]
+    pub bootstrap: bool,
+}
+
+/// A fault to inject into a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiskFault {
+    Slow,
+    Full,
+}
+
+/// The path of the control file next to a store, which names the disk fault to inject.
+fn fault_file(dir: &Path) -> PathBuf {
+    dir.with_extension("disk")
+}
+
+/// Makes a server's disk slow or full from now on, or heals it.
+pub(super) fn set_disk_fault(dir: &Path, fault: Option<DiskFault>) -> io::Result<()> {
+    std::fs::write(fault_file(dir), fault.map(|it| format!("{it:?}")).unwrap_or_default())
+}
+
+/// Returns a file system that injects the fault named in the control file. It sets `was_full` when
+/// it fails a call.
+fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
+    let file = fault_file(dir);
+    Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
+        if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
+            return Ok(());
+        }
+        match (std::fs::read_to_string(&file).as_deref(), call) {
+            (Ok("Slow"), OpKind::Sync) => waiting::pause(Duration::from_millis(150)),
+            (Ok("Full"), OpKind::Create | OpKind::Allocate) => {
+                was_full.store(true, Ordering::Release);
+                return Err(Error::io("extend", path, io::ErrorKind::StorageFull.into()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }))
+}
+
+/// Runs one server of the cluster until it receives a signal.
+pub(crate) fn run_member(args: &MemberArgs) -> CliResult {
+    let start = match &args.join {
+        Some(other) => NodeStart::Join(other.clone()),
+        None if args.bootstrap => NodeStart::Bootstrap,
+        None => NodeStart::Again,
+    };
+    let was_full = Arc::new(AtomicBool::new(false));
+    let store_options = tiny_options().vfs(faulty_disk(&args.dir, Arc::clone(&was_full)));
+    let cluster = NodeOptions {
+        number: Some(args.node),
+        // The Raft log is so small that a server that was down for a while needs a snapshot.
+        log_size: 64 << 10,
+        log_options: store_options.clone(),
+        ..NodeOptions::new(args.peer_listen, start)
+    };
+    let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(args.listen) };
+    let db = store_options.clock(Clock::Written).open(&args.dir)?;
+    let server = Server::bind(db, &args.dir, &options)?;
+    spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
+    stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
+    let _shutdown = ShutdownGuard::begin();
+    println!("{}", server.address());
+    match server.run() {
+        // The campaign filled the disk on purpose, and restarts this server. An error message would
+        // look like a test failure.
+        Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Failure),
+        stopped => Ok(stopped.map(|()| Status::Done)?),
+    }
+}
+
+/// Starts a cluster of `count` servers, each in its own network namespace if `networks` is given.
+pub(super) fn start_cluster(
+    dir: &Path,
+    count: u64,
+    networks: Option<&ServerNetworks>,
+) -> io::Result<LocalCluster> {
+    fn member(mut command: Command, dir: &Path) -> Command {
+        command.arg("member").arg("--dir").arg(dir);
+        command
+    }
+    let Some(networks) = networks else {
+        let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
+        return LocalCluster::start(dir, free_addresses(count)?, command);
+    };
+    let addresses = |number| [7379, 7381].map(|it| SocketAddr::new(networks.address(number), it));
+    LocalCluster::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
+        member(ServerNetworks::command(number, program), dir)
+    })
+}
+
+/// Waits until all servers have caught up, kills them, and checks that they hold the same data.
+pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
+    cluster.wait_until_ready(CONVERGENCE_TIMEOUT, true)?;
+    (0..cluster.count()).for_each(|number| cluster.kill(number));
+    let read = |number| -> crate::Result<Vec<_>> {
+        let db = Db::open_read_only(cluster.dir(number))?;
+        let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
+        // Ignore the Raft metadata, because the servers' log positions may differ.
+        let own = Keyspace::SYSTEM.key("raft ");
+        pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
+        Ok(pairs)
+    };
+    let first = read(0)?;
+    for number in 1..cluster.count() {
+        let found = read(number)?;
+        if found != first {
+            let differs = first.iter().zip(&found).find(|(a, b)| a != b);
+            let sizes = format!("{} pairs and the first {}", found.len(), first.len());
+            let dir = cluster.dir(number).display();
+            return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! `beach-crash damage`, `repair` and `crowd`: tests for corruption that no crash can cause, and
+//! for races between writer threads.
+
+use std::sync::Arc;
+
+use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults, violations};
+use crate::cli::{CliResult, Output, TextTable, fields, plural};
+use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
+use crate::lab::model::history::TestCase;
+use crate::lab::model::oracle::catch_panic;
+use crate::lab::sim::artifact::FaultScenario;
+use crate::lab::sim::damage::{self, DamageAnswers, DamageCounts};
+use crate::lab::sim::repair::{self, RepairCounts};
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+
+/// Corrupts the files that many histories leave, and checks how the store responds.
+pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
+    let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
+    let cycles = args.extent.cycles(ci, full);
+    let setup = |number| damage::setup(args.extent.seed + number);
+    let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
+    let unknown = &FaultScenario::Damage { case: 0 };
+    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
+    print_rows(&ended.sum, out)?;
+    let (cycles, sum) = (ended.played, ended.sum.sum());
+    let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
+    out.line(format_args!(
+        "{damages} damaged files in {}: {refused} refused, {on_read} reported on reading, {as_tail} \
+         dropped as a torn tail, {harmless} without effect, {}",
+        plural(cycles, "history"),
+        violations(&ended.failure),
+    ))?;
+    let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
+        if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
+    };
+    let coverage = [
+        ("refusal", refused),
+        ("error on reading", on_read),
+        ("dropped tail", as_tail),
+        ("older log that is promised more", ended.sum.rows().map(promised).sum()),
+    ];
+    campaign::conclude(args, cycles, &ended, sum, &coverage, out)
+}
+
+/// Prints the counts for each kind of corruption in each kind of file.
+fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
+    let mut table = TextTable::new(
+        "file\tdamage\ttimes\tmust refuse\trefused\ton reading\tas tail\tharmless\tearlier",
+    );
+    for (file, damage, found) in tally.rows() {
+        out.report(fields!("damage", file, damage, ..found))?;
+        let DamageAnswers { damages, must_refuse, refused, on_read, as_tail, harmless, earlier } =
+            *found;
+        table.row(format_args!(
+            "{file}\t{damage}\t{damages}\t{must_refuse}\t{refused}\t{on_read}\t{as_tail}\t{harmless}\t\
+             {earlier}"
+        ));
+    }
+    out.table(&table)
+}
+
+/// Corrupts and repairs the stores that many histories leave.
+pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
+    let cycles = args.extent.cycles(100, 2_000);
+    let setup = |number| TestCase::churning(args.extent.seed + number);
+    let (unknown, sweep) =
+        (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep(setup));
+    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
+    let cycles = ended.played;
+    let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
+    out.line(format_args!(
+        "{rounds} damaged stores in {}: {whole} repaired without a loss, {reported} with losses \
+         reported, {unnoticed} without a finding; {rebuilt} rebuilt without a manifest, {exact} \
+         of them exactly; {}",
+        plural(cycles, "history"),
+        violations(&ended.failure),
+    ))?;
+    let coverage = [
+        ("repair without a loss", whole),
+        ("repair with losses", reported),
+        ("store rebuilt exactly without a manifest", exact),
+    ];
+    campaign::conclude(args, cycles, &ended, ended.sum, &coverage, out)
+}
+
+/// Runs the concurrent-writer test many times.
+pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
+    let (cycles, seed) = (args.cycles(100, 5_000), args.seed);
+    let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
+    // Run the tests one at a time, because each starts its own threads.
+    let TaskResults { sum, failure, .. } =
+        campaign::run(args, out, ("crowds", cycles), 1, |number| {
+            catch_panic(|| concurrent_faults::run(seed, number, &runtime), |broken| broken)
+        })?;
+    let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
+    out.line(format_args!(
+        "{}: {acknowledged} writes acknowledged, {failed} failed, {shared} shared a sync, {snapshots} \
+         snapshots read twice, {}",
+        plural(runs, "crowd"),
+        violations(&failure),
+    ))?;
+    out.summary(fields!(seed, ..sum, violations: u64::from(failure.is_some())))?;
+    let again = format!("to try again: beach-crash crowd --seed {seed}");
+    let describe = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");
+    campaign::verdict(failure.map(describe), out)
+}

@@ -1,0 +1,250 @@
+//! The fuzz targets: they feed arbitrary bytes, files and directories to the code that reads them.
+//! The tests for malformed files call them too.
+//!
+//! Invariants:
+//! - A target accepts any bytes and returns. Its work is bounded by the input size, and by the
+//!   small stores in `fixtures/v1` that some targets start from. Any panic, including a target's
+//!   own assertion, is a bug in the code under test.
+//! - Any value that a decoder accepts must survive encoding and decoding again.
+//! - A checksum keeps random bytes from reaching the code behind it. So each target for checksummed
+//!   data also runs with corrected checksums, either always or depending on the first input byte.
+//! - Inspection tools, read-only handles and a failed open leave every file unchanged.
+
+mod decoders;
+mod files;
+#[cfg(feature = "cli")]
+mod foreign;
+#[cfg(feature = "server")]
+mod lua;
+mod plan;
+mod seal;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::model::runner::{StoreFiles, store_files};
+use crate::inspect::check::{CheckOptions, check};
+use crate::inspect::coverage::coverage;
+use crate::inspect::diff;
+use crate::inspect::du::{PrefixCut, du};
+use crate::inspect::find::{KeyQuery, find};
+use crate::inspect::frames::FileExpectation;
+use crate::inspect::manifest::history::ManifestHistory;
+use crate::inspect::table::{self, doctor};
+use crate::inspect::versions::{KeyRange, VersionQuery};
+use crate::inspect::view::StoreView;
+use crate::inspect::wal::read_log;
+use crate::inspect::{FileType, identify, live_files, repair, salvage};
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::sim::SimVfs;
+use crate::vfs::{Access, Vfs};
+use crate::{Db, Error, Options, Result};
+
+/// The store's directory.
+const DIR: &str = "/hostile";
+
+/// The directory for repairs.
+const OUT: &str = "/repaired";
+
+/// A target's name, which is also the name of its corpus directory, and its entry point.
+pub type FuzzTarget = (&'static str, fn(&[u8]));
+
+/// All fuzz targets: one for each decoder and each kind of file, and targets for whole stores,
+/// client requests and the Lua libraries.
+pub const TARGETS: &[FuzzTarget] = &[
+    ("frame", decoders::frame),
+    ("header", decoders::header),
+    ("payload", decoders::payload),
+    ("batch", decoders::batch),
+    ("edit", decoders::edit),
+    ("sealed_block", decoders::sealed_block),
+    ("block", decoders::block),
+    ("index", decoders::index),
+    ("filter", decoders::filter),
+    ("root", decoders::root),
+    ("footer", decoders::footer),
+    ("properties", decoders::properties),
+    ("table_meta", decoders::table_meta),
+    ("names", decoders::names),
+    ("log", files::log),
+    ("manifest", files::manifest),
+    ("table", files::table),
+    ("store", store),
+    ("archive", archive),
+    #[cfg(feature = "cli")]
+    ("foreign_content", foreign::content),
+    #[cfg(feature = "cli")]
+    ("foreign_file", foreign::file),
+    #[cfg(feature = "cli")]
+    ("foreign_store", foreign::store),
+    #[cfg(feature = "cli")]
+    ("value", value),
+    #[cfg(feature = "server")]
+    ("request", request),
+    #[cfg(feature = "server")]
+    ("lua", lua::libraries),
+];
+
+/// Calls the target with this name.
+///
+/// # Panics
+/// When there is no such target, or it found a bug.
+pub fn run(name: &str, bytes: &[u8]) {
+    let target = TARGETS.iter().find(|(own, _)| *own == name);
+    target.unwrap_or_else(|| panic!("no target is called {name}")).1(bytes);
+}
+
+/// The output of `--decode` never contains a newline or a tab.
+#[cfg(feature = "cli")]
+fn value(bytes: &[u8]) {
+    for decoder in <crate::cli::ValueDecoder as clap::ValueEnum>::value_variants() {
+        let shown = decoder.show(bytes).unwrap_or_default();
+        assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
+    }
+}
+
+/// The request parser returns the same requests and errors however the input is split into chunks.
+#[cfg(feature = "server")]
+fn request(bytes: &[u8]) {
+    use crate::server::resp::parser::{RequestLimits, read_all};
+    let limits =
+        RequestLimits { arguments: 1000, argument_size: 1 << 16, is_unauthenticated: false };
+    let whole = read_all(bytes, bytes.len().max(1), limits);
+    for parts in [2, 3, 7, 50] {
+        let chunked = read_all(bytes, bytes.len() / parts + 1, limits);
+        assert_eq!(chunked, whole, "in {parts} pieces");
+    }
+}
+
+/// Fuzzes an intact store after applying the corruptions encoded in the bytes.
+fn store(bytes: &[u8]) {
+    exercise_store(&plan::damaged(bytes));
+}
+
+/// Fuzzes a store whose files are unpacked from the bytes.
+fn archive(bytes: &[u8]) {
+    exercise_store(&plan::unpacked(bytes));
+}
+
+fn install_files(files: &plan::FuzzFiles) -> SimVfs {
+    let vfs = SimVfs::new();
+    for (name, bytes) in files {
+        let installed = vfs.install(Path::new(DIR).join(name), bytes);
+        installed.unwrap_or_else(|error| panic!("cannot install {name}: {error}"));
+    }
+    vfs
+}
+
+fn exercise_store(files: &plan::FuzzFiles) {
+    let vfs = install_files(files);
+    let before = contents(&vfs);
+    let _ = inspect(&vfs);
+    for name in files.keys() {
+        let _ = inspect_file(&vfs, &Path::new(DIR).join(name));
+    }
+    assert!(contents(&vfs) == before, "inspection changed a file");
+    if let Ok(db) = options(&vfs).open_read_only(DIR) {
+        let _ = read(&db);
+    }
+    assert!(contents(&vfs) == before, "a reader changed a file");
+    let _ = check_repair(&vfs);
+    assert!(contents(&vfs) == before, "a repair changed a file of the store");
+    match options(&vfs).open(DIR) {
+        Ok(db) => {
+            let _ = read(&db);
+            let _ = write(&db);
+            let _ = db.close();
+        }
+        Err(_) => assert!(contents(&vfs) == before, "a refused opening changed a file"),
+    }
+}
+
+/// The store's files without the lock, and without the output of a repair.
+fn contents(vfs: &SimVfs) -> StoreFiles {
+    let mut files = store_files(vfs);
+    files.retain(|path, _| path.starts_with(DIR));
+    files
+}
+
+fn options(vfs: &SimVfs) -> Options {
+    let runtime = InlineRuntime::new(1);
+    let options = Options::new().memtable_size(1 << 20).cache_size(1 << 20);
+    options.vfs(Arc::new(vfs.clone())).runtime(Arc::new(runtime))
+}
+
+/// Runs the store-wide inspection tools. Their errors are tolerated.
+fn inspect(vfs: &SimVfs) -> Result<()> {
+    let dir = Path::new(DIR);
+    let _ = live_files::live(vfs, dir);
+    let _ = check(vfs, dir, &CheckOptions::default(), &mut |found| {
+        let _ = (found.to_string(), found.next_step());
+        Ok::<(), Error>(())
+    });
+    let _ = coverage(vfs, dir, &mut |_, _| Ok::<(), Error>(()));
+    if let Ok(history) = ManifestHistory::of_store(vfs, dir) {
+        let _ = history.read(&mut |_| Ok::<(), Error>(()));
+    }
+    let side = || diff::side(vfs, dir, &KeyRange::default(), 1 << 41);
+    if let (Ok(a), Ok(b)) = (side(), side()) {
+        let mut totals = diff::DiffTotals::default();
+        let ended = diff::diff((a, b), false, &mut totals, &mut |_| Ok::<(), Error>(()));
+        assert!(ended.is_err() || totals.is_equal(), "a store differs from itself");
+    }
+    let view = StoreView::take(vfs, dir)?;
+    let _ = du(vfs, &view, Some(PrefixCut::Bytes(1)), VersionQuery::default(), &mut |_| {
+        Ok::<(), Error>(())
+    });
+    let _ = find(vfs, &view, KeyQuery::Key(b"key005"), 0, &mut |_| Ok::<(), Error>(()));
+    let _ = find(vfs, &view, KeyQuery::Prefix(b""), 1 << 41, &mut |_| Ok::<(), Error>(()));
+    Ok(())
+}
+
+/// Runs some single-file inspection tools on one file of the store. The single-file targets cover
+/// the other tools.
+fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
+    let file = vfs.open(path, Access::Read)?;
+    match identify(&*file)? {
+        FileType::Log => {
+            let expect = FileExpectation::default();
+            let read = read_log(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
+            let salvaged = salvage::salvage(&*file, &expect, None, &mut |_| Ok::<(), Error>(()))?;
+            assert_eq!(salvaged.found, read, "a salvage reads what the dump reads");
+        }
+        FileType::Table => {
+            let _ = doctor::doctor(&*file, &[]);
+            table::read_table(&*file, true, &mut |_| Ok::<(), Error>(()))?;
+        }
+        FileType::Manifest | FileType::Current | FileType::Unknown => {}
+    }
+    Ok(())
+}
+
+fn read(db: &Db) -> Result<()> {
+    for pair in db.iter().rev() {
+        pair?;
+    }
+    for pair in db.iter() {
+        let (key, _) = pair?;
+        db.get(&key)?;
+    }
+    let _ = db.approximate_size::<&[u8], _>(..);
+    let _ = (db.stats(), db.recovery());
+    Ok(())
+}
+
+fn write(db: &Db) -> Result<()> {
+    db.put("hostile", "guest")?;
+    db.sync()?;
+    db.flush()?;
+    db.compact::<&[u8], _>(..)
+}
+
+/// Plans a repair and, if there is a plan, builds the new store, which must open and be readable.
+fn check_repair(vfs: &SimVfs) -> Result<()> {
+    let plan = repair::plan(vfs, Path::new(DIR), &mut |_| {})?;
+    plan.apply(vfs, Path::new(OUT), &InlineRuntime::new(2))?;
+    if let Err(error) = options(vfs).create(false).open_read_only(OUT) {
+        panic!("what a repair built cannot be opened: {error}");
+    }
+    Ok(())
+}

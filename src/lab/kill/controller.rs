@@ -1,0 +1,467 @@
+//! The controller of a kill test: starts and kills workers, and checks the store that each kill
+//! leaves.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::expected_state::ExpectedState;
+use super::failpoints::FAILPOINTS;
+use super::protocol::{AckedOp, WorkOrder, WorkerReport};
+use super::test_dir::{CHECKPOINT_SLOTS, TestDir, tiny_options};
+use super::worker_process::WorkerProcess;
+use super::workload::{MAINTENANCE_STREAM, StreamKind, Streams, WRITERS};
+use crate::lab::model::oracle::{Violation, ensure, expect_ok};
+use crate::lab::model::rng::SeededRng;
+use crate::lab::model::tool_checks;
+use crate::runtime::Runtime;
+use crate::vfs::os::OsVfs;
+use crate::{Db, Error, Result};
+
+/// How long a worker may take to open the store and acknowledge something, or to close it.
+const WORKER_TIMEOUT_US: u64 = 60_000_000;
+
+/// How long to wait for an armed failpoint.
+const FAILPOINT_US: u64 = 250_000;
+
+/// The settings of a run.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The directory of the test.
+    pub dir: PathBuf,
+    /// The workload that the workers run.
+    pub kind: StreamKind,
+    /// Determines the workload and the timing of the kills.
+    pub seed: u64,
+    /// The maximum number of cycles, or `None` for no limit.
+    pub cycles: Option<u64>,
+    /// No new cycle begins after this many milliseconds.
+    pub duration_ms: Option<u64>,
+    /// Whether to arm failpoints, one after the other.
+    pub failpoints: bool,
+    /// Removes an empty directory, which the engine's file system interface cannot do.
+    pub remove_dir: fn(&Path) -> std::io::Result<()>,
+    /// The program, with its first arguments, that runs [`super::work`] on `dir`.
+    pub worker: Vec<std::ffi::OsString>,
+}
+
+/// The result of one cycle: how its worker ended, and what recovery found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Cycle {
+    /// The number of the cycle, from 1.
+    pub cycle: u64,
+    /// Whether its worker was killed before it finished.
+    pub killed: bool,
+    /// Operations acknowledged during the cycle.
+    pub acknowledged: u64,
+    /// Operations that the store holds but the worker did not acknowledge.
+    pub in_flight: u64,
+    /// Bytes of WAL replayed when the store was reopened.
+    pub replayed_bytes: u64,
+    /// The time to reopen the store, in microseconds.
+    pub reopen_us: u64,
+    /// The failpoint at which the worker died.
+    pub failpoint: Option<&'static str>,
+}
+
+/// The result of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Report {
+    /// Cycles checked.
+    #[serde(skip)]
+    pub cycles: u64,
+    /// Workers killed.
+    pub kills: u64,
+    /// Kills before the store was open.
+    pub kills_while_opening: u64,
+    /// Kills after the last operation, while the store was being closed or about to be.
+    pub kills_while_closing: u64,
+    /// Kills after which the store held an unacknowledged operation.
+    pub kills_in_flight: u64,
+    /// Workers that were allowed to finish.
+    pub closed: u64,
+    /// Stores created.
+    pub stores: u64,
+    /// Acknowledged operations of writers.
+    pub operations: u64,
+    /// Snapshots that workers checked.
+    pub snapshots: u64,
+    /// Checkpoints completed before a kill, with the right content.
+    pub checkpoints: u64,
+    /// Checkpoints that a kill interrupted, and that were then created again successfully.
+    pub checkpoints_again: u64,
+    /// Times that the store was opened without having been closed.
+    pub recoveries: u64,
+    /// The median time to open the store after a kill.
+    pub reopen_p50_us: u64,
+    /// The maximum time to open the store after a kill.
+    pub reopen_max_us: u64,
+    /// Edits in the stores' manifests, by reason.
+    pub edits: BTreeMap<String, u64>,
+    /// The number of kills at each failpoint. 0 for a failpoint that was armed but never hit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fired: BTreeMap<&'static str, u64>,
+}
+
+/// Why a run ended before its last cycle.
+#[derive(Debug)]
+pub enum EarlyEnd {
+    /// A guarantee was violated in the given cycle.
+    Violation(u64, Violation),
+    /// The directory is unsuitable, or an operation on it failed.
+    Engine(Error),
+    /// The worker could not be started, or its output could not be read.
+    Process(std::io::Error),
+}
+
+impl From<Error> for EarlyEnd {
+    fn from(error: Error) -> EarlyEnd {
+        EarlyEnd::Engine(error)
+    }
+}
+
+/// Runs cycles until the cycle limit or the time limit is reached, or `stopping` returns true.
+/// Calls `on_cycle` after each cycle.
+///
+/// # Errors
+/// The second value is the reason why the run ended early. After a violation, the directory's
+/// `store` is as the last kill left it, and `artifact.json` next to it records the acknowledged
+/// operations.
+pub fn run(
+    config: &Config,
+    runtime: &dyn Runtime,
+    stopping: &dyn Fn() -> bool,
+    on_cycle: &mut dyn FnMut(&Cycle),
+) -> (Report, Result<(), EarlyEnd>) {
+    let expected = ExpectedState::new(Streams::new(config.kind, config.seed, 0));
+    let test_dir = TestDir::new(&config.dir);
+    let (report, reopen_times_us, armed) =
+        (Report { stores: 1, ..Report::default() }, Vec::new(), 0);
+    let mut run = KillRun {
+        config,
+        runtime,
+        test_dir,
+        expected,
+        report,
+        reopen_times_us,
+        armed,
+        maintenance_ops: 0,
+    };
+    let mut ended = run.run_cycles(stopping, on_cycle);
+    if ended.is_ok() {
+        ended = run.count_edits().map_err(EarlyEnd::Engine);
+    }
+    run.reopen_times_us.sort_unstable();
+    run.report.reopen_p50_us =
+        run.reopen_times_us.get(run.reopen_times_us.len() / 2).copied().unwrap_or(0);
+    run.report.reopen_max_us = run.reopen_times_us.last().copied().unwrap_or(0);
+    (run.report, ended)
+}
+
+/// Rechecks the store that a failed run left, against the run's artifact.
+///
+/// # Errors
+/// The violation, if it still occurs, or an error if the artifact is invalid.
+pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Result<(), EarlyEnd> {
+    let wrong = |what: &str| {
+        let what = format!("not an artifact of beach-crash run or bank: {what}");
+        EarlyEnd::Engine(Error::InvalidArgument(what))
+    };
+    let number = |name: &str| artifact[name].as_u64().ok_or_else(|| wrong(name));
+    let kinds = [StreamKind::Workload, StreamKind::Bank];
+    let kind = kinds.into_iter().find(|kind| artifact["kind"] == kind.name());
+    let streams =
+        Streams::new(kind.ok_or_else(|| wrong("kind"))?, number("seed")?, number("epoch")?);
+    let before = |name: &str| artifact["before"][name].clone();
+    let done: Vec<u64> = serde_json::from_value(before("done")).map_err(|_| wrong("before"))?;
+    let seqno = before("seqno").as_u64().ok_or_else(|| wrong("before"))?;
+    let acked: Vec<(u64, u64, u64, Option<u64>)> =
+        serde_json::from_value(artifact["acknowledged"].clone())
+            .map_err(|_| wrong("acknowledged"))?;
+    let op = |(stream, n, seqno, checkpoint)| AckedOp { stream, n, seqno, checkpoint };
+    let acked: Vec<AckedOp> = acked.into_iter().map(op).collect();
+    let (test_dir, cycle) = (&TestDir::new(dir), number("cycle")?);
+    let (expected, report) = (ExpectedState::as_of(streams, &done, seqno), &mut Report::default());
+    RecoveryCheck { test_dir, runtime, cycle, expected, report }.run(&acked).map(drop)
+}
+
+struct KillRun<'c> {
+    config: &'c Config,
+    runtime: &'c dyn Runtime,
+    test_dir: TestDir,
+    expected: ExpectedState,
+    report: Report,
+    reopen_times_us: Vec<u64>,
+    /// Failpoints armed so far.
+    armed: u64,
+    /// The number of the last completed operation of the maintenance stream.
+    maintenance_ops: u64,
+}
+
+/// How and when a cycle's worker is stopped.
+struct KillPlan {
+    fresh: bool,
+    failpoint: Option<(&'static str, u64)>,
+    early: bool,
+    orderly: bool,
+    delay_us: u64,
+    /// How much time a worker gets to close the store.
+    grace_us: Option<u64>,
+}
+
+impl KillRun<'_> {
+    fn run_cycles(
+        &mut self,
+        stopping: &dyn Fn() -> bool,
+        on_cycle: &mut dyn FnMut(&Cycle),
+    ) -> Result<(), EarlyEnd> {
+        self.test_dir.begin()?;
+        let began = self.runtime.monotonic_us();
+        let config = self.config;
+        let enough = |report: &Report| config.cycles.is_some_and(|n| report.cycles >= n);
+        let late = |now: u64| config.duration_ms.is_some_and(|ms| (now - began) / 1000 >= ms);
+        while !enough(&self.report) && !late(self.runtime.monotonic_us()) {
+            let number = self.report.cycles + 1;
+            let plan = self.plan(number);
+            if plan.fresh {
+                self.count_edits()?;
+                self.test_dir.wipe_all()?;
+                self.test_dir.remove_store(self.config.remove_dir)?.map_err(EarlyEnd::Process)?;
+                self.report.stores += 1;
+                self.expected =
+                    ExpectedState::new(Streams::new(config.kind, config.seed, self.epoch()));
+            }
+            let Some(cycle) = self.cycle(number, &plan, stopping)? else { break };
+            self.report.cycles = number;
+            self.reopen_times_us.push(cycle.reopen_us);
+            on_cycle(&cycle);
+        }
+        Ok(())
+    }
+
+    /// The number of the store in this run, from 0.
+    fn epoch(&self) -> u64 {
+        self.report.stores - 1
+    }
+
+    fn plan(&mut self, number: u64) -> KillPlan {
+        let mut rng = SeededRng::new(self.config.seed, u64::MAX - number);
+        let armed = self.config.failpoints && rng.below(3) > 0;
+        let failpoint = armed.then(|| self.arm(&mut rng));
+        let begins = |start: &str| failpoint.is_some_and(|(name, _)| name.starts_with(start));
+        let fresh = number > 1 && (rng.below(20) == 0 || begins("open_create"));
+        let orderly = rng.below(8) == 0 || begins("close");
+        // Kill some workers during recovery, while they open the store.
+        let early = !orderly && failpoint.is_none() && rng.below(5) == 0;
+        let early_us = rng.below(6_000);
+        let delay_us = if early { rng.below(1 + early_us) } else { rng.below(50_000) };
+        let grace_us = (failpoint.is_none() && rng.below(2) == 0).then(|| rng.below(4_000));
+        KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
+    }
+
+    /// Returns the next failpoint in round-robin order, and the visit at which it fires. This is
+    /// the first visit until the failpoint has fired once, and a random visit afterwards.
+    fn arm(&mut self, rng: &mut SeededRng) -> (&'static str, u64) {
+        let count = FAILPOINTS.len() as u64;
+        let name = FAILPOINTS[(self.armed % count) as usize];
+        let round = self.armed / count;
+        self.armed += 1;
+        let fired = *self.report.fired.entry(name).or_default();
+        let range = 1 << rng.below(7);
+        let visit = if round == 0 || fired == 0 { 1 } else { 1 + rng.below(range) };
+        (name, visit)
+    }
+
+    /// Runs a worker, stops it, and checks the store. Returns `None` if `stopping` returns true.
+    fn cycle(
+        &mut self,
+        number: u64,
+        plan: &KillPlan,
+        stopping: &dyn Fn() -> bool,
+    ) -> Result<Option<Cycle>, EarlyEnd> {
+        let failpoint = plan.failpoint.map(|(name, visit)| format!("{name}:{visit}"));
+        let mut done = self.expected.model.done.to_vec();
+        done.push(self.maintenance_ops);
+        let order = WorkOrder { seed: self.config.seed, epoch: self.epoch(), done };
+        let words = &self.config.worker;
+        let worker = WorkerProcess::start(words, failpoint.as_deref(), self.runtime, &order);
+        let mut worker = worker.map_err(EarlyEnd::Process)?;
+        let over = |output: &WorkerReport| output.ended || output.failure().is_some();
+        if !plan.early {
+            worker.wait(WORKER_TIMEOUT_US, stopping, |output| {
+                !output.acked.is_empty() || over(output)
+            });
+        }
+        let more_us = if failpoint.is_some() && !plan.orderly { FAILPOINT_US } else { 0 };
+        worker.wait(plan.delay_us + more_us, stopping, over);
+        if plan.orderly {
+            worker.finish();
+            worker.wait(plan.grace_us.unwrap_or(WORKER_TIMEOUT_US), stopping, over);
+        }
+        let ended = worker.has_ended();
+        let (status, output) = worker.kill().map_err(EarlyEnd::Process)?;
+        if stopping() {
+            return Ok(None);
+        }
+        let fired = plan.failpoint.filter(|_| ended && status.signal() == Some(9)).map(|it| it.0);
+        let closed = plan.orderly && status.success();
+        let is_gone = !closed && status.signal() != Some(9);
+        let gone = || format!("the worker ended by itself with {status}; it says why above");
+        if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {
+            let broken = Violation::new("a worker that is told nothing but yes", found);
+            return Err(self.violation(number, broken, &output));
+        }
+        self.count_end(plan, &output, fired, closed);
+        let cycle = self.check_store(number, &output)?;
+        Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
+    }
+
+    fn count_end(
+        &mut self,
+        plan: &KillPlan,
+        output: &WorkerReport,
+        fired: Option<&str>,
+        closed: bool,
+    ) {
+        if let Some(count) = fired.and_then(|name| self.report.fired.get_mut(name)) {
+            *count += 1;
+        }
+        let kept = output.acked.iter().filter(|ack| ack.stream == MAINTENANCE_STREAM);
+        self.maintenance_ops = kept.map(|ack| ack.n).max().unwrap_or(self.maintenance_ops);
+        let report = &mut self.report;
+        report.kills += u64::from(!closed);
+        report.closed += u64::from(closed);
+        report.kills_while_opening += u64::from(!closed && !output.is_open);
+        report.kills_while_closing += u64::from(!closed && plan.orderly);
+        report.snapshots += output.snapshots_checked;
+    }
+
+    /// Checks the store that the worker left.
+    fn check_store(&mut self, number: u64, output: &WorkerReport) -> Result<Cycle, EarlyEnd> {
+        let (test_dir, runtime, expected) = (&self.test_dir, self.runtime, self.expected.clone());
+        let check =
+            RecoveryCheck { test_dir, runtime, cycle: number, expected, report: &mut self.report };
+        let (cycle, expected) = check.run(&output.acked).map_err(|end| match end {
+            EarlyEnd::Violation(_, broken) => self.violation(number, broken, output),
+            other => other,
+        })?;
+        self.expected = expected;
+        self.report.operations += cycle.acknowledged;
+        self.report.kills_in_flight += u64::from(cycle.in_flight > 0);
+        Ok(cycle)
+    }
+
+    /// Writes the artifact.
+    fn violation(&self, cycle: u64, mut broken: Violation, output: &WorkerReport) -> EarlyEnd {
+        let acked =
+            output.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
+        let dir = std::path::absolute(&self.config.dir).unwrap_or_else(|_| self.config.dir.clone());
+        let artifact = json!({
+            "t": "artifact",
+            "version": 1,
+            "kind": self.config.kind.name(),
+            "seed": self.config.seed,
+            "epoch": self.epoch(),
+            "cycle": cycle,
+            "dir": dir.to_string_lossy(),
+            "before": {"done": self.expected.model.done, "seqno": self.expected.seqno},
+            "acknowledged": acked.collect::<Vec<Value>>(),
+            "expected": broken.expected,
+            "found": broken.found,
+        });
+        let text = format!("{artifact:#}\n");
+        if let Err(error) = self.test_dir.write(&self.test_dir.artifact(), text.as_bytes()) {
+            broken.found += &format!("; the artifact could not be written: {error}");
+        }
+        EarlyEnd::Violation(cycle, broken)
+    }
+
+    fn count_edits(&mut self) -> Result<()> {
+        let edits = &mut self.report.edits;
+        self.test_dir.edits(&mut |reason| *edits.entry(reason).or_default() += 1)
+    }
+}
+
+/// A check of the store after a kill. It runs on a copy, so that the original stays unchanged.
+struct RecoveryCheck<'l> {
+    test_dir: &'l TestDir,
+    runtime: &'l dyn Runtime,
+    cycle: u64,
+    expected: ExpectedState,
+    report: &'l mut Report,
+}
+
+impl RecoveryCheck<'_> {
+    /// Runs the whole check. Returns the cycle's result, and the expected state for the next cycle.
+    fn run(mut self, acked: &[AckedOp]) -> Result<(Cycle, ExpectedState), EarlyEnd> {
+        self.test_dir.copy_store()?;
+        let number = self.cycle;
+        let violated = |broken| EarlyEnd::Violation(number, broken);
+        let began = self.runtime.monotonic_us();
+        let db = tiny_options().open(self.test_dir.copy());
+        let db = expect_ok("opening the store", db).map_err(violated)?;
+        let reopen_us = self.runtime.monotonic_us() - began;
+        self.report.recoveries += u64::from(!db.recovery().clean);
+        self.check_checkpoints(&db, acked)?;
+        let in_flight = self.expected.check_recovered(&db, acked, u64::MAX).map_err(violated)?;
+        let replayed_bytes = db.recovery().replayed_bytes;
+        let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
+        self.check_reopen(db).map_err(violated)?;
+        if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
+            return Err(violated(Violation::new("a store without findings", what)));
+        }
+        self.test_dir.wipe_checkpoints()?;
+        // The store does not show how or where the worker was killed. The caller fills that in.
+        let unknown = Cycle { cycle: number, ..Cycle::default() };
+        Ok((Cycle { acknowledged, in_flight, replayed_bytes, reopen_us, ..unknown }, self.expected))
+    }
+
+    /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
+    /// store must accept a write.
+    fn check_reopen(&self, db: Db) -> Result<(), Violation> {
+        let open = || expect_ok("another opening", tiny_options().open(self.test_dir.copy()));
+        let last = db.stats().last_seqno.0;
+        match self.cycle.is_multiple_of(2) {
+            true => expect_ok("a close", db.close())?,
+            false => drop(db),
+        }
+        let db = open()?;
+        self.expected.check_content(&db).map_err(|broken| {
+            let found = format!("the second time: {}", broken.found);
+            Violation { found, ..broken }
+        })?;
+        let written = expect_ok("a write", db.put("~~", "again"))?.0;
+        expect_ok("a close", db.close())?;
+        let db = open()?;
+        let found = (db.stats().last_seqno.0, expect_ok("a get", db.get("~~"))?.is_some());
+        let expected = format_args!("a write at {} and nothing after it", last + 1);
+        let is_last = (written, found) == (last + 1, (last + 1, true));
+        ensure(is_last, expected, format_args!("{written}, {found:?}"))?;
+        expect_ok("a close", db.close())
+    }
+
+    fn check_checkpoints(&mut self, db: &Db, acked: &[AckedOp]) -> Result<(), EarlyEnd> {
+        let violated = |broken| EarlyEnd::Violation(self.cycle, broken);
+        for slot in 0..CHECKPOINT_SLOTS {
+            let dir = self.test_dir.checkpoint(slot);
+            let is_made = acked.iter().any(|ack| ack.checkpoint == Some(slot));
+            if !is_made && self.test_dir.is_empty(&dir)? {
+                continue;
+            }
+            if !is_made && !self.test_dir.has_current(&dir)? {
+                let again = expect_ok("an unfinished checkpoint made again", db.checkpoint(&dir));
+                again.map_err(violated)?;
+                self.report.checkpoints_again += 1;
+                continue;
+            }
+            let made = expect_ok("a checkpoint", tiny_options().open_read_only(&dir));
+            made.and_then(|made| self.expected.check_checkpoint(&made, slot, acked))
+                .map_err(violated)?;
+            self.report.checkpoints += u64::from(is_made);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! What a store must hold if it was killed or lost power while several writers were active.
+//!
+//! Each writer's operations are ordered, with at most one in flight. So the store must hold each
+//! writer's acknowledged operations, and at most one more. Sequence numbers have no gaps: if the
+//! operations that the writers' counters record add up to the last sequence number, no operation is
+//! missing. The content must be exactly the result of these operations.
+
+use super::protocol::AckedOp;
+use super::workload::{StreamModel, Streams, WRITERS, counter_key, parse_counter};
+use crate::Db;
+use crate::lab::model::oracle::{
+    Pairs, Violation, content_of, ensure, expect_ok, first_difference,
+};
+
+/// The state that a store is expected to hold.
+#[derive(Clone, Debug)]
+pub(crate) struct ExpectedState {
+    streams: Streams,
+    /// The content at the last check of the store.
+    pub(crate) model: StreamModel,
+    pub(crate) seqno: u64,
+    /// The sequence numbers skipped by ingests, and (next field) the number of ingests.
+    skipped_seqnos: u64,
+    ingests: u64,
+}
+
+impl ExpectedState {
+    /// Creates the expected state of an empty store.
+    pub(crate) fn new(streams: Streams) -> ExpectedState {
+        ExpectedState {
+            streams,
+            model: StreamModel::new(streams),
+            seqno: 0,
+            skipped_seqnos: 0,
+            ingests: 0,
+        }
+    }
+
+    /// Rebuilds the state of an earlier check from each writer's last operation and the last
+    /// sequence number.
+    pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> ExpectedState {
+        let mut state = ExpectedState::new(streams);
+        let mut upto = [0; WRITERS as usize];
+        upto.iter_mut().zip(done).for_each(|(upto, done)| *upto = *done);
+        state.model.advance(&upto);
+        state.set_last_seqno(seqno);
+        state
+    }
+
+    /// The sequence number up to which everything is durable, according to the acknowledged operations.
+    pub(crate) fn durable(&self, acked: &[AckedOp]) -> u64 {
+        let synced = acked.iter().filter(|ack| self.streams.op(ack.stream, ack.n).is_durable());
+        synced.map(|ack| ack.seqno).max().unwrap_or(0)
+    }
+
+    /// Checks a store recovered after a crash. It must hold every acknowledged operation up to
+    /// sequence number `kept`. Returns how many unacknowledged operations it holds.
+    pub(super) fn check_recovered(
+        &mut self,
+        db: &Db,
+        acked: &[AckedOp],
+        kept: u64,
+    ) -> Result<u64, Violation> {
+        let found = counters(db)?;
+        let mut in_flight = 0;
+        for (writer, (found, done)) in (0..).zip(found.iter().zip(self.model.done)) {
+            let last = |kept| {
+                let own = acked.iter().filter(|ack| ack.stream == writer && ack.seqno <= kept);
+                own.map(|ack| ack.n).max().unwrap_or(0).max(done)
+            };
+            let (floor, most) = (last(kept), last(u64::MAX) + 1);
+            let (due, what) = match *found < floor {
+                true => (floor, "acknowledged"),
+                false => (most - 1, "acknowledged, one under way"),
+            };
+            let expected = format_args!("{due} operations of writer {writer} ({what})");
+            ensure((floor..=most).contains(found), expected, format_args!("{found} of them"))?;
+            in_flight += u64::from(*found == most);
+        }
+        let last = db.stats().last_seqno.0;
+        if let Some(ack) = acked.iter().find(|ack| ack.seqno <= kept && ack.seqno > last) {
+            let expected = format!("operation {} of writer {} at {}", ack.n, ack.stream, ack.seqno);
+            return Err(Violation::new(expected, format!("a store that ends at {last}")));
+        }
+        let expected = format_args!("sequence number {} at least, as before", self.seqno);
+        ensure(last >= self.seqno, expected, last)?;
+        self.model.advance(&found);
+        self.check_content(db)?;
+        self.set_last_seqno(last);
+        Ok(in_flight)
+    }
+
+    /// Records that the store ends at this sequence number.
+    fn set_last_seqno(&mut self, last: u64) {
+        (self.seqno, self.ingests) = (last, self.model.ingests);
+        self.skipped_seqnos = last.saturating_sub(self.model.seqnos);
+    }
+
+    /// Checks the store's content and last sequence number against the model.
+    pub(super) fn check_content(&self, db: &Db) -> Result<(), Violation> {
+        let last = db.stats().last_seqno.0;
+        let found = content_of(&db.snapshot())?;
+        if last == 0 && self.model.done == [0; WRITERS as usize] {
+            // Killed before the bank was created.
+            return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
+        }
+        let due = self.model.seqnos + self.skipped_seqnos;
+        let expected = format_args!("{due} as the last sequence number: what the counters say");
+        ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
+        first_difference(&self.model.content, &found).map_or(Ok(()), Err)
+    }
+
+    /// Checks a checkpoint made since the store was last checked. It must hold every write before
+    /// its creation, and no later write.
+    pub(super) fn check_checkpoint(
+        &self,
+        db: &Db,
+        slot: u64,
+        acked: &[AckedOp],
+    ) -> Result<(), Violation> {
+        let last = db.stats().last_seqno.0;
+        let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
+        let made = made.unwrap_or(last);
+        ensure(made == last, format_args!("checkpoint {slot} ends at {made}"), last)?;
+        let found = counters(db)?;
+        for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
+            let is_present = n <= found[stream as usize];
+            let expected = format_args!("checkpoint {slot} of {last} holds what came until then");
+            let there = if is_present { "there" } else { "missing" };
+            let found = format_args!("operation {n} of writer {stream}, at {seqno}, is {there}");
+            ensure(is_present == (seqno <= last), expected, found)?;
+        }
+        let mut then = self.clone();
+        then.model.advance(&found);
+        then.check_content(db)
+    }
+}
+
+/// The values of the writers' counters.
+fn counters(db: &Db) -> Result<[u64; WRITERS as usize], Violation> {
+    let mut found = [0; WRITERS as usize];
+    for (writer, found) in (0..).zip(&mut found) {
+        let value = expect_ok("a get of a counter", db.get(counter_key(writer)))?;
+        *found = value.and_then(|value| parse_counter(&value)).unwrap_or(0);
+    }
+    Ok(found)
+}

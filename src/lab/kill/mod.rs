@@ -1,0 +1,14 @@
+//! Kill tests: a controller kills worker processes, and then checks that every acknowledged write
+//! has survived.
+
+pub(crate) mod bank;
+pub mod concurrent_faults;
+pub(super) mod controller;
+pub(crate) mod expected_state;
+pub(super) mod failpoints;
+mod protocol;
+pub(crate) mod snapshots;
+pub(crate) mod test_dir;
+pub(super) mod worker;
+mod worker_process;
+pub(super) mod workload;

@@ -1,0 +1,132 @@
+//! The messages between controller and worker: lines of JSON.
+//!
+//! The controller sends one [`WorkOrder`], which determines the operations and where each stream
+//! resumes. The worker acknowledges each operation with a [`WorkerMessage`] before it starts the
+//! next operation of that stream. A line truncated by a kill is ignored.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// Where a worker continues its streams.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WorkOrder {
+    /// The run's seed.
+    pub(crate) seed: u64,
+    /// The store's number in the run.
+    pub(super) epoch: u64,
+    /// The last completed operation of each stream.
+    pub(crate) done: Vec<u64>,
+}
+
+/// An acknowledged operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AckedOp {
+    /// The operation's stream.
+    pub(crate) stream: u64,
+    /// The operation's number in its stream.
+    pub(crate) n: u64,
+    /// The sequence number of the operation's last change. For a maintenance operation, the last
+    /// sequence number that it covers.
+    pub(crate) seqno: u64,
+    /// The slot of the checkpoint, if one was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checkpoint: Option<u64>,
+}
+
+/// A line from the worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "t", rename_all = "snake_case")]
+pub(crate) enum WorkerMessage {
+    /// The store is open.
+    Open {
+        /// Bytes of WAL replayed.
+        replayed_bytes: u64,
+    },
+    /// An operation is done.
+    Ack(AckedOp),
+    /// A snapshot passed its check.
+    Looked,
+    /// The store returned an error.
+    Failed {
+        /// The error.
+        detail: String,
+    },
+    /// A guarantee was violated.
+    Broken {
+        /// A description of the violation.
+        detail: String,
+    },
+}
+
+/// A summary of a worker's messages so far.
+#[derive(Debug, Default)]
+pub(crate) struct WorkerReport {
+    /// The store is open.
+    pub(super) is_open: bool,
+    /// The acknowledged operations, in output order.
+    pub(super) acked: Vec<AckedOp>,
+    /// The number of snapshots that passed their check.
+    pub(super) snapshots_checked: u64,
+    /// The errors that the store returned.
+    pub(crate) errors: Vec<String>,
+    /// The last violation that the worker reported.
+    pub(crate) violation: Option<String>,
+    /// The output has ended.
+    pub(crate) ended: bool,
+}
+
+impl WorkerReport {
+    pub(crate) fn record(&mut self, message: WorkerMessage) {
+        match message {
+            WorkerMessage::Open { .. } => self.is_open = true,
+            WorkerMessage::Ack(acked) => self.acked.push(acked),
+            WorkerMessage::Looked => self.snapshots_checked += 1,
+            WorkerMessage::Failed { detail } => self.errors.push(detail),
+            WorkerMessage::Broken { detail } => self.violation = Some(detail),
+        }
+    }
+
+    /// Returns the reported violation, or else the store's last error. No error is acceptable on a
+    /// disk without faults.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let error = || self.errors.last().map(|error| format!("the store says: {error}"));
+        self.violation.clone().or_else(error)
+    }
+}
+
+/// Encodes a message as a line.
+pub(crate) fn line(message: &impl Serialize) -> String {
+    format!("{}\n", serde_json::json!(message))
+}
+
+/// Parses a complete line. Returns `None` if it is truncated or is not a `T`.
+#[must_use]
+pub(crate) fn parse<T: DeserializeOwned>(line: &str) -> Option<T> {
+    serde_json::from_str(line.strip_suffix('\n')?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every kind of message round-trips, and no truncated line parses.
+    #[test]
+    fn a_line_is_read_whole_or_not_at_all() {
+        let ack = AckedOp { stream: 2, n: 1234, seqno: 56_789, checkpoint: None };
+        let all = [
+            WorkerMessage::Open { replayed_bytes: 8 },
+            WorkerMessage::Ack(ack),
+            WorkerMessage::Ack(AckedOp { checkpoint: Some(0), ..ack }),
+            WorkerMessage::Looked,
+            WorkerMessage::Failed { detail: "no space".to_owned() },
+            WorkerMessage::Broken { detail: "a \"quoted\"\nword".to_owned() },
+        ];
+        for message in all {
+            let line = line(&message);
+            assert_eq!(parse(&line), Some(message));
+            assert!((0..line.len()).all(|cut| parse::<WorkerMessage>(&line[..cut]).is_none()));
+        }
+        let order = WorkOrder { seed: 1, epoch: 2, done: vec![3, 4] };
+        assert_eq!(parse(&line(&order)), Some(order));
+    }
+}

@@ -1,0 +1,241 @@
+//! The directory of a crash test: the store that is killed, the copy that is checked, and checkpoints.
+//!
+//! Invariants:
+//! - Only workers open the store itself. So it stays as the kills left it, each recovery runs in a
+//!   worker that may also be killed, and after a violation the store is the evidence.
+//! - A directory is used only if it does not exist, is empty, or belongs to an earlier crash test.
+//!   It is never used if it holds the artifact of a violation.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::inspect::frames::FileExpectation;
+use crate::inspect::manifest::{ManifestItem, read_manifest};
+use crate::vfs::os::OsVfs;
+use crate::vfs::{self, Access, Vfs};
+use crate::{Error, Options, Result};
+
+/// The maximum size of a file to copy. The test stores have much smaller files.
+const COPY_MAX: u64 = 256 << 20;
+
+/// The file that marks a crash test's directory.
+const MARKER_FILE: &str = "beach-crash";
+
+/// The maximum number of checkpoints that a worker creates.
+pub(super) const CHECKPOINT_SLOTS: u64 = 4;
+
+/// Removes an empty directory, which nothing else in the library does.
+pub(crate) type RemoveDir = fn(&Path) -> io::Result<()>;
+
+/// The directory of a kill test.
+#[derive(Clone, Debug)]
+pub(crate) struct TestDir {
+    dir: PathBuf,
+    vfs: OsVfs,
+}
+
+/// Returns options with tiny thresholds, which cause frequent flushes, compactions, WAL rotations,
+/// WAL growth and manifest rollovers.
+#[must_use]
+pub fn tiny_options() -> Options {
+    Options::new()
+        .memtable_size(48 << 10)
+        .table_size(24 << 10)
+        .log_size(8 << 10)
+        .manifest_size(16 << 10)
+        .memory_size(4 << 20)
+        .open_files_max(16)
+}
+
+impl TestDir {
+    pub(crate) fn new(dir: &Path) -> TestDir {
+        TestDir { dir: dir.to_owned(), vfs: OsVfs }
+    }
+
+    pub(crate) fn store(&self) -> PathBuf {
+        self.dir.join("store")
+    }
+
+    pub(crate) fn copy(&self) -> PathBuf {
+        self.dir.join("copy")
+    }
+
+    pub(crate) fn checkpoint(&self, slot: u64) -> PathBuf {
+        self.dir.join(format!("checkpoint-{slot}"))
+    }
+
+    pub(crate) fn artifact(&self) -> PathBuf {
+        self.dir.join("artifact.json")
+    }
+
+    /// Claims the directory, and makes sure that it is empty.
+    pub(crate) fn begin(&self) -> Result<()> {
+        self.vfs.create_dir_all(&self.dir)?;
+        let names = self.vfs.list(&self.dir)?;
+        let refused = |why: &str| {
+            Err(Error::InvalidArgument(format!("{} {why}; take another", self.dir.display())))
+        };
+        if self.vfs.exists(&self.artifact())? {
+            return refused("holds what is left of a violation (artifact.json)");
+        }
+        if !names.is_empty() && !names.iter().any(|name| name == MARKER_FILE) {
+            return refused("holds other things than a crash test's");
+        }
+        if names.is_empty() {
+            self.vfs.create(&self.dir.join(MARKER_FILE))?;
+        }
+        self.wipe_all()
+    }
+
+    /// Removes the store, its copy, and the checkpoints.
+    pub(super) fn wipe_all(&self) -> Result<()> {
+        self.wipe(&self.store())?;
+        self.wipe(&self.copy())?;
+        self.wipe_checkpoints()
+    }
+
+    /// Removes the store's empty directory. It may not exist if the worker was killed early.
+    pub(super) fn remove_store(&self, remove_dir: RemoveDir) -> Result<io::Result<()>> {
+        let store = self.store();
+        Ok(if self.vfs.exists(&store)? { remove_dir(&store) } else { Ok(()) })
+    }
+
+    pub(super) fn wipe_checkpoints(&self) -> Result<()> {
+        (0..CHECKPOINT_SLOTS).try_for_each(|slot| self.wipe(&self.checkpoint(slot)))
+    }
+
+    /// Removes the files in a directory, but not the directory.
+    pub(super) fn wipe(&self, dir: &Path) -> Result<()> {
+        self.names(dir)?.iter().try_for_each(|name| self.vfs.remove(&dir.join(name)))
+    }
+
+    /// Copies the store as it is. SSTables are immutable, so they are hard-linked. Older manifests
+    /// are skipped, because opening never reads them.
+    pub(super) fn copy_store(&self) -> Result<()> {
+        let (from, to) = (self.store(), self.copy());
+        self.wipe(&to)?;
+        self.vfs.create_dir_all(&to)?;
+        let current = from.join("CURRENT");
+        let current = if self.vfs.exists(&current)? { self.read(&current)? } else { Vec::new() };
+        let current = current.split(|byte| *byte == b' ').next().unwrap_or_default();
+        for name in self.names(&from)? {
+            let is_past = name.starts_with("MANIFEST-") && name.as_bytes() < current;
+            if is_past || name == "LOCK" {
+                continue;
+            }
+            let (from, to) = (from.join(&name), to.join(&name));
+            let linked = name.ends_with(".sst").then(|| self.vfs.link(&from, &to));
+            match linked {
+                Some(Err(error)) if !vfs::cannot_link(&error) => return Err(error),
+                Some(Ok(())) => {}
+                _ => self.write(&to, &self.read(&from)?)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, path: &Path) -> Result<Vec<u8>> {
+        vfs::read_all(&*self.vfs.open(path, Access::Read)?, COPY_MAX)
+    }
+
+    pub(crate) fn write(&self, path: &Path, bytes: &[u8]) -> Result<()> {
+        self.vfs.create(path)?.write_at(bytes, 0)
+    }
+
+    /// The names in a directory, which need not exist.
+    fn names(&self, dir: &Path) -> Result<Vec<String>> {
+        if self.vfs.exists(dir)? { self.vfs.list(dir) } else { Ok(Vec::new()) }
+    }
+
+    pub(crate) fn is_empty(&self, dir: &Path) -> Result<bool> {
+        Ok(self.names(dir)?.is_empty())
+    }
+
+    /// Whether the directory holds a store, possibly a corrupt one.
+    pub(super) fn has_current(&self, dir: &Path) -> Result<bool> {
+        self.vfs.exists(&dir.join("CURRENT"))
+    }
+
+    /// Calls `visit` with the reason of each edit in the store's manifests.
+    pub(crate) fn edits(&self, visit: &mut dyn FnMut(String)) -> Result<()> {
+        let dir = self.store();
+        for name in self.names(&dir)?.iter().filter(|name| name.starts_with("MANIFEST-")) {
+            let file = self.vfs.open(&dir.join(name), Access::Read)?;
+            let read = read_manifest::<Error>(&*file, &FileExpectation::default(), &mut |item| {
+                if let ManifestItem::Frame(edit) = item
+                    && let Some(edit) = edit.edit
+                {
+                    visit(edit.reason.to_string());
+                }
+                Ok(())
+            });
+            match read {
+                // A kill may leave an unfinished manifest.
+                Ok(_) | Err(Error::NotOurs { .. } | Error::Corruption(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "these tests prepare files")]
+mod tests {
+    use super::*;
+
+    /// An unrelated directory is rejected, and so is a directory with the artifact of a violation.
+    #[test]
+    fn only_an_empty_or_reusable_directory_is_accepted() {
+        let home = tempfile::tempdir().unwrap();
+        let (theirs, ours) = (home.path().join("theirs"), home.path().join("ours"));
+        std::fs::create_dir(&theirs).unwrap();
+        std::fs::write(theirs.join("letter"), "dear").unwrap();
+        assert!(matches!(TestDir::new(&theirs).begin(), Err(Error::InvalidArgument(_))));
+        let test_dir = TestDir::new(&ours);
+        test_dir.begin().unwrap();
+        test_dir.begin().unwrap();
+        std::fs::write(test_dir.artifact(), "{}").unwrap();
+        assert!(matches!(test_dir.begin(), Err(Error::InvalidArgument(_))));
+    }
+
+    /// Removing the store's directory succeeds whether or not it exists.
+    #[test]
+    fn removing_a_store_succeeds_even_if_it_is_absent() {
+        let home = tempfile::tempdir().unwrap();
+        let test_dir = TestDir::new(home.path());
+        for made in [true, false] {
+            test_dir.remove_store(|dir| std::fs::remove_dir(dir)).unwrap().unwrap();
+            if made {
+                std::fs::create_dir(test_dir.store()).unwrap();
+            }
+        }
+        assert!(!test_dir.store().exists());
+    }
+
+    /// The copy opens with the store's content, and changing it leaves the store unchanged.
+    #[test]
+    fn a_copy_is_independent_of_the_store() {
+        let home = tempfile::tempdir().unwrap();
+        let test_dir = TestDir::new(home.path());
+        let db = tiny_options().open(test_dir.store()).unwrap();
+        db.put("a", "1").unwrap();
+        db.flush().unwrap();
+        db.put("b", "2").unwrap();
+        test_dir.copy_store().unwrap();
+        let copy = tiny_options().open(test_dir.copy()).unwrap();
+        assert!(!copy.recovery().clean);
+        copy.put("a", "3").unwrap();
+        copy.compact::<&str, _>(..).unwrap();
+        copy.close().unwrap();
+        assert_eq!(
+            crate::lab::model::tool_checks::damage_in(&OsVfs, &test_dir.copy()).unwrap(),
+            None
+        );
+        assert_eq!(db.get("a").unwrap().as_deref(), Some(&b"1"[..]));
+        assert_eq!(db.get("b").unwrap().as_deref(), Some(&b"2"[..]));
+        let mut reasons = Vec::new();
+        test_dir.edits(&mut |reason| reasons.push(reason)).unwrap();
+        assert!(reasons.contains(&"flush".to_owned()), "{reasons:?}");
+    }
+}

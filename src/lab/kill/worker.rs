@@ -1,0 +1,407 @@
+//! The worker's threads: one for each stream of operations, and optionally some readers.
+//!
+//! In a kill test, the threads report to the controller. In the `crowd` test on a simulated disk,
+//! they report to the thread that started them. Each operation is acknowledged before the next
+//! operation of its stream begins, so at most one per stream is done but unacknowledged. A writer
+//! that checks a snapshot compares it with the result of its own operations so far, and reports any
+//! difference immediately.
+
+use std::io::{BufRead, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::bank;
+use super::protocol::{self, AckedOp, WorkOrder, WorkerMessage};
+use super::snapshots;
+use super::test_dir::{CHECKPOINT_SLOTS, TestDir, tiny_options};
+use super::workload::{
+    MAINTENANCE_STREAM, Maintenance, StreamKind, StreamOp, Streams, Task, WriteVia, counter_key,
+    parse_counter,
+};
+use crate::lab::model::oracle::{Batch, OpEffect, Pairs, Violation, ensure, owned};
+use crate::lab::model::runner::{begin_ingest, durability};
+use crate::runtime::{Priority, Runtime, Step, Worker};
+use crate::vfs::Vfs;
+use crate::vfs::os::OsVfs;
+use crate::{Db, Durability, Error, Result, SeqNo, WriteBatch};
+
+/// The settings of a worker process.
+#[derive(Clone, Debug)]
+pub struct WorkerConfig {
+    /// The directory of the crash test.
+    pub dir: PathBuf,
+    /// Whether to run the bank workload.
+    pub bank: bool,
+    /// Number of threads that check snapshots all the time.
+    pub readers: u64,
+    /// The store's file system.
+    pub vfs: Arc<dyn Vfs>,
+    /// Set when the store is about to be closed.
+    pub closing: Arc<AtomicBool>,
+}
+
+impl WorkerConfig {
+    /// Creates the settings for a worker without readers, on the real file system.
+    #[must_use]
+    pub fn new(dir: &Path) -> WorkerConfig {
+        let (vfs, closing) = (Arc::new(OsVfs), Arc::default());
+        WorkerConfig { dir: dir.to_owned(), bank: false, readers: 0, vfs, closing }
+    }
+}
+
+/// Runs the operations determined by the first line of `input` until the input ends, then closes
+/// the store; or runs until the process is killed.
+///
+/// # Errors
+/// From opening and closing the store; errors of operations go to `output`.
+pub fn work(
+    config: &WorkerConfig,
+    runtime: &Arc<dyn Runtime>,
+    input: &mut dyn BufRead,
+    output: Box<dyn Write + Send>,
+) -> Result<()> {
+    let test_dir = TestDir::new(&config.dir);
+    let db = tiny_options().vfs(Arc::clone(&config.vfs)).open(test_dir.store())?;
+    if config.bank {
+        bank::create_accounts(&db)?;
+    }
+    let mut text = String::new();
+    // If no work order arrives, the controller has exited.
+    let order = input.read_line(&mut text).ok().and_then(|_| protocol::parse::<WorkOrder>(&text));
+    let Some(order) = order else { return db.close() };
+    let kind = if config.bank { StreamKind::Bank } else { StreamKind::Workload };
+    let output = Mutex::new(output);
+    let send = move |message: WorkerMessage| {
+        let mut output = output.lock();
+        // Ignore write errors: if the controller has closed the output, it has closed the input
+        // too.
+        let _ = output.write_all(protocol::line(&message).as_bytes()).and_then(|()| output.flush());
+    };
+    send(WorkerMessage::Open { replayed_bytes: db.recovery().replayed_bytes });
+    let streams = Streams::new(kind, order.seed, order.epoch);
+    let shared = WorkerContext {
+        db,
+        streams,
+        runtime: Arc::clone(runtime),
+        checkpoints: (0..CHECKPOINT_SLOTS).map(|slot| test_dir.checkpoint(slot)).collect(),
+        send: Box::new(send),
+    };
+    let threads = WriterThreads::start(
+        shared,
+        0..=MAINTENANCE_STREAM,
+        &order.done,
+        u64::MAX,
+        config.readers,
+    )?;
+    // The controller sends nothing more. It closes the input when the worker should stop.
+    let _ = input.read_line(&mut text);
+    let db = threads.stop();
+    config.closing.store(true, Ordering::Relaxed);
+    db.map_or(Ok(()), Db::close)
+}
+
+/// The state shared by the worker's threads.
+pub(crate) struct WorkerContext {
+    pub(crate) db: Db,
+    pub(crate) streams: Streams,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// The paths for the first checkpoints. Later checkpoint operations are skipped.
+    pub(crate) checkpoints: Vec<PathBuf>,
+    pub(crate) send: Box<dyn Fn(WorkerMessage) + Send + Sync>,
+}
+
+/// The running writer and reader threads.
+pub(crate) struct WriterThreads {
+    context: Arc<WorkerContext>,
+    workers: Vec<Arc<dyn Worker>>,
+    /// Number of streams that are not finished.
+    unfinished: Arc<AtomicU64>,
+}
+
+impl WriterThreads {
+    /// Starts the readers, and a thread for each stream. A stream resumes after its operation
+    /// number in `done`, and stops after operation number `last`.
+    pub(crate) fn start(
+        context: WorkerContext,
+        streams: impl Iterator<Item = u64>,
+        done: &[u64],
+        last: u64,
+        readers: u64,
+    ) -> Result<WriterThreads> {
+        let context = Arc::new(context);
+        let pairs = context.db.everything().map(owned).collect::<Result<Pairs>>()?;
+        let (mut workers, unfinished) = (Vec::new(), Arc::<AtomicU64>::default());
+        for stream in streams {
+            unfinished.fetch_add(1, Ordering::Relaxed);
+            let written = snapshots::of_writer(stream, &pairs);
+            let n = done.get(stream as usize).copied().unwrap_or(0);
+            let (own, unfinished) = (Arc::clone(&context), Arc::clone(&unfinished));
+            let mut runner =
+                StreamRunner { context: own, stream, n, last, unfinished, written, checkpoints: 0 };
+            let step = Box::new(move || runner.step());
+            let name = format!("stream-{stream}");
+            workers.push(context.runtime.spawn(&name, Priority::Normal, step));
+        }
+        for _ in 0..readers {
+            let shared = Arc::clone(&context);
+            let step =
+                Box::new(move || match shared.run_and_report(|| shared.check_snapshot(None)) {
+                    Ok(()) => Step::Worked,
+                    Err(_) => Step::Idle,
+                });
+            workers.push(context.runtime.spawn("reader", Priority::Normal, step));
+        }
+        workers.iter().for_each(|worker| worker.wake());
+        Ok(WriterThreads { context, workers, unfinished })
+    }
+
+    /// Whether any stream has operations left.
+    pub(super) fn are_running(&self) -> bool {
+        self.unfinished.load(Ordering::Acquire) > 0
+    }
+
+    /// Lets each thread finish its operation, and returns the store if nothing else uses it.
+    pub(crate) fn stop(self) -> Option<Db> {
+        self.workers.iter().for_each(|worker| worker.stop());
+        drop(self.workers);
+        Arc::into_inner(self.context).map(|context| context.db)
+    }
+}
+
+/// Why an operation failed.
+#[derive(Debug, thiserror::Error)]
+enum OpError {
+    #[error(transparent)]
+    Engine(#[from] Error),
+    /// The store returned a wrong result.
+    #[error(transparent)]
+    Violation(#[from] Violation),
+}
+
+impl WorkerContext {
+    /// Runs `work`, and reports an error, a violation or a panic as a message.
+    fn run_and_report(&self, work: impl FnOnce() -> Result<(), OpError>) -> Result<(), OpError> {
+        let guard = PanicGuard(self);
+        let done = work();
+        std::mem::forget(guard);
+        match &done {
+            Ok(()) => {}
+            Err(OpError::Engine(error)) => {
+                (self.send)(WorkerMessage::Failed { detail: error.to_string() })
+            }
+            Err(OpError::Violation(broken)) => {
+                (self.send)(WorkerMessage::Broken { detail: broken.to_string() })
+            }
+        }
+        done
+    }
+
+    /// Checks a snapshot. A writer passes its stream and the pairs it has written, and a reader
+    /// passes `None`.
+    fn check_snapshot(&self, writer: Option<(u64, &Pairs)>) -> Result<(), OpError> {
+        match self.streams.kind {
+            StreamKind::Bank => bank::check_total(&self.db)?,
+            StreamKind::Workload | StreamKind::Crowd => {
+                snapshots::check_snapshot(&self.db, writer)?
+            }
+        }
+        (self.send)(WorkerMessage::Looked);
+        Ok(())
+    }
+}
+
+/// Reports a panic when it is dropped during unwinding.
+struct PanicGuard<'p>(&'p WorkerContext);
+
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        (self.0.send)(WorkerMessage::Broken {
+            detail: "a thread of the worker panicked".to_owned(),
+        });
+    }
+}
+
+/// Runs the operations of one stream.
+struct StreamRunner {
+    context: Arc<WorkerContext>,
+    stream: u64,
+    /// The number of the last completed operation, and (next field) of the last operation to run.
+    n: u64,
+    last: u64,
+    unfinished: Arc<AtomicU64>,
+    /// The pairs that the store must hold for this stream.
+    written: Pairs,
+    checkpoints: usize,
+}
+
+impl StreamRunner {
+    fn step(&mut self) -> Step {
+        if self.n == self.last {
+            return Step::Idle;
+        }
+        self.n += 1;
+        let context = Arc::clone(&self.context);
+        let op = context.streams.op(self.stream, self.n);
+        let done = context.run_and_report(|| self.perform(&op));
+        // Retry an operation that failed without effect. An empty write succeeds only if the store
+        // is not poisoned.
+        let nothing = || context.db.write(WriteBatch::new(), Durability::Buffered);
+        if matches!(done, Err(OpError::Engine(_))) && nothing().is_ok() {
+            self.n -= 1;
+        }
+        if self.n == self.last {
+            self.unfinished.fetch_sub(1, Ordering::AcqRel);
+        }
+        Step::Worked
+    }
+
+    fn perform(&mut self, op: &StreamOp) -> Result<(), OpError> {
+        let context = Arc::clone(&self.context);
+        let db = &context.db;
+        let (durability, mut checkpoint) = (durability(op.via == WriteVia::Synced), None);
+        let seqno = match &op.task {
+            Task::Write { .. } if op.via == WriteVia::Ingest => ingest(db, op)?,
+            Task::Write { .. } => db.write(op.batch(&self.written), durability)?,
+            Task::Transfer { from, to, .. } => {
+                let (op, from, to) = (op.clone(), *from, *to);
+                db.transact_with(durability, move |tx| bank::perform(tx, &op, from, to))?
+            }
+            Task::Maintain(maintenance) => {
+                let (seqno, slot) = self.run_maintenance(maintenance)?;
+                checkpoint = slot;
+                seqno
+            }
+        };
+        let (stream, n) = (op.stream, op.n);
+        (context.send)(WorkerMessage::Ack(AckedOp { stream, n, seqno: seqno.0, checkpoint }));
+        if stream == MAINTENANCE_STREAM {
+            return Ok(());
+        }
+        let read = db.get(counter_key(stream))?.and_then(|value| parse_counter(&value));
+        let expected =
+            format_args!("operation {n} of writer {stream} right after it was acknowledged");
+        ensure(read == Some(n), expected, format_args!("{read:?}"))?;
+        if let Task::Write { check_snapshot, .. } = op.task {
+            op.apply(&mut self.written);
+            if check_snapshot {
+                context.check_snapshot(Some((stream, &self.written)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a maintenance operation. Returns the last sequence number before it began. For a
+    /// checkpoint, returns the checkpoint's last sequence number and its slot.
+    fn run_maintenance(&mut self, maintenance: &Maintenance) -> Result<(SeqNo, Option<u64>)> {
+        let db = &self.context.db;
+        let before = db.stats().last_seqno;
+        match maintenance {
+            Maintenance::Flush => db.flush()?,
+            Maintenance::Sync => db.sync()?,
+            Maintenance::Compact(from, Some(to)) => db.compact(from.as_str()..to.as_str())?,
+            Maintenance::Compact(from, None) => db.compact(from.as_str()..)?,
+            Maintenance::Checkpoint => {
+                let slot = self.checkpoints;
+                let Some(dir) = self.context.checkpoints.get(slot) else {
+                    return Ok((before, None));
+                };
+                self.checkpoints += 1;
+                return Ok((db.checkpoint(dir)?.last_seqno, Some(slot as u64)));
+            }
+            Maintenance::Sleep(us) => self.context.runtime.sleep_us(*us),
+        }
+        Ok((before, None))
+    }
+}
+
+fn ingest(db: &Db, op: &StreamOp) -> Result<SeqNo> {
+    let mut effects = op.effects(&Pairs::new());
+    effects.sort();
+    let effect = |value: Option<_>| value.map_or(OpEffect::Deleted, OpEffect::Value);
+    let batch: Batch = effects.into_iter().map(|(key, value)| (key, effect(value))).collect();
+    begin_ingest(db, &batch)?.commit()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::io::{self, BufReader, Read};
+
+    use super::*;
+    use crate::lab::kill::workload::WRITERS;
+    use crate::runtime::threads::ThreadRuntime;
+
+    /// A worker's output, which a test reads afterwards.
+    #[derive(Clone, Default)]
+    struct Pipe(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Pipe {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    /// A worker's input: yields a work order, then ends once the worker's output has reached the
+    /// given size.
+    struct ScriptedInput(Option<String>, Pipe, usize);
+
+    impl Read for ScriptedInput {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            if let Some(order) = self.0.take() {
+                buffer[..order.len()].copy_from_slice(order.as_bytes());
+                return Ok(order.len());
+            }
+            let clock = ThreadRuntime::default();
+            while self.1.0.lock().len() < self.2 {
+                clock.sleep_us(1000);
+            }
+            Ok(0)
+        }
+    }
+
+    /// Runs a worker until its output reaches this size, lets it close its store, and returns the output.
+    pub(crate) fn collect_messages(config: &WorkerConfig, bytes: usize) -> Vec<WorkerMessage> {
+        let pipe = Pipe::default();
+        let order = protocol::line(&WorkOrder { seed: 2, epoch: 0, done: Vec::new() });
+        let mut input = BufReader::new(ScriptedInput(Some(order), pipe.clone(), bytes));
+        let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
+        work(config, &runtime, &mut input, Box::new(pipe.clone())).unwrap();
+        let text = String::from_utf8(pipe.0.lock().clone()).unwrap();
+        text.split_inclusive('\n').map(|line| protocol::parse(line).unwrap()).collect()
+    }
+
+    /// Runs a few hundred operations of each stream in this process. Each must be acknowledged in
+    /// stream order, without errors. The worker must also check snapshots, create checkpoints, and
+    /// close the store cleanly.
+    #[test]
+    #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+    fn a_worker_acknowledges_each_operation_and_closes_the_store() {
+        let home = tempfile::tempdir().unwrap();
+        let config = WorkerConfig::new(home.path());
+        let (mut last, mut snapshots_checked, mut slots) =
+            ([0; MAINTENANCE_STREAM as usize + 1], 0, 0);
+        for message in collect_messages(&config, 100_000) {
+            match message {
+                WorkerMessage::Ack(AckedOp { stream, n, checkpoint, .. }) => {
+                    assert_eq!(n, last[stream as usize] + 1);
+                    last[stream as usize] = n;
+                    slots += u64::from(checkpoint.is_some());
+                }
+                WorkerMessage::Looked => snapshots_checked += 1,
+                WorkerMessage::Open { .. } => {}
+                WorkerMessage::Failed { detail } | WorkerMessage::Broken { detail } => {
+                    panic!("{detail}")
+                }
+            }
+        }
+        assert!(last[..WRITERS as usize].iter().all(|n| *n > 50), "{last:?}");
+        assert!(snapshots_checked > 3 && slots > 0, "{snapshots_checked} {slots}");
+        assert!(tiny_options().open(config.dir.join("store")).unwrap().recovery().clean);
+    }
+}

@@ -1,0 +1,13 @@
+//! Model-based testing: generated histories, the reference model, and the checks that compare a
+//! store with it.
+
+mod concurrent;
+pub(super) mod copies;
+pub(crate) mod counts;
+pub mod history;
+#[cfg(feature = "server")]
+pub mod linearizability;
+pub mod oracle;
+pub(super) mod rng;
+pub mod runner;
+pub(super) mod tool_checks;

@@ -1,0 +1,502 @@
+//! The reference model. After a crash, a store must hold a prefix of the history's batches, each
+//! complete.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::history::{KeyChange, key_bytes};
+use crate::format::batch::{TIME_KEY, read_time};
+use crate::{Db, Error, Keyspace, SeqNo, Snapshot, StoredKey, Value};
+
+/// All pairs of a store.
+pub type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Operations of a batch, in order.
+pub type Batch = Vec<(Vec<u8>, OpEffect)>;
+
+/// The effect of an operation on its key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum OpEffect {
+    /// Sets the key to this value.
+    Value(Vec<u8>),
+    /// Sets the key to this value, with this expiry time.
+    Expiring(Vec<u8>, u64),
+    /// Deletes the key.
+    Deleted,
+    /// Deletes the range from the key up to this exclusive end key.
+    DeletedUpTo(Vec<u8>),
+}
+
+/// A violated guarantee: what was expected, and what was found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("expected {expected}, found {found}")]
+pub struct Violation {
+    /// The expected state.
+    #[serde(default)]
+    pub expected: String,
+    /// The actual state.
+    #[serde(default)]
+    pub found: String,
+}
+
+impl Violation {
+    /// Creates a violation from descriptions of the expected and the actual state.
+    #[must_use]
+    pub fn new(expected: impl Into<String>, found: impl Into<String>) -> Violation {
+        Violation { expected: expected.into(), found: found.into() }
+    }
+}
+
+/// Returns a violation unless `holds` is true. The descriptions are formatted only on failure.
+pub(crate) fn ensure(
+    holds: bool,
+    expected: impl Display,
+    found: impl Display,
+) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation::new(expected.to_string(), found.to_string())) }
+}
+
+/// Runs a task, and converts a panic into a violation.
+pub(crate) fn catch_panic<T, F>(
+    task: impl FnOnce() -> Result<T, F>,
+    failure: impl FnOnce(Violation) -> F,
+) -> Result<T, F> {
+    catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
+        Err(failure(Violation::new("no panic", text)))
+    })
+}
+
+/// A model of the store: every batch issued, and how many are acknowledged and durable.
+#[derive(Clone, Debug, Default)]
+pub struct Oracle {
+    batches: Vec<Batch>,
+    /// How many sequence numbers each batch took: one per operation, except for ingests.
+    seqnos: Vec<u64>,
+    /// Whether the last batch is an ingest that has not returned yet. Its sequence number is
+    /// unknown, but higher than all earlier ones.
+    is_ingesting: bool,
+    durable: usize,
+    acknowledged: usize,
+    hash: u64,
+    forgets: bool,
+}
+
+impl Oracle {
+    /// Creates the oracle for an empty store. With `forgets` (FIFO compaction), the store may drop
+    /// old pairs, but must never return an older version again.
+    #[must_use]
+    pub fn new(forgets: bool) -> Oracle {
+        Oracle { forgets, ..Oracle::default() }
+    }
+
+    /// Records a batch that is about to be written, and returns its operations.
+    pub fn issue(&mut self, changes: &[KeyChange]) -> &Batch {
+        let number = self.batches.len();
+        self.push(effects(changes, number, self.now_ms(number)));
+        &self.batches[number]
+    }
+
+    fn push(&mut self, batch: Batch) {
+        for (key, written) in &batch {
+            let value_hash = match written {
+                OpEffect::Value(value) => xxh3_64_with_seed(value, 1),
+                OpEffect::Expiring(value, until) => xxh3_64_with_seed(value, *until + 3),
+                OpEffect::Deleted => 0,
+                OpEffect::DeletedUpTo(to) => xxh3_64_with_seed(to, 2),
+            };
+            self.hash = xxh3_64_with_seed(key, self.hash ^ value_hash);
+        }
+        self.seqnos.push(batch.len() as u64);
+        self.batches.push(batch);
+    }
+
+    /// Records a batch that another thread wrote, ending at sequence number `last`. An ingest may
+    /// skip sequence numbers.
+    ///
+    /// # Errors
+    /// When the batch does not directly follow the previous batch.
+    pub(super) fn record_concurrent(
+        &mut self,
+        batch: Batch,
+        last: u64,
+        is_ingest: bool,
+    ) -> Result<(), Violation> {
+        let before = self.ops(self.batches.len());
+        let due = before + if is_ingest { 1 } else { batch.len() as u64 };
+        let expected = format_args!("sequence number {due} for what was written after {before}");
+        ensure(last == due || last > due && is_ingest, expected, last)?;
+        self.push(batch);
+        self.ingested(last);
+        self.acknowledge(false);
+        Ok(())
+    }
+
+    /// Records an ingest that is about to be committed.
+    pub fn issue_ingest(&mut self, changes: &[KeyChange]) {
+        self.issue(changes);
+        self.seqnos.pop();
+        self.seqnos.push(1);
+        self.is_ingesting = true;
+    }
+
+    /// Records the sequence number that the last ingest returned.
+    pub fn ingested(&mut self, seqno: u64) {
+        self.is_ingesting = false;
+        let before = self.ops(self.batches.len().saturating_sub(1));
+        if let Some(last) = self.seqnos.last_mut() {
+            *last = seqno.saturating_sub(before);
+        }
+    }
+
+    /// Removes the last batch, which was refused and is not in the store.
+    pub fn withdraw(&mut self) {
+        if self.batches.len() > self.acknowledged {
+            self.batches.pop();
+            self.seqnos.pop();
+        }
+    }
+
+    /// Number of batches issued, acknowledged or not.
+    #[must_use]
+    pub fn issued(&self) -> usize {
+        self.batches.len()
+    }
+
+    /// Records that all batches so far are acknowledged, and durable if `durable`.
+    pub fn acknowledge(&mut self, durable: bool) {
+        self.acknowledged = self.batches.len();
+        if durable {
+            self.durable = self.acknowledged;
+        }
+    }
+
+    /// Like [`Oracle::acknowledge`], for a write that returned `seqno`.
+    ///
+    /// # Errors
+    /// When `seqno` is not the sequence number of the batch's last operation.
+    pub fn acknowledge_at(&mut self, seqno: SeqNo, durable: bool) -> Result<(), Violation> {
+        self.acknowledge(durable);
+        let due = self.ops(self.acknowledged);
+        ensure(seqno.0 == due, format_args!("sequence number {due}"), seqno)
+    }
+
+    /// Records that everything acknowledged is durable.
+    pub fn all_durable(&mut self) {
+        self.durable = self.acknowledged;
+    }
+
+    /// Records a power failure, which may lose batches that were acknowledged but not durable.
+    pub fn lose_power(&mut self) {
+        self.acknowledged = self.durable;
+    }
+
+    /// Keeps only the first `kept` batches.
+    pub fn keep_first(&mut self, kept: usize) {
+        self.batches.truncate(kept);
+        self.seqnos.truncate(kept);
+        self.acknowledged = kept;
+        self.durable = self.durable.min(kept);
+    }
+
+    /// How many batches must survive a power failure.
+    #[must_use]
+    pub fn durable(&self) -> usize {
+        self.durable
+    }
+
+    /// How many batches must survive a kill.
+    #[must_use]
+    pub fn acknowledged(&self) -> usize {
+        self.acknowledged
+    }
+
+    /// A hash of all batches issued.
+    #[must_use]
+    pub fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    /// How many sequence numbers the first `batches` took.
+    #[must_use]
+    pub fn ops(&self, batches: usize) -> u64 {
+        self.seqnos[..batches].iter().sum()
+    }
+
+    /// The content after the first `batches`, by stored key.
+    #[must_use]
+    pub fn content(&self, batches: usize) -> Pairs {
+        let mut content = BTreeMap::<&[u8], (&[u8], u64)>::new();
+        for (key, written) in self.batches[..batches].iter().flatten() {
+            match written {
+                OpEffect::Value(value) => drop(content.insert(key, (value, u64::MAX))),
+                OpEffect::Expiring(value, until) => drop(content.insert(key, (value, *until))),
+                OpEffect::Deleted => drop(content.remove(&key[..])),
+                OpEffect::DeletedUpTo(to) => {
+                    content.retain(|other, _| *other < &key[..] || &to[..] <= *other);
+                }
+            }
+        }
+        let now_ms = self.now_ms(batches);
+        content.retain(|_, (_, until)| *until > now_ms);
+        content.into_iter().map(|(key, (value, _))| (key.to_vec(), value.to_vec())).collect()
+    }
+
+    /// The content after all acknowledged batches, and the store's time then.
+    pub(super) fn current_state(&self) -> (Pairs, u64) {
+        (self.content(self.acknowledged), self.now_ms(self.acknowledged))
+    }
+
+    /// The store's time after the first `batches`.
+    #[must_use]
+    pub fn now_ms(&self, batches: usize) -> u64 {
+        let mut last = self.batches[..batches].iter().flatten().rev();
+        let time = last.find_map(|(key, written)| match written {
+            OpEffect::Value(value) if *key == TIME_KEY => read_time(value),
+            _ => None,
+        });
+        time.unwrap_or(0)
+    }
+
+    /// Every key in any batch, in the order of the batches.
+    pub fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.batches.iter().flatten().map(|(key, _)| key)
+    }
+
+    /// Whether a batch issued so far wrote this pair.
+    #[must_use]
+    pub fn wrote(&self, key: &[u8], value: &[u8]) -> bool {
+        let mut ops = self.batches.iter().flatten();
+        ops.any(|(of, with)| match with {
+            OpEffect::Value(it) | OpEffect::Expiring(it, _) => of == key && it == value,
+            OpEffect::Deleted | OpEffect::DeletedUpTo(_) => false,
+        })
+    }
+
+    /// Whether an expiring value was ever written under this key.
+    #[must_use]
+    pub fn expires(&self, key: &[u8]) -> bool {
+        let mut ops = self.batches.iter().flatten();
+        ops.any(|(of, with)| of == key && matches!(with, OpEffect::Expiring(..)))
+    }
+
+    /// Returns the number of batches that ends exactly at this sequence number, if there is one.
+    #[must_use]
+    pub fn batches_of(&self, last_seqno: u64) -> Option<usize> {
+        let all = self.batches.len();
+        let is_ingest = self.is_ingesting && last_seqno > self.ops(all);
+        let exact = (0..=all).find(|&batches| self.ops(batches) == last_seqno);
+        exact.or_else(|| is_ingest.then_some(all))
+    }
+
+    /// Checks that the store holds a prefix of the batches, at least `floor` of them, and returns how many.
+    ///
+    /// # Errors
+    /// The guarantee that is violated.
+    pub fn check(&self, db: &Db, floor: usize) -> Result<usize, Violation> {
+        let last = db.stats().last_seqno.0;
+        let Some(kept) = self.batches_of(last) else {
+            let expected = "a sequence number at the end of a batch";
+            return Err(Violation::new(expected, format!("last sequence number {last}")));
+        };
+        let expected = format_args!("the first {floor} batches at least");
+        ensure(kept >= floor, expected, format_args!("{kept} batches"))?;
+        self.check_shown(&db.snapshot(), kept)?;
+        Ok(kept)
+    }
+
+    /// Checks that `found` is the expected content after the first `batches`, and returns that
+    /// content.
+    ///
+    /// # Errors
+    /// When the contents differ.
+    pub fn due(&self, batches: usize, found: &Pairs) -> Result<Pairs, Violation> {
+        let mut due = self.content(batches);
+        if self.forgets {
+            due.retain(|key, _| found.contains_key(key));
+        }
+        if *found != due {
+            let expected = format!("after {batches} batches {}", format_content(&due));
+            return Err(Violation::new(expected, format_content(found)));
+        }
+        Ok(due)
+    }
+
+    /// Checks that a snapshot holds exactly the first `batches`, by forward scan, reverse scan and
+    /// gets. Returns the content.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check_shown(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Violation> {
+        let found = content_of(snapshot)?;
+        let due = self.due(batches, &found)?;
+        for (key, _) in self.batches.iter().flatten().filter(|(key, _)| !due.contains_key(key)) {
+            let value = expect_ok("a get", get_stored(snapshot, key))?;
+            let expected = format_args!("no value under {}", key.escape_ascii());
+            ensure(value.is_none(), expected, "one that only a get sees")?;
+        }
+        Ok(due)
+    }
+}
+
+fn get_stored(snapshot: &Snapshot, key: &[u8]) -> crate::Result<Option<Value>> {
+    snapshot.get(StoredKey::from_stored(key))
+}
+
+/// A pair from an iterator, with a copy of its value.
+pub(crate) fn owned(pair: crate::Result<(Vec<u8>, Value)>) -> crate::Result<(Vec<u8>, Vec<u8>)> {
+    pair.map(|(key, value)| (key, value.to_vec()))
+}
+
+/// Returns a snapshot's content by stored key, and checks that its scans and gets agree.
+///
+/// # Errors
+/// When the scans and gets disagree, or a read fails.
+pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
+    let read = |what, pairs: &mut dyn Iterator<Item = crate::Result<(Vec<u8>, Value)>>| {
+        expect_ok(what, pairs.map(owned).collect::<crate::Result<Vec<_>>>())
+    };
+    let forwards = read("a scan", &mut snapshot.everything())?;
+    let mut backwards = read("a reverse scan", &mut snapshot.everything().rev())?;
+    backwards.reverse();
+    if let Some(two) = forwards.windows(2).find(|two| two[0].0 >= two[1].0) {
+        let found = format!("{} before {}", two[0].0.escape_ascii(), two[1].0.escape_ascii());
+        return Err(Violation::new("each key once, in order", found));
+    }
+    ensure(forwards == backwards, "a reverse scan like the scan", "other pairs")?;
+    let content: Pairs = forwards.into_iter().collect();
+    for (key, value) in &content {
+        let gotten = expect_ok("a get", get_stored(snapshot, key))?;
+        let found = format_args!("another under {}", key.escape_ascii());
+        ensure(gotten.as_deref() == Some(&value[..]), "a get with the value of the scan", found)?;
+    }
+    let mut keyspaces: Vec<Keyspace> = content.keys().map(|key| Keyspace::split(key).0).collect();
+    keyspaces.dedup();
+    let mut apart = Pairs::new();
+    for keyspace in keyspaces {
+        let pairs = read("a scan of a keyspace", &mut snapshot.prefix(keyspace))?;
+        apart.extend(pairs.into_iter().map(|(key, it)| (keyspace.key(key).into_stored(), it)));
+    }
+    ensure(apart == content, "keyspaces that hold what the store does", "other pairs")?;
+    Ok(content)
+}
+
+/// Checks a scan of a corrupt or failing store. Each pair before the first error must be the next
+/// expected pair, and the scan must end after an error. Returns the error, if any.
+///
+/// # Errors
+/// An extra pair, a missing one, or one after an error.
+pub fn scan_to_error<'d>(
+    mut pairs: impl DoubleEndedIterator<Item = crate::Result<(Vec<u8>, Value)>>,
+    mut due: impl Iterator<Item = (&'d Vec<u8>, &'d Vec<u8>)>,
+    what: &str,
+) -> Result<Option<Error>, Violation> {
+    while let Some(pair) = pairs.next() {
+        match pair {
+            Ok((key, value)) if due.next() == Some((&key, &value.to_vec())) => {}
+            Ok((key, _)) => {
+                let found = format!("{} in {what}", key.escape_ascii());
+                return Err(Violation::new("the next pair that was written", found));
+            }
+            Err(error) if pairs.next().is_none() && pairs.next_back().is_none() => {
+                return Ok(Some(error));
+            }
+            Err(_) => {
+                return Err(Violation::new("nothing after an error", format!("more of {what}")));
+            }
+        }
+    }
+    ensure(due.next().is_none(), "all pairs or an error", format_args!("{what} that ended early"))?;
+    Ok(None)
+}
+
+/// Checks gets on a corrupt or failing store. Each get must return the expected value or an error.
+/// Returns the errors.
+///
+/// # Errors
+/// A wrong value.
+pub fn get_past_errors<'k>(
+    snapshot: &Snapshot,
+    keys: impl Iterator<Item = &'k Vec<u8>>,
+    due: &Pairs,
+) -> Result<Vec<Error>, Violation> {
+    let mut errors = Vec::new();
+    for key in keys {
+        match get_stored(snapshot, key) {
+            Ok(value) if value.as_deref() == due.get(key).map(Vec::as_slice) => {}
+            Ok(_) => {
+                let expected = format!("what was written under {}", key.escape_ascii());
+                return Err(Violation::new(expected, "something else, by a get"));
+            }
+            Err(error) => errors.push(error),
+        }
+    }
+    Ok(errors)
+}
+
+/// The first key where two contents differ.
+#[must_use]
+pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Violation> {
+    let mut keys = expected.keys().chain(found.keys());
+    let key = keys.find(|key| expected.get(*key) != found.get(*key))?;
+    let shown = |pairs: &Pairs| {
+        let start = |value: &Vec<u8>| value[..value.len().min(24)].escape_ascii().to_string();
+        let value =
+            pairs.get(key).map(|value| format!("\"{}\", {} bytes", start(value), value.len()));
+        format!("\"{}\": {}", key.escape_ascii(), value.unwrap_or_else(|| "nothing".to_owned()))
+    };
+    Some(Violation::new(shown(expected), shown(found)))
+}
+
+/// Converts the error of a call that must succeed into a violation. `what` describes the call.
+///
+/// # Errors
+/// When `result` is an error.
+pub fn expect_ok<T>(what: &str, result: crate::Result<T>) -> Result<T, Violation> {
+    result.map_err(|error| Violation::new(format!("{what} to succeed"), error.to_string()))
+}
+
+/// Converts changes to the operations of batch `number`, at store time `now_ms`. Each value
+/// identifies the batch that wrote it.
+pub(crate) fn effects(changes: &[KeyChange], number: usize, mut now_ms: u64) -> Batch {
+    let effect = |(index, change): (usize, &KeyChange)| {
+        let bytes = |size: u64| value(number, index, size as usize);
+        let written = match (change.size, &change.to, change.ms) {
+            (Some(size), _, None) => OpEffect::Value(bytes(size)),
+            (Some(size), _, Some(ms)) => OpEffect::Expiring(bytes(size), now_ms + ms),
+            (None, _, Some(ms)) => {
+                now_ms += ms;
+                return (TIME_KEY.to_vec(), OpEffect::Value(now_ms.to_string().into_bytes()));
+            }
+            (None, Some(to), None) => OpEffect::DeletedUpTo(key_bytes(to)),
+            (None, None, None) => OpEffect::Deleted,
+        };
+        (key_bytes(&change.key), written)
+    };
+    changes.iter().enumerate().map(effect).collect()
+}
+
+/// Bytes that identify the batch and operation that wrote them.
+fn value(batch: usize, index: usize, size: usize) -> Vec<u8> {
+    let text = format!("batch {batch}.{index}; ");
+    text.bytes().cycle().take(size).collect()
+}
+
+/// The content, shortened for a message.
+fn format_content(content: &Pairs) -> String {
+    let pair = |(key, value): (&Vec<u8>, &Vec<u8>)| {
+        let start = &value[..value.len().min(14)];
+        format!("{} = \"{}\" ({} bytes)", key.escape_ascii(), start.escape_ascii(), value.len())
+    };
+    let pairs: Vec<String> = content.iter().map(pair).collect();
+    if pairs.is_empty() { "nothing".to_owned() } else { pairs.join(", ") }
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::{Violation as Broken, expect_ok as failing};

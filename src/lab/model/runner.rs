@@ -1,0 +1,574 @@
+//! Runs a history on a simulated disk, on one thread, and records what the store must hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::concurrent::{self, SharedStore};
+use super::counts::counts;
+use super::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
+use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok, owned};
+use super::tool_checks;
+use crate::inspect::{Op, repair};
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::Vfs;
+use crate::vfs::sim::{CrashPlan, SimVfs};
+use crate::{
+    Attributes, Db, Durability, IngestWriter, Iter, Keyspace, Options, SeqNo, Snapshot, StoredKey,
+    Transaction, WriteBatch,
+};
+
+/// The store's directory on the simulated disk.
+pub const DIR: &str = "/beach/sand";
+
+/// Files by path.
+pub type StoreFiles = BTreeMap<PathBuf, Vec<u8>>;
+
+/// Returns all files on a disk except retained WALs and LOCK, whose content is only informative.
+#[must_use]
+pub fn store_files(disk: &SimVfs) -> StoreFiles {
+    let mut files = disk.dump();
+    files
+        .retain(|path, _| !path.ends_with("LOCK") && !path.to_string_lossy().ends_with(".wal.old"));
+    files
+}
+
+/// The numbers of the SSTable files in the store's directory.
+///
+/// # Errors
+/// When the directory cannot be listed.
+pub fn table_files(vfs: &SimVfs) -> Result<BTreeSet<u64>, Violation> {
+    let names = expect_ok("a listing", vfs.list(Path::new(DIR)))?;
+    Ok(names.iter().filter_map(|name| name.split_once(".sst")?.0.parse().ok()).collect())
+}
+
+/// The numbers of the live SSTables.
+#[must_use]
+pub fn live_tables(db: &Db) -> BTreeSet<u64> {
+    db.tables().into_iter().map(|(_, table)| table.number.0).collect()
+}
+
+counts! {
+    /// Counts of events, which show that a campaign covers what it is meant to test.
+    Happened {
+        /// Flushes.
+        flushes: u64,
+        /// Compactions, including trivial moves.
+        compactions: u64,
+        /// Manifests replaced by new ones.
+        rollovers: u64,
+        /// Checkpoints made.
+        checkpoints: u64,
+        /// Compactions, excluding trivial moves.
+        #[serde(skip)]
+        merges: u64,
+        /// Versions dropped by compactions because a newer one hides them.
+        #[serde(skip)]
+        dropped_shadowed: u64,
+        /// Tombstones dropped by compactions.
+        #[serde(skip)]
+        dropped_tombstones: u64,
+        /// Refreshed read-only handles.
+        #[serde(skip)]
+        refreshes: u64,
+        /// Iterators that continued after a compaction.
+        #[serde(skip)]
+        late_iterators: u64,
+    }
+}
+
+impl Thresholds {
+    /// Returns options with these thresholds, for a store on this file system and runtime.
+    #[must_use]
+    pub fn on(&self, vfs: impl Vfs + 'static, runtime: &InlineRuntime) -> Options {
+        self.options().vfs(Arc::new(vfs)).runtime(Arc::new(runtime.clone()))
+    }
+}
+
+pub(crate) fn durability(sync: bool) -> Durability {
+    if sync { Durability::Sync } else { Durability::Buffered }
+}
+
+/// Converts the oracle's operations to a `WriteBatch`.
+pub(crate) fn write_batch(ops: &Batch) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    for (key, written) in ops {
+        let key = StoredKey::from_stored(&key[..]);
+        match written {
+            OpEffect::Value(value) => batch.put(key, value),
+            OpEffect::Expiring(value, at) => batch.put_with(key, value, Attributes::expiring(*at)),
+            OpEffect::Deleted => batch.delete(key),
+            OpEffect::DeletedUpTo(to) => batch.delete_range(key..StoredKey::from_stored(&to[..])),
+        };
+    }
+    batch
+}
+
+/// Writes a batch through a transaction.
+pub(crate) fn apply_in_transaction(tx: &mut Transaction, batch: &WriteBatch) -> SeqNo {
+    let stored = |key: &[u8]| StoredKey::from_stored(key);
+    for op in batch.ops() {
+        match op {
+            Op::Put { key, value } => tx.put(stored(key), value),
+            Op::PutWith { key, value } => {
+                let (attributes, value) = Attributes::of(op.kind(), value);
+                tx.put_with(stored(key), value, attributes)
+            }
+            Op::Delete { key } => tx.delete(stored(key)),
+            Op::DeleteRange { from, to } => tx.delete_range(stored(from)..stored(to)),
+        };
+    }
+    tx.last_seqno()
+}
+
+/// Adapts changes for an ingest: sorted, one per key, and without range deletes or time changes.
+pub(super) fn for_ingest(changes: &[KeyChange]) -> Vec<KeyChange> {
+    let is_pair = |change: &&KeyChange| change.size.is_some() || change.ms.is_none();
+    let changes = changes.iter().filter(is_pair);
+    let changes: BTreeMap<Vec<u8>, &KeyChange> =
+        changes.map(|change| (key_bytes(&change.key), change)).collect();
+    let single = |change: &KeyChange| KeyChange { to: None, ..change.clone() };
+    changes.into_values().map(single).collect()
+}
+
+/// Begins an ingest of these operations.
+pub(crate) fn begin_ingest<'d>(db: &'d Db, ops: &Batch) -> crate::Result<IngestWriter<'d>> {
+    let mut writer = db.ingest_writer()?;
+    for (key, written) in ops {
+        let key = StoredKey::from_stored(&key[..]);
+        match written {
+            OpEffect::Value(value) => writer.put(key, value),
+            OpEffect::Expiring(value, at) => writer.put_with(key, value, Attributes::expiring(*at)),
+            OpEffect::Deleted | OpEffect::DeletedUpTo(_) => writer.delete(key),
+        }?;
+    }
+    Ok(writer)
+}
+
+/// Creates a checkpoint and opens it after a simulated power failure. It must be durable already.
+pub(crate) fn checkpoint(
+    db: &Db,
+    shape: Thresholds,
+    vfs: &SimVfs,
+    number: u64,
+) -> Result<Db, Violation> {
+    let dir = format!("/beach/copy{number}");
+    expect_ok("a checkpoint", db.checkpoint(&dir))?;
+    let options = shape.on(vfs.crash(&CrashPlan::LOSE_ALL), &InlineRuntime::new(6000));
+    expect_ok("opening a checkpoint", options.open_read_only(&dir))
+}
+
+/// A snapshot or iterator that is kept open across steps.
+struct HeldRead {
+    /// `None` for an iterator on the store itself, which has returned a pair from each end.
+    snapshot: Option<Snapshot>,
+    pairs: Iter,
+    /// The number of batches that it must show.
+    batches: usize,
+    /// The number of compactions when it was taken.
+    merges: u64,
+}
+
+/// Called with each disk that the store runs on, and the number of operations on earlier disks.
+type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
+
+/// Runs the steps of a history against a store, and checks the results with an oracle.
+pub struct HistoryRunner {
+    shape: Thresholds,
+    /// The disk.
+    pub vfs: SimVfs,
+    /// Runs the background work.
+    pub runtime: InlineRuntime,
+    /// The model of what the store must hold, also after a crash.
+    pub oracle: Arc<Mutex<Oracle>>,
+    db: Option<Db>,
+    held: Vec<HeldRead>,
+    /// A read-only handle, and how many batches it shows.
+    reader: Option<(Db, usize)>,
+    /// The number of operations on earlier disks. Each kill moves the store to a new disk.
+    ops_before: u64,
+    on_disk: Option<OnDisk>,
+    /// The event counts of handles that are already closed.
+    happened: Happened,
+}
+
+impl HistoryRunner {
+    /// Starts on an empty disk.
+    #[must_use]
+    pub fn new(setup: &TestCase) -> HistoryRunner {
+        HistoryRunner {
+            shape: setup.shape,
+            vfs: SimVfs::new(),
+            runtime: InlineRuntime::new(setup.seed),
+            oracle: Arc::new(Mutex::new(Oracle::new(setup.shape.forgets()))),
+            db: None,
+            held: Vec::new(),
+            reader: None,
+            ops_before: 0,
+            on_disk: None,
+            happened: Happened::default(),
+        }
+    }
+
+    /// Starts on an empty disk, and opens the store.
+    pub(crate) fn opened(setup: &TestCase) -> Result<HistoryRunner, Violation> {
+        let mut runner = HistoryRunner::new(setup);
+        runner.open().map(|()| runner)
+    }
+
+    /// Returns the disk as a kill would leave it now, and a copy of the oracle.
+    pub(crate) fn killed(&self) -> (SimVfs, Oracle) {
+        (self.vfs.kill(), self.oracle.lock().clone())
+    }
+
+    /// Calls [`HistoryRunner::finish`], and returns the disk and a copy of the oracle.
+    pub(crate) fn closed(self) -> Result<(SimVfs, Oracle), Violation> {
+        let (disk, oracle) = (self.vfs.clone(), Arc::clone(&self.oracle));
+        self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
+    }
+
+    /// Calls `on_disk` with the disk and the number of operations on earlier ones, immediately and
+    /// whenever a kill moves the store to a new disk.
+    pub fn watch(&mut self, on_disk: impl Fn(&SimVfs, u64) + 'static) {
+        on_disk(&self.vfs, self.ops_before);
+        self.on_disk = Some(Box::new(on_disk));
+    }
+
+    /// Opens the store.
+    ///
+    /// # Errors
+    /// When the store does not open.
+    pub fn open(&mut self) -> Result<(), Violation> {
+        let options = self.shape.on(self.vfs.clone(), &self.runtime);
+        self.db = Some(expect_ok("opening the store", options.open(Path::new(DIR)))?);
+        Ok(())
+    }
+
+    /// The open store.
+    ///
+    /// # Errors
+    /// When the store is not open, because an earlier step failed.
+    pub fn db(&self) -> Result<&Db, Violation> {
+        self.db.as_ref().ok_or_else(|| Violation::new("an open store", "none"))
+    }
+
+    /// The number of snapshots and iterators held.
+    #[must_use]
+    pub fn held_count(&self) -> usize {
+        self.held.len()
+    }
+
+    /// Runs one step.
+    ///
+    /// # Errors
+    /// A failed call, or a wrong result.
+    pub fn step(&mut self, step: &HistoryStep) -> Result<(), Violation> {
+        match step {
+            HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
+            HistoryStep::Ingest { changes, meanwhile } => self.ingest(changes, meanwhile)?,
+            HistoryStep::Sync => self.durable_by("a sync", Db::sync)?,
+            HistoryStep::Flush => self.durable_by("a flush", Db::flush)?,
+            HistoryStep::Compact { from, to } => {
+                self.durable_by("a compaction", |db| compact(db, from, to))?;
+            }
+            HistoryStep::WaitForCompactions => {
+                expect_ok("the tree in shape", self.db()?.wait_for_compactions())?;
+            }
+            HistoryStep::Background => self.runtime.run_until_idle(),
+            HistoryStep::BackgroundStep { worker } => {
+                self.runtime.step_one(usize::from(*worker));
+            }
+            HistoryStep::Snapshot => {
+                let snapshot = self.db()?.snapshot();
+                let pairs = snapshot.everything();
+                self.hold(Some(snapshot), pairs)?;
+            }
+            HistoryStep::Iterate => self.iterate()?,
+            HistoryStep::Release => self.release()?,
+            HistoryStep::Refresh => self.refresh()?,
+            HistoryStep::Reopen => {
+                self.let_go()?;
+                self.close()?;
+                self.open()?;
+                ensure(self.db()?.recovery().clean, "a clean end", "an unclean one after a close")?;
+            }
+            HistoryStep::Drop => {
+                self.let_go()?;
+                self.db = None;
+                self.open()?;
+            }
+            HistoryStep::Kill => self.kill()?,
+            HistoryStep::Checkpoint => self.checkpoint()?,
+            HistoryStep::Inspect => self.inspect()?,
+            HistoryStep::Settle { held } => self.settle(*held)?,
+            HistoryStep::Together { threads } => self.run_concurrently(threads)?,
+        }
+        Ok(())
+    }
+
+    /// Runs a call that makes everything acknowledged durable.
+    fn durable_by(
+        &self,
+        what: &str,
+        call: impl Fn(&Db) -> crate::Result<()>,
+    ) -> Result<(), Violation> {
+        expect_ok(what, call(self.db()?))?;
+        self.oracle.lock().all_durable();
+        Ok(())
+    }
+
+    fn kill(&mut self) -> Result<(), Violation> {
+        self.let_go()?;
+        let killed = self.vfs.kill();
+        self.ops_before += self.vfs.op_count();
+        self.vfs.clear_observer();
+        self.db = None;
+        self.vfs = killed;
+        if let Some(on_disk) = &self.on_disk {
+            on_disk(&self.vfs, self.ops_before);
+        }
+        self.open()?;
+        // Recovery from an unclean shutdown syncs the replayed data. After a clean close nothing is
+        // replayed or synced, and an unsynced close also survives a kill.
+        if !self.db()?.recovery().clean {
+            self.oracle.lock().all_durable();
+        }
+        Ok(())
+    }
+
+    fn write(&self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let batch = write_batch(self.oracle.lock().issue(changes));
+        let written = match batch.len() % 2 {
+            0 => self
+                .db()?
+                .transact_with(durability(sync), move |tx| Ok(apply_in_transaction(tx, &batch))),
+            _ => self.db()?.write(batch, durability(sync)),
+        };
+        let seqno = expect_ok("a write", written)?;
+        self.oracle.lock().acknowledge_at(seqno, sync)
+    }
+
+    /// Begins an ingest of `changes`, writes the batch `meanwhile`, and commits the ingest.
+    fn ingest(&self, changes: &[KeyChange], meanwhile: &[KeyChange]) -> Result<(), Violation> {
+        let changes = for_ingest(changes);
+        if changes.is_empty() {
+            return Ok(());
+        }
+        // The ingest's values depend on its batch number, which comes after that of `meanwhile`.
+        let mut then = self.oracle.lock().clone();
+        if !meanwhile.is_empty() {
+            then.issue(meanwhile);
+        }
+        let writer = expect_ok("an ingest", begin_ingest(self.db()?, then.issue(&changes)))?;
+        self.write(meanwhile, true)?;
+        self.oracle.lock().issue_ingest(&changes);
+        let seqno = expect_ok("the commit of an ingest", writer.commit())?;
+        let mut oracle = self.oracle.lock();
+        oracle.ingested(seqno.0);
+        oracle.acknowledge(true);
+        Ok(())
+    }
+
+    fn hold(&mut self, snapshot: Option<Snapshot>, pairs: Iter) -> Result<(), Violation> {
+        let merges = self.db()?.stats().compactions;
+        let batches = self.oracle.lock().acknowledged();
+        self.held.push(HeldRead { snapshot, pairs, batches, merges });
+        Ok(())
+    }
+
+    fn iterate(&mut self) -> Result<(), Violation> {
+        let mut pairs = self.db()?.everything();
+        let ends = [pairs.next(), pairs.next_back()];
+        let (mut expected, _) = self.oracle.lock().current_state();
+        for (end, expected) in ends.into_iter().zip([expected.pop_first(), expected.pop_last()]) {
+            let end = expect_ok("an end of an iterator", end.map(owned).transpose())?;
+            ensure(end == expected, "an iterator with the ends of the store", "others")?;
+        }
+        self.hold(None, pairs)
+    }
+
+    /// Reads the oldest held snapshot or iterator, and drops it.
+    fn release(&mut self) -> Result<(), Violation> {
+        if self.held.is_empty() {
+            return Ok(());
+        }
+        let HeldRead { snapshot, pairs, batches, merges } = self.held.remove(0);
+        self.happened.late_iterators += u64::from(self.db()?.stats().compactions > merges);
+        let oracle = self.oracle.lock();
+        let is_begun = snapshot.is_none();
+        if let Some(snapshot) = snapshot {
+            oracle.check_shown(&snapshot, batches)?;
+        }
+        let shown: Pairs = expect_ok("an old iterator", pairs.map(owned).collect())?;
+        if is_begun {
+            let mut expected = oracle.content(batches);
+            expected.pop_first();
+            expected.pop_last();
+            return ensure(shown == expected, "the rest of an old iterator", "something else");
+        }
+        oracle.due(batches, &shown).map(drop)
+    }
+
+    fn refresh(&mut self) -> Result<(), Violation> {
+        let batches = self.oracle.lock().acknowledged();
+        match &mut self.reader {
+            Some((reader, shown)) => {
+                expect_ok("a refresh", reader.refresh())?;
+                *shown = batches;
+                self.happened.refreshes += 1;
+            }
+            none => {
+                let options = self.shape.on(self.vfs.clone(), &self.runtime);
+                *none = Some((expect_ok("a reader", options.open_read_only(DIR))?, batches));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the store, each held snapshot and the read-only handle against the oracle, and that
+    /// every live SSTable has its file. Calls `visit` with each snapshot and its content in the
+    /// default keyspace.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check(&self, visit: &mut dyn FnMut(&Snapshot, &Pairs)) -> Result<(), Violation> {
+        let oracle = self.oracle.lock();
+        let now = self.db()?.snapshot();
+        let reader = self.reader.as_ref().map(|(reader, batches)| (reader.snapshot(), *batches));
+        let held =
+            self.held.iter().filter_map(|held| Some((held.snapshot.as_ref()?, held.batches)));
+        let all = [(&now, oracle.acknowledged())].into_iter().chain(held);
+        for (snapshot, batches) in all.chain(reader.as_ref().map(|(shown, at)| (shown, *at))) {
+            let shown = oracle.check_shown(snapshot, batches)?;
+            let plain = shown.into_iter().filter_map(|(key, value)| {
+                let (keyspace, key) = Keyspace::split(&key);
+                (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
+            });
+            visit(snapshot, &plain.collect());
+        }
+        let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
+        let expected = format_args!("files for the tables {tree:?}");
+        ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
+    }
+
+    /// Creates a checkpoint, and checks that it holds all acknowledged writes.
+    fn checkpoint(&mut self) -> Result<(), Violation> {
+        self.happened.checkpoints += 1;
+        let copy = checkpoint(self.db()?, self.shape, &self.vfs, self.happened.checkpoints)?;
+        let oracle = self.oracle.lock();
+        oracle.check(&copy, oracle.acknowledged()).map(drop)
+    }
+
+    /// Checks the inspection tools against the oracle, on the store and on a repaired copy.
+    fn inspect(&self) -> Result<(), Violation> {
+        let (content, now_ms) = self.oracle.lock().current_state();
+        tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
+        let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
+        let plan = expect_ok("a plan", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
+        let is_whole = !plan.is_needed() && plan.losses.is_empty();
+        ensure(is_whole, "nothing to repair", "a plan to do so")?;
+        expect_ok("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;
+        tool_checks::check_tools(&copy, out, &content, now_ms)
+    }
+
+    /// Releases old snapshots and compacts everything. The SSTables must then hold only live pairs.
+    fn settle(&mut self, held: bool) -> Result<(), Violation> {
+        let _held = if held { Some(self.db()?.snapshot()) } else { None };
+        self.release_all()?;
+        self.durable_by("a compaction of everything", |db| compact(db, &None, &None))?;
+        let (content, now_ms) = self.oracle.lock().current_state();
+        let [live, in_logs, shadowed, tombstones] =
+            tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
+        let ranges: usize =
+            self.db()?.tables().iter().map(|(_, table)| table.ranges.tombstones.len()).sum();
+        let others = in_logs + shadowed + tombstones + ranges as u64;
+        let expected = format_args!("{} live values in tables, and nothing else", content.len());
+        let found = format_args!(
+            "{live}, and {in_logs} in logs, {shadowed} obsolete ones, {tombstones} tombstones, {ranges} deleted ranges"
+        );
+        ensure((live, others) == (content.len() as u64, 0), expected, found)
+    }
+
+    /// Runs several lists of steps concurrently.
+    fn run_concurrently(&mut self, threads: &[Vec<HistoryStep>]) -> Result<(), Violation> {
+        let Some(db) = self.db.take() else { return Ok(()) };
+        let batches = self.oracle.lock().acknowledged();
+        let now_ms = self.oracle.lock().now_ms(batches);
+        let (vfs, runtime) = (self.vfs.clone(), self.runtime.clone());
+        let shared = SharedStore { db, vfs, shape: self.shape, runtime, now_ms, batches };
+        let (db, notes) = concurrent::run_threads(shared, threads)?;
+        self.db = db;
+        let held = notes.check(&mut self.oracle.lock())?;
+        let merges = self.db()?.stats().compactions;
+        self.held.extend(held.into_iter().map(|(snapshot, batches)| {
+            let pairs = snapshot.everything();
+            HeldRead { snapshot: Some(snapshot), pairs, batches, merges }
+        }));
+        self.durable_by("a sync", Db::sync)
+    }
+
+    fn release_all(&mut self) -> Result<(), Violation> {
+        while !self.held.is_empty() {
+            self.release()?;
+        }
+        self.reader = None;
+        Ok(())
+    }
+
+    /// Checks and drops all held snapshots and iterators, and records the handle's event counts.
+    ///
+    /// # Errors
+    /// As [`HistoryRunner::step`].
+    pub fn let_go(&mut self) -> Result<(), Violation> {
+        self.release_all()?;
+        let stats = self.db()?.stats();
+        self.happened += Happened {
+            flushes: stats.flushes,
+            compactions: stats.compactions + stats.moves,
+            merges: stats.compactions,
+            rollovers: stats.manifest.map_or(0, |(number, _)| u64::from(number.0 > 2)),
+            dropped_shadowed: stats.dropped_shadowed,
+            dropped_tombstones: stats.dropped_tombstones,
+            ..Happened::default()
+        };
+        Ok(())
+    }
+
+    fn close(&mut self) -> Result<(), Violation> {
+        if let Some(db) = self.db.take() {
+            expect_ok("a close", db.close())?;
+        }
+        self.oracle.lock().all_durable();
+        Ok(())
+    }
+
+    /// Checks the store's content, and closes it.
+    ///
+    /// # Errors
+    /// As [`HistoryRunner::step`].
+    pub fn finish(mut self) -> Result<Happened, Violation> {
+        let batches = self.oracle.lock().acknowledged();
+        self.oracle.lock().check_shown(&self.db()?.snapshot(), batches)?;
+        self.let_go()?;
+        self.close()?;
+        Ok(self.happened)
+    }
+}
+
+/// Compacts a range of keys given as in a history.
+pub(crate) fn compact(db: &Db, from: &Option<String>, to: &Option<String>) -> crate::Result<()> {
+    let stored = |key: &String| StoredKey::from_stored(key_bytes(key));
+    let from = from.as_ref().map_or(Bound::Unbounded, |from| Bound::Included(stored(from)));
+    let to = to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(stored(to)));
+    db.compact((from, to))
+}
+
+// These earlier names keep existing programs compiling.
+#[doc(hidden)]
+pub use self::HistoryRunner as Player;

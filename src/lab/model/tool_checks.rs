@@ -1,0 +1,117 @@
+//! Checks that the inspection tools read the same content from a store's files as the engine does.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::oracle::{Pairs, Violation, ensure, expect_ok, first_difference};
+use crate::inspect::bytes::ByteUse;
+use crate::inspect::check::{CheckOptions, check};
+use crate::inspect::diff::{DiffItem, DiffTotals, diff, side};
+use crate::inspect::du::du;
+use crate::inspect::find::{FindItem, KeyQuery, VersionFate, find};
+use crate::inspect::versions::{KeyRange, VersionQuery};
+use crate::inspect::view::StoreView;
+use crate::vfs::Vfs;
+use crate::{Error, Keyspace};
+
+/// Checks the output of `check`, `diff`, `find` and `du` against the store's expected content. The
+/// store must not be written to meanwhile.
+///
+/// # Errors
+/// The first difference.
+pub(super) fn check_tools(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    content: &Pairs,
+    now_ms: u64,
+) -> Result<(), Violation> {
+    ensure_intact(vfs, dir)?;
+    let mut shown = pairs_by_diff(vfs, dir, now_ms)?;
+    // `diff` omits the system keyspace.
+    let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
+    shown.extend(own.map(|(key, value)| (key.clone(), value.clone())));
+    if let Some(Violation { expected, found }) = first_difference(content, &shown) {
+        return Err(Violation::new(expected, format!("{found}, by `diff`")));
+    }
+    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
+    let mut keyspaces: BTreeSet<Keyspace> =
+        content.keys().map(|key| Keyspace::split(key).0).collect();
+    keyspaces.insert(Keyspace::DEFAULT);
+    let mut returned = BTreeSet::new();
+    for keyspace in keyspaces {
+        let first = keyspace.key("").into_stored();
+        let found = find(vfs, &view, KeyQuery::Prefix(&first), now_ms, &mut |item| {
+            if let FindItem::Version(version, VersionFate::Returned, _) = item {
+                returned.insert(version.key.to_vec());
+            }
+            Ok::<(), Error>(())
+        });
+        expect_ok("`find`", found)?;
+    }
+    if let Some(key) = content.keys().find(|key| !returned.contains(*key)) {
+        let found = "a read returns nothing, by `find`";
+        return Err(Violation::new(format!("a value for {}", key.escape_ascii()), found));
+    }
+    let (count, found) = (content.len(), returned.len());
+    ensure(found == count, format_args!("{count} keys"), format_args!("{found}, by `find`"))?;
+    let [in_tables, in_logs, ..] = usage(vfs, dir, now_ms)?;
+    let found = format_args!("{}, by `du`", in_tables + in_logs);
+    ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)
+}
+
+/// Returns every pair outside the system keyspace, by running `diff` against an empty side.
+///
+/// # Errors
+/// When `diff` fails or finds corruption.
+pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pairs, Violation> {
+    let none = KeyRange { from: Some(Vec::new()), to: Some(Vec::new()) };
+    let of = |range| expect_ok("`diff`", side(vfs, dir, range, now_ms));
+    let sides = (of(&KeyRange::default())?, of(&none)?);
+    let mut pairs = Pairs::new();
+    let mut totals = DiffTotals::default();
+    let done = diff(sides, false, &mut totals, &mut |item| {
+        if let DiffItem::Key { key, old: Some((value, _)), .. } = item {
+            pairs.insert(key.to_vec(), value.to_vec());
+        }
+        Ok::<(), Error>(())
+    });
+    expect_ok("`diff`", done)?;
+    let damaged = totals.damaged;
+    ensure(damaged == 0, "no damage", format_args!("{damaged} findings, by `diff`"))?;
+    Ok(pairs)
+}
+
+/// Checks that `check` finds no corruption.
+///
+/// # Errors
+/// The first finding.
+pub(crate) fn ensure_intact(vfs: &dyn Vfs, dir: &Path) -> Result<(), Violation> {
+    let damage = expect_ok("a check", damage_in(vfs, dir))?;
+    damage.map_or(Ok(()), |found| Err(Violation::new("a sound store", found)))
+}
+
+/// Returns the first corruption that `check` finds, or else the first file that it cannot read.
+pub(crate) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<String>> {
+    let mut first = None;
+    let report = check(vfs, dir, &CheckOptions::default(), &mut |finding| {
+        if finding.is_damage() {
+            first.get_or_insert_with(|| finding.to_string());
+        }
+        Ok::<(), Error>(())
+    })?;
+    let first = first.or_else(|| report.failed.first().map(ToString::to_string));
+    Ok(first.or_else(|| (!report.is_sound()).then(String::new)))
+}
+
+/// Returns the entry counts from `du`: live values in SSTables, live values in WALs, obsolete
+/// versions in SSTables, and tombstones in SSTables.
+///
+/// # Errors
+/// When `du` fails.
+pub(crate) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Violation> {
+    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
+    let query = VersionQuery { now_ms, ..VersionQuery::default() };
+    let du = expect_ok("`du`", du(vfs, &view, None, query, &mut |_| Ok::<(), Error>(())))?;
+    let uses = [ByteUse::Live, ByteUse::LogLive, ByteUse::Shadowed, ByteUse::Tombstones];
+    Ok(uses.map(|what| du.sums.of(what).count))
+}

@@ -1,0 +1,151 @@
+//! Ways to corrupt a file.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::used_len;
+use crate::format::header::HEADER_SIZE;
+use crate::lab::model::oracle::{Violation, expect_ok};
+use crate::lab::model::rng::SeededRng;
+use crate::lab::model::runner::StoreFiles;
+use crate::vfs::Vfs;
+use crate::vfs::sim::SimVfs;
+
+/// The unit in which a disk writes.
+const SECTOR_SIZE: usize = 512;
+
+/// One way to corrupt a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DamageKind {
+    Missing,
+    Cut(usize),
+    Flip {
+        at: usize,
+        bit: u8,
+    },
+    Fill {
+        at: usize,
+        size: usize,
+        byte: u8,
+    },
+    /// Overwrites a range with the same range of the twin store's file.
+    Twin {
+        at: usize,
+        size: usize,
+    },
+    /// Overwrites a range with bytes from another offset of the same file.
+    Moved {
+        from: usize,
+        to: usize,
+        size: usize,
+    },
+    /// Replaces the file with its content after the given earlier step.
+    Older(usize),
+}
+
+/// A file, and the corruption to apply to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DamagedFile {
+    pub(crate) path: PathBuf,
+    pub(crate) kind: DamageKind,
+}
+
+impl fmt::Display for DamagedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        write!(f, "{name}: {:?}", self.kind)
+    }
+}
+
+/// Returns a sample of corruptions of each kind for a file, plus one for each distinct older copy
+/// in `older`.
+pub(crate) fn sample_kinds(
+    path: &PathBuf,
+    bytes: &[u8],
+    older: &[StoreFiles],
+    rng: &mut SeededRng,
+) -> Vec<DamageKind> {
+    let mut kinds = vec![DamageKind::Missing, DamageKind::Cut(0), DamageKind::Cut(bytes.len() / 2)];
+    // Put most corruptions in the used part of the file, and only a few in the trailing zeros.
+    let used = used_len(bytes);
+    let mut within = |size: usize| rng.below(size.max(1) as u64) as usize;
+    kinds.push(DamageKind::Cut(bytes.len().saturating_sub(1)));
+    kinds.extend((0..4).map(|_| DamageKind::Cut(within(used))));
+    for _ in 0..40 {
+        kinds.push(DamageKind::Flip { at: within(used), bit: within(8) as u8 });
+    }
+    kinds.extend((0..4).map(|_| DamageKind::Flip { at: within(bytes.len()), bit: 3 }));
+    for _ in 0..24 {
+        let size = [2, 13, 64, SECTOR_SIZE][within(4)];
+        let byte = [0x00, 0xff, 0x5a][within(3)];
+        kinds.push(DamageKind::Fill { at: within(used), size, byte });
+    }
+    kinds.push(DamageKind::Twin { at: 0, size: bytes.len() });
+    kinds.push(DamageKind::Twin { at: HEADER_SIZE, size: bytes.len() });
+    for _ in 0..4 {
+        let at = within(used) / SECTOR_SIZE * SECTOR_SIZE;
+        kinds.push(DamageKind::Twin { at, size: SECTOR_SIZE });
+    }
+    for _ in 0..4 {
+        let [from, to] = [within(used), within(used)].map(|at| at / 8 * 8);
+        kinds.push(DamageKind::Moved { from, to, size: 8 * (1 + within(30)) });
+    }
+    let mut last: Option<&Vec<u8>> = None;
+    for (step, files) in older.iter().enumerate() {
+        let Some(copy) = files.get(path).filter(|copy| *copy != bytes) else { continue };
+        if last != Some(copy) {
+            kinds.push(DamageKind::Older(step));
+        }
+        last = Some(copy);
+    }
+    kinds
+}
+
+/// Corrupts a file on the disk. `older` and `twin` supply the replacement bytes.
+pub(crate) fn damage(
+    disk: &SimVfs,
+    case: &DamagedFile,
+    older: &[StoreFiles],
+    twin: &StoreFiles,
+) -> Result<(), Violation> {
+    let path = &case.path;
+    let harmed = match case.kind {
+        DamageKind::Missing => disk.remove(path),
+        DamageKind::Older(step) => match older.get(step).and_then(|files| files.get(path)) {
+            Some(copy) => disk.install(path, copy),
+            None => Ok(()),
+        },
+        _ => disk.corrupt(path, |bytes| apply(&case.kind, bytes, twin.get(path))),
+    };
+    expect_ok("a damage", harmed)
+}
+
+/// Corrupts a file's bytes in place. `twin` is the content of the twin's file. The caller handles
+/// deleting and replacing the file.
+fn apply(kind: &DamageKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
+    let within = |at: usize, size: usize, all: usize| at.min(all)..(at + size).min(all);
+    match *kind {
+        DamageKind::Cut(size) => bytes.truncate(size),
+        DamageKind::Flip { at, bit } => {
+            if let Some(byte) = bytes.get_mut(at) {
+                *byte ^= 1 << bit;
+            }
+        }
+        DamageKind::Fill { at, size, byte } => {
+            let range = within(at, size, bytes.len());
+            bytes[range].fill(byte);
+        }
+        DamageKind::Twin { at, size } => {
+            let Some(twin) = twin else { return };
+            let range = within(at, size, bytes.len().min(twin.len()));
+            bytes[range.clone()].copy_from_slice(&twin[range]);
+        }
+        DamageKind::Moved { from, to, size } => {
+            let chunk = bytes[within(from, size, bytes.len())].to_vec();
+            // The file may already have been truncated through another hard link.
+            let range = within(to, chunk.len(), bytes.len());
+            bytes[range.clone()].copy_from_slice(&chunk[..range.len()]);
+        }
+        DamageKind::Missing | DamageKind::Older(_) => {}
+    }
+}

@@ -1,0 +1,104 @@
+//! Counts how stores responded, by kind of file and kind of corruption.
+
+use std::ops::AddAssign;
+
+use super::kinds::DamageKind;
+use crate::lab::model::counts::counts;
+
+/// The kinds of files. `history` stands for manifests older than the current one, which the store
+/// does not need.
+pub const FILES: [&str; 5] = ["log", "manifest", "CURRENT", "table", "history"];
+
+/// The kinds of corruption.
+pub const HARMS: [&str; 9] =
+    ["flip", "fill", "cut", "emptied", "halved", "missing", "twin", "moved", "older"];
+
+/// Where corruption was detected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DetectionPoint {
+    AtOpen,
+    OnRead,
+    AsTail,
+    Never,
+}
+
+counts! {
+    /// The responses to one kind of corruption.
+    DamageAnswers {
+        /// Corrupted files.
+        damages: u64,
+        /// Corrupted files for which the store was required to refuse to open.
+        must_refuse: u64,
+        /// Stores that refused to open.
+        refused: u64,
+        /// Stores that reported the corruption on a read.
+        on_read: u64,
+        /// Stores that dropped the corrupt part as a torn tail, and reported that.
+        as_tail: u64,
+        /// Stores that were not affected.
+        harmless: u64,
+        /// Stores that opened without the last acknowledged batches, which no sync promise covered.
+        earlier: u64,
+    }
+}
+
+/// The totals of a sweep: responses by [`FILES`] and [`HARMS`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DamageCounts([[DamageAnswers; HARMS.len()]; FILES.len()]);
+
+impl AddAssign for DamageCounts {
+    fn add_assign(&mut self, other: DamageCounts) {
+        let theirs = other.0.iter().flatten();
+        self.0.iter_mut().flatten().zip(theirs).for_each(|(ours, theirs)| *ours += *theirs);
+    }
+}
+
+impl DamageCounts {
+    /// Returns the counts for each combination of file kind and corruption kind that occurred.
+    pub fn rows(&self) -> impl Iterator<Item = (&'static str, &'static str, &DamageAnswers)> {
+        FILES.iter().zip(&self.0).flat_map(|(&file, by_harm)| {
+            let rows = HARMS.iter().zip(by_harm).filter(|(_, answers)| answers.damages > 0);
+            rows.map(move |(&harm, answers)| (file, harm, answers))
+        })
+    }
+
+    /// The sum over all kinds of files and corruption.
+    #[must_use]
+    pub fn sum(&self) -> DamageAnswers {
+        let mut sum = DamageAnswers::default();
+        self.0.iter().flatten().for_each(|answers| sum += *answers);
+        sum
+    }
+
+    /// Returns the counters for this kind of file and corruption. `size` is the file's original
+    /// size.
+    pub(super) fn at(&mut self, file: usize, size: usize, harm: &DamageKind) -> &mut DamageAnswers {
+        let harm = match harm {
+            DamageKind::Flip { .. } => "flip",
+            DamageKind::Fill { .. } => "fill",
+            DamageKind::Cut(0) => "emptied",
+            DamageKind::Cut(to) if *to == size / 2 => "halved",
+            DamageKind::Cut(_) => "cut",
+            DamageKind::Missing => "missing",
+            DamageKind::Twin { .. } => "twin",
+            DamageKind::Moved { .. } => "moved",
+            DamageKind::Older(_) => "older",
+        };
+        let harm = HARMS.iter().position(|&name| name == harm).unwrap_or_default();
+        &mut self.0[file][harm]
+    }
+}
+
+impl DamageAnswers {
+    pub(super) fn record(&mut self, found: DetectionPoint, must_refuse: bool, is_earlier: bool) {
+        self.damages += 1;
+        self.must_refuse += u64::from(must_refuse);
+        self.earlier += u64::from(is_earlier);
+        match found {
+            DetectionPoint::AtOpen => self.refused += 1,
+            DetectionPoint::OnRead => self.on_read += 1,
+            DetectionPoint::AsTail => self.as_tail += 1,
+            DetectionPoint::Never => self.harmless += 1,
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Long histories that mix all store operations with the inspection tools, often on several
+//! threads.
+//!
+//! Half of the histories are single-threaded and deterministic, so that a failure can be reduced to
+//! a few steps. The other half can find races. To reproduce a race, the same history is rerun,
+//! several times if necessary.
+//!
+//! Each history is followed by a run of the `copies` test, with the same seed and half as many
+//! steps.
+
+use super::artifact::{Artifact, FaultScenario};
+use crate::lab::model::counts::counts;
+use crate::lab::model::history::{HistoryStep, TestCase};
+use crate::lab::model::oracle::Violation;
+use crate::lab::model::runner::{Happened, HistoryRunner};
+
+/// The number of steps between full comparisons of the store with the model.
+const CHECK_INTERVAL: usize = 6;
+
+/// How often to rerun a multi-threaded history to reproduce its failure.
+const TRIES: usize = 12;
+
+counts! {
+    /// The totals of a campaign.
+    MixedCounts {
+        /// The number of histories.
+        histories: u64,
+        /// The number of steps, including the steps of concurrent threads.
+        steps: u64,
+        /// The events that occurred in the histories.
+        happened: Happened,
+    }
+}
+
+/// Runs a history once.
+///
+/// # Errors
+/// The first difference from the model.
+pub fn run(setup: &TestCase) -> Result<MixedCounts, Box<Artifact>> {
+    run_history(setup).map_err(|broken| FaultScenario::Mixed {}.failed(setup, broken))
+}
+
+fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
+    let mut runner = HistoryRunner::opened(setup)?;
+    for (index, step) in setup.steps.iter().enumerate() {
+        let at = |broken: Violation| {
+            let step = serde_json::json!(step)["do"].to_string();
+            Violation::new(
+                broken.expected,
+                format!("{} (step {}, {step})", broken.found, index + 1),
+            )
+        };
+        runner.step(step).map_err(at)?;
+        if index % CHECK_INTERVAL == 0 {
+            runner.check(&mut |_, _| ()).map_err(at)?;
+        }
+    }
+    crate::lab::model::copies::run(setup.seed, setup.steps.len() / 2)?;
+    let steps = setup.steps.iter().map(|step| match step {
+        HistoryStep::Together { threads } => threads.iter().map(Vec::len).sum(),
+        _ => 1,
+    });
+    let steps = steps.sum::<usize>() as u64;
+    Ok(MixedCounts { histories: 1, steps, happened: runner.finish()? })
+}
+
+/// Tries to reproduce the failure of a history. A multi-threaded history is run several times.
+///
+/// # Errors
+/// As [`run`].
+pub fn again(setup: &TestCase) -> Result<(), Box<Artifact>> {
+    let has_threads = setup.steps.iter().any(|it| matches!(it, HistoryStep::Together { .. }));
+    let tries = if has_threads { TRIES } else { 1 };
+    (0..tries).try_for_each(|_| run(setup).map(drop))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::support::by_tier;
+
+    /// Single-threaded and multi-threaded histories both match the model.
+    #[test]
+    fn mixed_histories_match_the_model() {
+        for seed in 1..=by_tier(1, 20) {
+            if let Err(found) = run(&TestCase::mixed(seed)) {
+                panic!("seed {seed}: {:?}\n{}", found.broken, found.to_json());
+            }
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Tests repair. The repaired store must hold no data that the corrupt store did not, and the
+//! report must list every loss.
+//!
+//! The test runs a history, and ends it with a kill, a clean close or a power failure, possibly in
+//! the middle of a background job. It then corrupts one to three files, often including all
+//! manifests, and repairs the store. The new store must:
+//! - open, and pass `check`;
+//! - hold no value that was never written;
+//! - hold exactly the old content if only `CURRENT` and manifests are corrupt, or if the report
+//!   lists no loss;
+//! - otherwise differ only in keys that the report lists as possibly lost.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::artifact::{Artifact, FaultScenario};
+use super::damage;
+use super::damage::kinds::{self, DamageKind, DamagedFile};
+use crate::format::batch::TIME_KEY;
+use crate::inspect::repair::{self, RepairPlan};
+use crate::lab::model::counts::counts;
+use crate::lab::model::history::TestCase;
+use crate::lab::model::oracle::{Oracle, Pairs, Violation, content_of, ensure, expect_ok};
+use crate::lab::model::rng::SeededRng;
+use crate::lab::model::runner::{DIR, HistoryRunner, StoreFiles, store_files};
+use crate::lab::model::tool_checks;
+use crate::runtime::inline::InlineRuntime;
+use crate::vfs::sim::{CrashPlan, SimVfs};
+
+/// The directory of the new store.
+const OUT: &str = "/beach/repaired";
+
+/// The number of crash points sampled from each history.
+const CRASH_POINTS: usize = 6;
+
+/// The number of corruption cases for each disk image.
+const CASES_PER_IMAGE: u64 = 12;
+
+/// The maximum size of a WAL frame in these histories.
+const FRAME_SIZE_MAX: usize = 1024;
+
+counts! {
+    /// The totals of a campaign.
+    RepairCounts {
+        /// Corrupted stores.
+        rounds: u64,
+        /// Corrupted stores in which repair found no problem, and which open.
+        unnoticed: u64,
+        /// Stores repaired without losses.
+        whole: u64,
+        /// Stores repaired with losses, certain or possible.
+        reported: u64,
+        /// Stores rebuilt without a manifest.
+        rebuilt: u64,
+        /// Rebuilt stores with exactly the original content.
+        exact: u64,
+    }
+}
+
+/// The disk and the oracle at one point of a history.
+struct DiskImage {
+    disk: SimVfs,
+    oracle: Oracle,
+    /// The files after each earlier step.
+    older: Vec<StoreFiles>,
+}
+
+/// Corrupts the disk images of a history in many ways, and checks the repair of each.
+///
+/// # Errors
+/// The first repair that violated a guarantee.
+pub fn sweep(setup: &TestCase) -> Result<RepairCounts, Box<Artifact>> {
+    let mut counts = RepairCounts::default();
+    let failed = |case, broken| FaultScenario::Repair { case }.failed(setup, broken);
+    for (number, image) in (0u64..).zip(disk_images(setup).map_err(|broken| failed(0, broken))?) {
+        for case in number * CASES_PER_IMAGE..(number + 1) * CASES_PER_IMAGE {
+            run_case(setup, &image, case, &mut counts).map_err(|broken| failed(case, broken))?;
+        }
+    }
+    Ok(counts)
+}
+
+/// Repeats one repair.
+///
+/// # Errors
+/// The violation, if it still occurs.
+pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
+    let scenes = disk_images(setup)?;
+    let Some(image) = scenes.get((case / CASES_PER_IMAGE) as usize) else { return Ok(()) };
+    run_case(setup, image, case, &mut RepairCounts::default())
+}
+
+/// Runs a history, and returns its disk images: at sampled crash points, after a final kill, and
+/// after a clean close.
+fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
+    let mut runner = HistoryRunner::opened(setup)?;
+    let (oracle, rng) = (Arc::clone(&runner.oracle), SeededRng::new(setup.seed, 0x4e9a));
+    let sampler = ImageSampler { oracle, rng, passed: 0, older: Vec::new(), images: Vec::new() };
+    let sampler = Arc::new(Mutex::new(sampler));
+    let passing = Arc::clone(&sampler);
+    runner.watch(move |disk, _| {
+        let sampler = Arc::clone(&passing);
+        disk.set_observer(Box::new(move |_, disk| sampler.lock().sample(disk)));
+    });
+    for step in &setup.steps {
+        runner.step(step)?;
+        let files = store_files(&runner.vfs);
+        sampler.lock().older.push(files);
+    }
+    runner.vfs.clear_observer();
+    let ends = [runner.killed(), runner.closed()?];
+    let ImageSampler { older, images, .. } = &mut *sampler.lock();
+    images.extend(ends.map(|(disk, oracle)| DiskImage { disk, oracle, older: older.clone() }));
+    Ok(std::mem::take(images))
+}
+
+/// Takes a uniform random sample of a history's crash points (reservoir sampling).
+struct ImageSampler {
+    oracle: Arc<Mutex<Oracle>>,
+    rng: SeededRng,
+    passed: u64,
+    older: Vec<StoreFiles>,
+    images: Vec<DiskImage>,
+}
+
+impl ImageSampler {
+    fn sample(&mut self, disk: &SimVfs) {
+        self.passed += 1;
+        let place = match self.images.len() {
+            fewer if fewer < CRASH_POINTS => fewer,
+            _ => self.rng.below(self.passed) as usize,
+        };
+        if place >= CRASH_POINTS {
+            return;
+        }
+        let mut oracle = self.oracle.lock().clone();
+        let disk = match self.rng.below(3) {
+            0 => {
+                oracle.lose_power();
+                disk.crash(&self.rng.one_of(&CrashPlan::all(self.passed).collect::<Vec<_>>()))
+            }
+            _ => disk.kill(),
+        };
+        let image = DiskImage { disk, oracle, older: self.older.clone() };
+        match self.images.get_mut(place) {
+            Some(old) => *old = image,
+            None => self.images.push(image),
+        }
+    }
+}
+
+fn is_metadata(path: &Path) -> bool {
+    path.extension().is_none()
+}
+
+impl DiskImage {
+    /// Chooses one to three files to corrupt. Deleting all manifests counts as one file.
+    fn cases(&self, files: &StoreFiles, rng: &mut SeededRng) -> Vec<DamagedFile> {
+        let mut cases = Vec::new();
+        let mut paths: Vec<&PathBuf> = files.keys().collect();
+        let count = 1 + rng.below(3) as usize;
+        if rng.below(2) == 0 {
+            let manifests =
+                paths.extract_if(.., |path| is_metadata(path) && !path.ends_with("CURRENT"));
+            let gone =
+                |path: &PathBuf| DamagedFile { path: path.clone(), kind: DamageKind::Missing };
+            cases.extend(manifests.map(gone));
+        }
+        let first = usize::from(!cases.is_empty());
+        for _ in first..count.min(paths.len()) {
+            let path = paths.swap_remove(rng.below(paths.len() as u64) as usize);
+            let mut kinds = kinds::sample_kinds(path, &files[path], &self.older, rng);
+            let kind = kinds.swap_remove(rng.below(kinds.len() as u64) as usize);
+            cases.push(DamagedFile { path: path.clone(), kind });
+        }
+        cases
+    }
+}
+
+/// Corrupts a copy of a disk image, repairs it, and checks the result.
+fn run_case(
+    setup: &TestCase,
+    image: &DiskImage,
+    case: u64,
+    counts: &mut RepairCounts,
+) -> Result<(), Violation> {
+    let files = store_files(&image.disk);
+    if !files.contains_key(&Path::new(DIR).join("CURRENT")) {
+        // The store did not exist yet.
+        return Ok(());
+    }
+    let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
+    let cases = image.cases(&files, &mut rng);
+    let disk = image.disk.kill();
+    for case in &cases {
+        kinds::damage(&disk, case, &image.older, &StoreFiles::new())?;
+    }
+    if store_files(&disk) == files {
+        return Ok(());
+    }
+    counts.rounds += 1;
+    let floors =
+        cases.iter().map(|case| damage::min_batches(case, FRAME_SIZE_MAX, &files, &image.oracle));
+    let floor = floors.min().unwrap_or_default();
+    let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
+    check_repair(setup, &disk, &image.oracle, (floor, only_metadata), counts).map_err(|broken| {
+        let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
+        Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
+    })
+}
+
+fn check_repair(
+    setup: &TestCase,
+    disk: &SimVfs,
+    oracle: &Oracle,
+    (floor, only_metadata): (usize, bool),
+    counts: &mut RepairCounts,
+) -> Result<(), Violation> {
+    let plan = expect_ok("a plan", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
+    let open = |dir: &str| {
+        let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
+        options.create(false).open(Path::new(dir))
+    };
+    if !plan.is_needed() {
+        counts.unnoticed += 1;
+        return expect_ok("opening what is not damaged", open(DIR)).map(drop);
+    }
+    let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
+    expect_ok("a repair", made)?;
+    tool_checks::ensure_intact(disk, Path::new(OUT))?;
+    let db = expect_ok("opening what was made", open(OUT))?;
+    let content = content_of(&db.snapshot())?;
+    let allowed: Vec<Pairs> =
+        (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
+    let is_exact = allowed.contains(&content);
+    let is_rebuilt = plan.losses.iter().any(|loss| loss.path == Path::new(DIR));
+    counts.whole += u64::from(plan.losses.is_empty());
+    counts.reported += u64::from(!plan.losses.is_empty());
+    counts.rebuilt += u64::from(is_rebuilt);
+    counts.exact += u64::from(is_rebuilt && is_exact);
+    if is_exact {
+        return Ok(());
+    }
+    if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
+        return Err(Violation::new("only what was written", format!("{}", key.escape_ascii())));
+    }
+    let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
+    for key in keys {
+        let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
+        // If the store's time was lost, expired values reappear.
+        let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_metadata);
+        if !is_due && !is_reported(&plan, key, only_metadata) && !is_revived() {
+            return Err(value_mismatch(key, &content, &allowed, plan.losses.is_empty()));
+        }
+    }
+    ensure(!plan.losses.is_empty(), "whole batches where nothing is lost", "parts of some")
+}
+
+/// Whether the report lists this key as possibly changed. If only `CURRENT` and manifests are
+/// corrupt, the store-wide loss for a missing manifest does not excuse a change.
+fn is_reported(plan: &RepairPlan, key: &[u8], only_metadata: bool) -> bool {
+    plan.losses.iter().any(|loss| {
+        let in_range = loss.keys.as_ref().is_none_or(|(first, last)| {
+            first.as_ref().is_none_or(|first| first.as_slice() <= key) && key <= last.as_slice()
+        });
+        in_range && !(only_metadata && loss.path == Path::new(DIR))
+    })
+}
+
+fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool) -> Violation {
+    let shown = |value: Option<&Vec<u8>>| match value {
+        Some(value) => format!("\"{}\"", value[..value.len().min(14)].escape_ascii()),
+        None => "nothing".to_owned(),
+    };
+    let expected: BTreeSet<String> =
+        allowed.iter().map(|allowed| shown(allowed.get(key))).collect();
+    let expected: Vec<String> = expected.into_iter().collect();
+    let said = if is_whole { "nothing is lost" } else { "other losses" };
+    let (key, found) = (key.escape_ascii(), shown(content.get(key)));
+    Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::support::by_tier;
+
+    /// For several histories, no repair hides a loss or restores deleted data, and every kind of
+    /// result occurs.
+    #[test]
+    fn repairs_hide_nothing_and_bring_nothing_back() {
+        let mut all = RepairCounts::default();
+        for seed in 0..by_tier(1, 60) {
+            let setup = TestCase::churning(seed);
+            match sweep(&setup) {
+                Ok(counts) => all += counts,
+                Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
+            }
+        }
+        println!("{all:?}");
+        assert!(
+            all.whole > by_tier(0, 100)
+                && all.reported > by_tier(0, 100)
+                && all.exact > by_tier(0, 100),
+            "{all:?}"
+        );
+    }
+}
