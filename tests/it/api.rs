@@ -1,15 +1,15 @@
 //! The engine's public API, on a real directory with real threads.
 
 mod clones;
-mod cold;
+mod cold_reads;
 mod cursors;
 mod directories;
 mod examples;
 mod expired;
-mod figures;
 mod limits;
 mod memory;
 mod readers;
+mod stats;
 mod vanishing;
 
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use beachdb::Db;
 use serde_json::{Value, json};
 
-use crate::server::page;
+use crate::server::web_ui;
 use crate::support::skips::{Need, skip};
 
 /// The folder with the built site. `None` if `BEACH_SITE` is not set and the site cannot be built
@@ -53,7 +53,7 @@ fn visit_with(what: &str, prepare: impl FnOnce(&std::path::Path)) -> Option<Valu
     let address = format!("file://{}/index.html", site()?.display());
     let home = tempfile::tempdir().expect("a directory");
     prepare(home.path());
-    let report = page::visit(what, &address, home.path());
+    let report = web_ui::visit(what, &address, home.path());
     eprintln!("{what}: {}", report.as_ref()?);
     report
 }

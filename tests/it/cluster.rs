@@ -16,8 +16,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
-use crate::server::doors::http_call;
-use crate::server::logs::{append, entry, follow};
+use crate::server::append_logs::{append, entry, follow};
+use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, until};
 
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.

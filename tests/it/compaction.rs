@@ -1,10 +1,10 @@
 //! Tests compaction from the user's point of view: which data it keeps, how much space it frees,
 //! and when files are deleted.
 
-mod damage;
-mod join;
+mod corruption;
+mod garbage;
+mod small_tables;
 mod tombstones;
-mod waste;
 
 use std::collections::BTreeSet;
 use std::path::Path;

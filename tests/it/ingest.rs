@@ -1,8 +1,8 @@
 //! Tests ingest, which adds sorted keys to a store atomically and bypasses the WAL.
 
-mod beside;
 mod crashes;
 mod foreign;
+mod interactions;
 mod random;
 mod waiting;
 

@@ -3,7 +3,6 @@
 
 mod check;
 mod coverage;
-mod cuts;
 mod diff;
 mod du;
 mod explain;
@@ -11,7 +10,7 @@ mod find;
 mod histories;
 mod live;
 mod manifest;
-mod older;
+mod outdated;
 mod ranges;
 mod repair;
 mod rewind;
@@ -19,4 +18,5 @@ mod salvage;
 pub(crate) mod schema;
 mod stores;
 mod table;
+mod truncated;
 mod wal;

@@ -2,28 +2,28 @@
 //! socket.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and talk to them")]
 
+pub(crate) mod append_logs;
 mod backup;
 mod batches;
 pub(crate) mod changes;
 mod clients;
 mod conditions;
-mod configured;
-mod crowds;
+mod config;
 mod demo;
-pub(crate) mod doors;
 mod events;
-mod figures;
 mod hostile;
+pub(crate) mod http;
 mod large;
-pub(crate) mod logs;
-pub(crate) mod page;
+mod many_clients;
+mod metrics;
+mod permissions;
 mod ranges;
 mod reopening;
-mod rights;
 mod rotation;
 mod sameness;
 mod scripts;
 mod service;
+pub(crate) mod web_ui;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

@@ -5,8 +5,8 @@
 //! repository. A test next to its definition runs it on a small tree that breaks the rule.
 #![allow(clippy::disallowed_methods, reason = "these tests read the sources, not a store")]
 
+mod docs;
 mod layers;
-mod papers;
 mod source;
 
 use std::collections::BTreeMap;
@@ -109,22 +109,22 @@ fn every_source_file_is_part_of_the_crate() {
 
 #[test]
 fn no_file_contains_a_private_path() {
-    assert_none(&papers::private_words(&Tree::repository()));
+    assert_none(&docs::private_words(&Tree::repository()));
 }
 
 #[test]
 fn no_link_is_dead() {
-    assert_none(&papers::dead_links(&Tree::repository()));
+    assert_none(&docs::dead_links(&Tree::repository()));
 }
 
 #[test]
 fn every_page_is_reachable() {
-    assert_none(&papers::unreachable_pages(&Tree::repository()));
+    assert_none(&docs::unreachable_pages(&Tree::repository()));
 }
 
 #[test]
 fn every_documented_guarantee_has_a_test() {
-    assert_none(&papers::untested_guarantees(&Tree::repository()));
+    assert_none(&docs::untested_guarantees(&Tree::repository()));
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn ci_runs_the_commands_of_the_readme() {
     // A published package has no `.ci` directory.
     let Some(run) = tree.files.get(".ci/run") else { return skip(Need::Checkout) };
     assert!(run.contains("\nfrom_readme cargo test\n"), "`.ci/run` must run the quick tier");
-    assert_none(&papers::commands_missing_from_the_readme(&tree));
+    assert_none(&docs::commands_missing_from_the_readme(&tree));
 }

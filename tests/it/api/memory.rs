@@ -46,7 +46,7 @@ fn open_files(dir: &std::path::Path) -> usize {
 fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
     let (_dir, sand) = sand();
     let notes = std::sync::Arc::<parking_lot::Mutex<String>>::default();
-    let vfs = std::sync::Arc::new(cold::Recording(beachdb::vfs::os::OsVfs, notes.clone()));
+    let vfs = std::sync::Arc::new(cold_reads::Recording(beachdb::vfs::os::OsVfs, notes.clone()));
     let db = without_compactions().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");

@@ -1,7 +1,7 @@
 //! The files of other engines.
 
+mod detection;
 mod leveldb;
 mod logs;
-mod mistaken;
 mod rocksdb;
 mod tables;

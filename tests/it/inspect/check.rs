@@ -2,8 +2,8 @@
 #![allow(clippy::disallowed_methods, reason = "a test looks at a store's files from outside")]
 
 mod campaign;
-mod exchanged;
 mod forged;
+mod replaced;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The inspection tools next to an active writer: they raise no false alarms and change no file.
 
-mod between;
+mod races;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -1,6 +1,6 @@
 //! `beach-manifest` and its commands.
 
-mod broken;
+mod corrupt;
 mod directory;
 mod html;
 
@@ -263,7 +263,7 @@ fn edits_that_a_rollover_discarded_are_ignored() {
     let level = Level(table["level"].as_u64().expect("a level") as u8);
     let number = FileNumber(table["number"].as_u64().expect("a number"));
     let edit = Edit { tables_removed: vec![(level, number)], ..Edit::default() };
-    beach.damage(&names[1], |bytes| broken::append(bytes, &edit.encode()));
+    beach.damage(&names[1], |bytes| corrupt::append(bytes, &edit.encode()));
     assert_eq!(history(&beach), before);
     beach.damage(&names[1], |bytes| bytes.truncate(whole.len() + 25));
     assert_eq!(history(&beach), before);
@@ -291,7 +291,7 @@ fn extreme_numbers_cause_no_panic() {
         beach.damage(last, |bytes| {
             bytes.truncate(64);
             for _ in 0..3 {
-                broken::append(bytes, &first(edits).encode());
+                corrupt::append(bytes, &first(edits).encode());
             }
         });
         for words in [

@@ -1,6 +1,6 @@
 //! `beach-sstDump` and its commands.
 
-mod bits;
+mod bit_flips;
+mod builders;
+mod commands;
 mod doctor;
-mod made;
-mod verbs;

@@ -6,7 +6,7 @@ use std::path::Path;
 use beachdb::runtime::inline::SplitMix64;
 use serde_json::{Value, json};
 
-use super::doors::{HTTP, http_call};
+use super::http::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::support::by_tier;

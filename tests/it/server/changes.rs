@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::doors::http_call;
+use super::http::http_call;
 use super::{ExternalProcess, ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::clients::{GO, clients_of};
-use super::doors::{HTTP, http_call};
+use super::http::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::inspect::schema::assert_valid;

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::doors::http_call_port;
 use super::events::EventLines;
-use super::page::{WebUiProcess, visit};
+use super::http::http_call_port;
+use super::web_ui::{WebUiProcess, visit};
 
 /// A running demo, and the event stream that its web UI receives.
 struct WatchedDemo {

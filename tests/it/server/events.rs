@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::doors::http_call;
+use super::http::http_call;
 use super::{ServerProcess, served};
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];

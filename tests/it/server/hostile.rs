@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::doors::http_call;
+use super::http::http_call;
 use super::{Connection, ServerProcess, request, served};
 use crate::support::skips::{Need, require};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use beachdb::{Durability, Options, Strategy, WriteBatch};
 
-use super::doors::{HTTP, http_call};
+use super::http::{HTTP, http_call};
 use super::service::beach;
 use super::{Connection, ServerProcess, served};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::rights::{log_in, user};
+use super::permissions::{log_in, user};
 use super::{Connection, ServerProcess, request, served, until};
 
 fn eval(client: &mut Connection, script: &str) -> String {

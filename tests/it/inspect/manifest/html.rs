@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use super::super::stores::{Beach, MANIFEST};
 use super::{on_disk, store_with_history};
-use crate::server::page::visit;
+use crate::server::web_ui::visit;
 
 fn page_of(beach: &Beach) -> PathBuf {
     let ran = beach.run(MANIFEST, &["html", "sand", "-o", "sand.html", "--json"]);

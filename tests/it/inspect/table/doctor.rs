@@ -7,7 +7,7 @@ use beachdb::inspect::{Code, Compression};
 use beachdb::vfs::sim::SimVfs;
 use beachdb::vfs::{Access, Vfs};
 
-use super::made::{MemoryFile, Part, read, small, table};
+use super::builders::{MemoryFile, Part, read, small, table};
 use crate::support::by_tier;
 
 /// Builds an SSTable with pseudo-random values, in blocks of at least 4 KiB.

@@ -7,7 +7,7 @@ use beachdb::inspect::table::doctor::{DamageCause, changes, doctor};
 use beachdb::inspect::table::{at, layout, part};
 use beachdb::inspect::{Code, Compression};
 
-use super::made::{MemoryFile, read, small, table};
+use super::builders::{MemoryFile, read, small, table};
 use crate::support::by_tier;
 
 /// Returns the finding code for corruption in this part.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::doors::{http_call, http_call_port};
+use super::http::{http_call, http_call_port};
 use super::service::beach;
 use super::{Connection, ExternalProcess, ServerProcess, free_port, until};
 use crate::support::skips::{Need, skip};

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use super::doors::http_call;
+use super::http::http_call;
 use super::{Connection, ServerProcess, request};
 use crate::support::by_tier;
 

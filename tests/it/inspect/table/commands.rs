@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use beachdb::inspect::Compression;
 
-use super::made::{read, small};
+use super::builders::{read, small};
 use crate::inspect::stores::{Beach, SST, ToolOutput};
 use crate::support::by_tier;
 

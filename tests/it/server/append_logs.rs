@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
 
-use super::doors::{HTTP, http_call};
+use super::http::{HTTP, http_call};
 use super::service::beach;
 use super::{Connection, ServerProcess, served, until};
 
