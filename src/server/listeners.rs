@@ -17,22 +17,17 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
 use super::http::HttpClient;
-pub(crate) use super::http::check_origin;
+use super::listener_state::{IDLE_TIMEOUT, ListenerState};
 use super::reopening::StateSlot;
-use super::state::{count, sockets_max};
-pub(super) use super::tls::TlsConfig;
-pub use super::tls::TlsFiles;
-use super::worker_pool::{LoopEvent, LoopNotifier};
+use super::state::count;
+use super::tls::TlsConfig;
+use super::worker_pool::LoopNotifier;
 use crate::runtime::sockets::keep_alive;
 use crate::{Error, Result};
-
-/// A client that is silent for this long has to reconnect.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,70 +35,11 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long replies are still sent when the server stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
-/// File descriptors budgeted per client: its socket and the socket pair to the event loop, and as
-/// many again for other uses.
-const FDS_PER_CLIENT: usize = 6;
-
 /// The delay before retrying `accept` when there are no free file descriptors.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// How long a new client waits for a free connection slot before it is rejected.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Size classes for values and bodies, as (maximum size, divisor of the memory limit). Each class
-/// has its own share of the memory, so that large values that wait for slow clients leave room for
-/// small ones.
-const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
-
-/// The maximum number of clients on the HTTP and TLS listeners.
-pub(super) fn connections_max() -> u64 {
-    (sockets_max() / FDS_PER_CLIENT as u64).max(1)
-}
-
-/// The memory for one size class of values and bodies. One permit is one KiB.
-#[derive(Debug)]
-struct MemoryShare {
-    size_max: usize,
-    permits: Arc<Semaphore>,
-    all: u32,
-}
-
-/// The state shared by all connections of the HTTP and TLS listeners.
-#[derive(Debug)]
-pub(super) struct ListenerState {
-    pub(super) server: StateSlot,
-    notifier: LoopNotifier,
-    keys: Option<Arc<TlsConfig>>,
-    is_stopping: watch::Sender<bool>,
-    /// Limits the number of connections.
-    slots: Arc<Semaphore>,
-    /// Limits how many clients wait for a connection slot. Further clients wait in the listen
-    /// backlog, where they take no file descriptors.
-    slot_waiters: Arc<Semaphore>,
-    memory: [MemoryShare; 3],
-    /// Counts the long-polling clients: each holds a reference.
-    waiting: Arc<()>,
-}
-
-impl ListenerState {
-    /// Waits for a permit to hold `size` bytes in memory. Returns `None` if slow clients keep the
-    /// memory for a minute.
-    async fn acquire_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        let share = self.memory.iter().find(|share| size <= share.size_max)?;
-        let size = u32::try_from(size / 1024).unwrap_or(u32::MAX).clamp(1, share.all);
-        timeout(IDLE_TIMEOUT, Arc::clone(&share.permits).acquire_many_owned(size)).await.ok()?.ok()
-    }
-
-    /// Opens a connection to the event loop on behalf of the client at `address`.
-    fn connect_to_loop(&self, address: SocketAddr) -> io::Result<UnixStream> {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-        ours.set_nonblocking(true)?;
-        theirs.set_nonblocking(true)?;
-        let theirs = mio::net::UnixStream::from_std(theirs);
-        self.notifier.send(LoopEvent::Accepted(theirs, address.to_string()));
-        UnixStream::from_std(ours)
-    }
-}
 
 /// The running HTTP and TLS listeners.
 #[derive(Debug)]
@@ -130,31 +66,14 @@ impl Listeners {
         keys: Option<Arc<TlsConfig>>,
         listeners: Vec<(std::net::TcpListener, ListenerProtocol)>,
     ) -> Result<Listeners> {
-        let failed = |error| Error::io("open", "the server's doors", error);
+        let failed = |error| Error::io("open", "the server's listeners", error);
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .thread_name("beach door")
             .enable_all()
             .build()
             .map_err(failed)?;
-        let (is_stopping, _) = watch::channel(false);
-        let memory_max = server.with(|server| server.memory_max).unwrap_or_default();
-        let share = |(size_max, part): (usize, usize)| {
-            let all = u32::try_from(memory_max / 1024 / part).unwrap_or(u32::MAX).clamp(1, 1 << 28);
-            MemoryShare { size_max, permits: Arc::new(Semaphore::new(all as usize)), all }
-        };
-        let slots = usize::try_from(connections_max()).unwrap_or(usize::MAX);
-        let state = ListenerState {
-            server,
-            notifier,
-            keys,
-            is_stopping,
-            slots: Arc::new(Semaphore::new(slots.min(Semaphore::MAX_PERMITS))),
-            slot_waiters: Arc::new(Semaphore::new((slots / 2).clamp(1, 64))),
-            memory: SHARES.map(share),
-            waiting: Arc::default(),
-        };
-        let state = Arc::new(state);
+        let state = Arc::new(ListenerState::new(server, notifier, keys));
         for (listener, protocol) in listeners {
             listener.set_nonblocking(true).map_err(failed)?;
             let _inside = runtime.enter();

@@ -16,7 +16,7 @@ use super::keys::HeldValue;
 use super::response::{HttpError, HttpResponse, streamed};
 use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
-use crate::server::listeners::{IDLE_TIMEOUT, ListenerState};
+use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::server::batch::QueuedBatch;
 use crate::server::dataset::STRING_SIZE_MAX;
-use crate::server::listeners::{IDLE_TIMEOUT, SHARES};
+use crate::server::listener_state::{IDLE_TIMEOUT, SHARES};
 use crate::server::resp::client::{RespHeader, write_bulk, write_request};
 use crate::text::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,

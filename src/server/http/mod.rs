@@ -24,7 +24,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::listeners::ListenerState;
+use super::listener_state::ListenerState;
 use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
 use crate::text::encode::decode_base64;

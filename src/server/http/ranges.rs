@@ -21,7 +21,7 @@ use super::{
 };
 use crate::format::range_tombstone;
 use crate::server::dataset::PAIR_SIZE;
-use crate::server::listeners::{IDLE_TIMEOUT, ListenerState};
+use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::server::resp::client::{RespHeader, write_request};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};

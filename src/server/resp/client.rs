@@ -34,7 +34,7 @@ impl<T: Read + Write + Send> ReadWrite for T {}
 
 impl std::fmt::Debug for RespClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Caller").finish_non_exhaustive()
+        f.debug_struct("RespClient").finish_non_exhaustive()
     }
 }
 
