@@ -1,4 +1,4 @@
-//! The commands of `beach`, one file per group.
+//! The commands of `beach`, in one file for each command or family of commands.
 
 mod admin;
 mod apply;
@@ -14,10 +14,14 @@ mod check;
 pub(crate) mod cluster;
 #[cfg(feature = "server")]
 mod demo_server;
+mod diff;
+mod du;
 mod explain;
 mod export;
+mod find;
 mod foreign;
 mod input;
+mod inspection;
 mod keyspaces;
 mod kv;
 mod load;
@@ -35,7 +39,6 @@ mod rewind;
 #[cfg(feature = "server")]
 pub(crate) mod serve;
 mod store;
-mod tables;
 #[cfg(unix)]
 mod tour;
 #[cfg(feature = "server")]
@@ -100,10 +103,10 @@ fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> CliResult {
         Verb::Lsm(options) => admin::lsm(args, options, out),
         Verb::Stats(options) => admin::stats(args, options, out),
         Verb::Check { coverage } => check::check(args, *coverage, out),
-        Verb::Find(options) => tables::find(args, options, out),
+        Verb::Find(options) => find::find(args, options, out),
         Verb::Explain(options) => explain::explain(args, options, out),
-        Verb::Du(options) => tables::du(args, options, out),
-        Verb::Diff(options) => tables::diff(args, options, out),
+        Verb::Du(options) => du::du(args, options, out),
+        Verb::Diff(options) => diff::diff(args, options, out),
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
         Verb::Put(options) => kv::put(args, options, out),
         Verb::Incr { key, by } => kv::incr(args, key, *by, out),

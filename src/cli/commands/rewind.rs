@@ -3,9 +3,9 @@
 
 use std::path::PathBuf;
 
+use super::inspection::Inspection;
 use super::range;
 use super::store::{self, Catalog};
-use super::tables::Inspection;
 use crate::cli::args::RewindArgs;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,

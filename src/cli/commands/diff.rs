@@ -1,0 +1,133 @@
+//! `diff`: compares two stores or SSTables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use super::inspection::Inspection;
+use super::store::Catalog;
+use super::{foreign, range};
+use crate::Keyspace;
+use crate::cli::args::DiffArgs;
+use crate::cli::output::{GREEN, RED, YELLOW};
+use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
+use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
+use crate::inspect::versions::KeyRange;
+use crate::text::expiry;
+use crate::vfs::os::OsVfs;
+
+pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResult {
+    if options.as_ops && out.is_json() {
+        return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
+    }
+    let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
+    catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
+    catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);
+    // A key range applies to one keyspace, even if the two stores number their keyspaces
+    // differently.
+    let default = (range != KeyRange::default()).then(|| "default".to_owned());
+    let keyspace = args.store.keyspace.clone().or(default);
+    let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
+    let mut inspection = Inspection::begin("diff", true, out);
+    let mut totals = DiffTotals::default();
+    for Pass { keyspaces, names } in passes(keyspace.as_ref(), &catalogs)? {
+        out.keyspaces = names;
+        let side = |at: usize, path: &Path| {
+            let range = match keyspaces {
+                Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
+                None => range.clone(),
+            };
+            waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms))
+        };
+        let sides = (side(0, &options.a)?, side(1, &options.b)?);
+        compare(sides, keyspaces.is_some(), &mut totals, &mut |item| {
+            let item = with_system_clock_expiry(item, &catalogs);
+            show_difference(item, options.as_ops, &mut inspection, out)
+        })?;
+    }
+    out.summary(totals)?;
+    let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
+    Ok(inspection.end().combine(answer).combine(foreign::warn_left_out(totals.left_out, out)?))
+}
+
+/// Converts the expiry times in a difference to the system clock, which `apply` expects.
+fn with_system_clock_expiry<'a>(item: DiffItem<'a>, [a, b]: &[Catalog; 2]) -> DiffItem<'a> {
+    let DiffItem::Key { key, old, new } = item else { return item };
+    let old = old.map(|(value, it)| (value, expiry::to_system_clock(it, a.ahead_ms)));
+    let new = new.map(|(value, it)| (value, expiry::to_system_clock(it, b.ahead_ms)));
+    DiffItem::Key { key, old, new }
+}
+
+/// One comparison pass: a keyspace on each side, or everything.
+struct Pass {
+    keyspaces: Option<[Keyspace; 2]>,
+    names: BTreeMap<Keyspace, String>,
+}
+
+/// Keyspaces are matched by name. Usually their numbers match too, and a single pass covers everything.
+fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
+    let [a, b] = catalogs;
+    let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());
+    let one = |name: &String| -> CliResult<Pass> {
+        // A single SSTable, or an unreadable store, is assumed to use the keyspace numbers of the
+        // other side.
+        let sides =
+            [if a.keyspaces.is_some() { a } else { b }, if b.keyspaces.is_some() { b } else { a }];
+        let keyspaces = [sides[0].keyspace(name)?, sides[1].keyspace(name)?];
+        let names = keyspaces.into_iter().map(|it| (it, name.clone())).collect();
+        Ok(Pass { keyspaces: Some(keyspaces), names })
+    };
+    if let Some(name) = keyspace_name {
+        return Ok(vec![one(name)?]);
+    }
+    let (mut names, mut numbers) = (BTreeMap::new(), BTreeMap::new());
+    // A keyspace without a name is matched by its number.
+    let agree = all().filter(|(name, _)| !name.starts_with('#')).all(|(name, number)| {
+        names.entry(*number).or_insert(name) == &name
+            && numbers.entry(name).or_insert(number) == &number
+    });
+    if agree || catalogs.iter().any(|it| it.keyspaces.is_none()) {
+        let names = names.into_iter().map(|(number, name)| (number, name.clone())).collect();
+        return Ok(vec![Pass { keyspaces: None, names }]);
+    }
+    let names: BTreeSet<&String> = all().map(|(name, _)| name).collect();
+    names.into_iter().map(one).collect()
+}
+
+fn show_difference(
+    item: DiffItem<'_>,
+    as_ops: bool,
+    inspection: &mut Inspection,
+    out: &mut Output,
+) -> CliResult<()> {
+    match item {
+        DiffItem::Progress(progress) => inspection.progress(progress),
+        DiffItem::Finding(finding) => inspection.finding(finding, out),
+        DiffItem::Key { key, new, .. } if as_ops => {
+            // The operation that turns the first side into the second, as `apply` reads it.
+            let op = if new.is_some() { "put" } else { "del" };
+            let (value, attributes) = new.unzip();
+            let key = out.key_fields(key);
+            out.ndjson(fields!(op, ..key, value: value.map(ByteString), ..attributes))
+        }
+        DiffItem::Key { key, old: Some((old, before)), new: Some((new, after)) } => {
+            let changed =
+                fields!(..key: out.key_fields(key), old: ByteString(old), new: ByteString(new));
+            let (old_expires_ms, old_tag) =
+                (before.expires_ms, Some(before.tag).filter(|it| *it > 0));
+            out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
+            let shown = format!("~ {}\t{} -> {}", out.key(key), out.value(old), out.value(new));
+            let more = if old == new { ", other attributes" } else { "" };
+            out.colored_line(YELLOW, &(shown + more), "")
+        }
+        DiffItem::Key { key, old, new } => {
+            let (kind, sign, color) =
+                if new.is_some() { ("added", '+', GREEN) } else { ("removed", '-', RED) };
+            let (value, attributes) = new.or(old).unwrap_or_default();
+            let pair = fields!(..key: out.key_fields(key), value: ByteString(value), ..attributes);
+            out.report(fields!(t: kind, ..pair))?;
+            let shown = format!("{sign} {}\t{}", out.key(key), out.value(value));
+            out.colored_line(color, &shown, "")
+        }
+    }
+}

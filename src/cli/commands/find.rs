@@ -1,0 +1,168 @@
+//! `find`: lists every version of a key that is still on the disk.
+
+use serde_json::json;
+
+use super::foreign;
+use super::inspection::Inspection;
+use super::store;
+use crate::Keyspace;
+use crate::cli::args::FindArgs;
+use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
+use crate::inspect::find::{
+    FindItem, KeyQuery, TableProducer, VersionFate, find_among, past_versions,
+};
+use crate::inspect::log_history::LogHistory;
+use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPlace, Versions};
+use crate::inspect::{Period, Timeline, utc};
+use crate::text::glob;
+use crate::vfs::os::OsVfs;
+
+pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResult {
+    let given = args.common.decode("KEY", &options.key)?;
+    let dir = args.store.dir()?;
+    let (foreign, chosen) = foreign::open(args, out)?.unzip();
+    let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
+    let decoder = out.key_decoder();
+    let head = match (options.is_pattern, decoder) {
+        (false, _) => given.clone(),
+        (true, None) => glob::literal_prefix(&given),
+        (true, Some(_)) => Vec::new(),
+    };
+    let key = keyspace.key(head).into_stored();
+    let is_one = !options.prefix && !options.is_pattern;
+    let key_query = if is_one { KeyQuery::Key(&key) } else { KeyQuery::Prefix(&key) };
+    let fits = |key: &[u8]| {
+        !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
+    };
+    let mut inspection = Inspection::begin("find", true, out);
+    let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
+        FindItem::Progress(progress) => inspection.progress(progress),
+        FindItem::Finding(finding) => inspection.finding(finding, out),
+        FindItem::Version(version, state, maker) if out.is_json() => {
+            report_version(version, state, maker, (timeline, options.values), out)
+        }
+        FindItem::Version(version, state, maker) => {
+            out.line(version_line(out, version, state, maker, (timeline, options.values)))
+        }
+    };
+    let totals = if let Some(store) = foreign {
+        let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
+        find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default()))?
+    } else {
+        let view = store::view(dir)?;
+        let history = LogHistory::of(&OsVfs, &view)?;
+        let versions =
+            past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
+        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
+    };
+    out.summary(totals)?;
+    if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
+        let shown = out.key(&keyspace.key(given).into_stored()).to_string();
+        let part = if is_one { "--match '*PART*' finds keys by a part, " } else { "" };
+        out.hint(format_args!(
+            "no version of {shown} in any file; {part}other keyspaces need --in, and merges drop deleted keys"
+        ));
+    }
+    let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };
+    Ok(inspection.end().combine(answer))
+}
+
+/// Formats a version: `apple #14 PUT 3 bytes returned sand/000013.sst L1 block 7 at 0x1271 entry 3
+/// compaction, job 5, … written …`. With `values`, shows the value instead of its size.
+fn version_line(
+    out: &Output,
+    version: &KeyVersion<'_>,
+    state: VersionFate,
+    maker: Option<&TableProducer>,
+    (timeline, values): (&Timeline, bool),
+) -> String {
+    let key = out.key(version.key);
+    let (seqno, kind) = (version.seqno, version.kind);
+    let value = match values && !kind.is_tombstone() {
+        true => out.value(version.value),
+        false => format!("{} bytes", version.value_size),
+    };
+    let path = version.place.path.display();
+    let VersionPlace { offset, position, table, .. } = version.place;
+    let place = match table {
+        None => format!("{path} record at {offset:#x} operation {position}"),
+        Some((table, block)) => {
+            let level = table.level.map_or(String::new(), |level| format!(" {level}"));
+            format!("{path}{level} block {block} at {offset:#x} entry {position}")
+        }
+    };
+    let is_gone = matches!(
+        state,
+        VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
+    );
+    let by = version.deleted_by.filter(|_| is_gone);
+    let by = by.map_or(String::new(), |seqno| {
+        let hidden = if state == VersionFate::Shadowed { "" } else { ", shadowed" };
+        let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
+        format!("{hidden} by range delete #{seqno}{}", time.unwrap_or_default())
+    });
+    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
+    let kind = if is_operand { "MERGE".to_owned() } else { kind.to_string() };
+    let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{state}{by}\t{place}");
+    line.extend(timestamp.map(|time| format!("\ttimestamp {time}")));
+    line.extend(blob.map(|(path, offset)| format!("\tvalue in {} at {offset:#x}", path.display())));
+    for (name, value) in columns {
+        let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
+        line += &format!("\tcolumn {}: {value}", out.encode(name));
+    }
+    if let Some(TableProducer { origin, job, created_ms }) = maker {
+        line += &format!("\t{origin}, job {job}, {}", utc(*created_ms));
+    }
+    if let Some(period) = written(version, timeline) {
+        line += &format!("\twritten {period}");
+    }
+    line
+}
+
+/// Returns when a version was written. Returns `None` for a version that was never live, because
+/// its sequence number may have been reused.
+fn written(version: &KeyVersion<'_>, timeline: &Timeline) -> Option<Period> {
+    let was_live = matches!(version.dead, None | Some(DeadReason::OldLog | DeadReason::Flushed));
+    timeline.period_of(version.seqno).filter(|_| was_live)
+}
+
+fn report_version(
+    version: &KeyVersion<'_>,
+    state: VersionFate,
+    maker: Option<&TableProducer>,
+    (timeline, values): (&Timeline, bool),
+    out: &mut Output,
+) -> CliResult<()> {
+    let value = (values && !version.kind.is_tombstone()).then_some(version.value);
+    let VersionPlace { offset, size, position, table, .. } = version.place;
+    let op = table.is_none().then_some(position);
+    let in_table = table.map(|(_, block)| fields!(block, entry: position));
+    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
+    let columns = columns.iter().map(|(name, value)| {
+        fields!(name: ByteString(name), value_size: value.len(), value: values.then_some(ByteString(value)))
+    });
+    out.report(fields!(
+        "found",
+        ..key: out.key_fields(version.key),
+        seqno: version.seqno,
+        kind: if is_operand { json!("merge") } else { json!(version.kind) },
+        value_size: version.value_size,
+        value: value.map(ByteString),
+        decoded_key: out.decoded_key(Keyspace::split(version.key).1),
+        decoded: value.and_then(|value| out.decoded(value)),
+        ..attributes: version.attributes,
+        ..state,
+        written: written(version, timeline),
+        deleted_by: version.deleted_by,
+        path: ByteString::of(version.place.path),
+        level: version.place.level(),
+        offset,
+        size,
+        op,
+        ..in_table,
+        ..maker,
+        timestamp,
+        columns: Some(columns.collect::<Vec<_>>()).filter(|it| !it.is_empty()),
+        blob: blob.map(|(path, offset)| fields!(path: ByteString::of(path), offset)),
+    ))
+}
