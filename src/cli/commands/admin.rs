@@ -9,6 +9,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::json;
 
+use super::store_kind::StoreKind;
 use super::{foreign, store};
 use crate::cli::args::StatsArgs;
 use crate::cli::{
@@ -55,13 +56,18 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
 ///
 /// Per-process counters (syncs, stalls, cache hits) are omitted, because they are zero in a process
 /// that has just opened the store.
-pub(super) fn stats(args: &Args, options: &StatsArgs, out: &mut Output) -> CliResult {
+pub(super) fn stats(
+    args: &Args,
+    options: &StatsArgs,
+    kind: &StoreKind,
+    out: &mut Output,
+) -> CliResult {
     match options.watch {
         Some(every) if cfg!(unix) => return watch::watch(args, every, options.count, out),
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }
-    if let Some((store, _)) = foreign::open(args, out)? {
+    if let Some((store, _)) = foreign::open(args, kind, out)? {
         return foreign_stats(&store, out);
     }
     let db = store::open_reader(args, out)?;

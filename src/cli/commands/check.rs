@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use super::foreign;
+use super::store_kind::StoreKind;
 use crate::cli::output::{GREEN, RED};
 use crate::cli::{
     Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, fields, finding, plural,
@@ -17,8 +18,13 @@ use crate::vfs::os::OsVfs;
 /// The maximum number of SSTables read in parallel. The number of processors limits it further.
 const THREADS_MAX: usize = 2;
 
-pub(super) fn check(args: &Args, with_coverage: bool, out: &mut Output) -> CliResult {
-    if let Some((store, _)) = foreign::open(args, out)? {
+pub(super) fn check(
+    args: &Args,
+    with_coverage: bool,
+    kind: &StoreKind,
+    out: &mut Output,
+) -> CliResult {
+    if let Some((store, _)) = foreign::open(args, kind, out)? {
         let survey = foreign::survey(&store, out)?;
         survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
         return end(&survey.report, None, out);

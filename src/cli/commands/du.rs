@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::foreign;
 use super::inspection::Inspection;
 use super::store;
+use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::DuArgs;
 use crate::cli::{
@@ -20,7 +21,7 @@ use crate::vfs::os::OsVfs;
 /// How many of the largest prefixes `du` shows by default.
 const PREFIXES_SHOWN: usize = 20;
 
-pub(super) fn du(args: &Args, options: &DuArgs, out: &mut Output) -> CliResult {
+pub(super) fn du(args: &Args, options: &DuArgs, kind: &StoreKind, out: &mut Output) -> CliResult {
     let cut = prefix_cut(args, options)?;
     let by_separator = matches!(cut, Some(PrefixCut::Separator(..)));
     let limit = options.limit.or(by_separator.then_some(PREFIXES_SHOWN));
@@ -28,7 +29,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, out: &mut Output) -> CliResult {
     let streams = cut.is_some() && largest.is_none();
     let dir = args.store.dir()?;
     // Open the store before anything is printed.
-    let ((_, now_ms), store) = match foreign::open(args, out)? {
+    let ((_, now_ms), store) = match foreign::open(args, kind, out)? {
         Some((store, chosen)) => (chosen, Ok(store)),
         None => (store::catalog(args, dir, out)?, Err(store::view(dir)?)),
     };
@@ -67,7 +68,7 @@ pub(super) fn du(args: &Args, options: &DuArgs, out: &mut Output) -> CliResult {
     ))?;
     // The lines for prefixes are meant for `sort` and similar tools, so nothing else is printed.
     if !streams && limit.is_none() {
-        print_uses(&total, out)?;
+        print_uses(&total, kind, out)?;
     }
     Ok(status)
 }
@@ -114,7 +115,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     out.table(&table)
 }
 
-fn print_uses(total: &Du, out: &mut Output) -> CliResult<()> {
+fn print_uses(total: &Du, kind: &StoreKind, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
     let all = total.sums.total();
     let mut row = |what: &str, bytes: u64, count: u64| {
@@ -131,7 +132,7 @@ fn print_uses(total: &Du, out: &mut Output) -> CliResult<()> {
     row("all files", all, total.files);
     out.table(&table)?;
     let frees = total.sums.compaction_frees();
-    if frees < all / 10 || out.engine.is_some() {
+    if frees < all / 10 || kind.is_foreign() {
         return Ok(());
     }
     let percent = (frees * 100).div_ceil(all.max(1));

@@ -2,6 +2,7 @@
 
 use super::foreign::PairReader;
 use super::store;
+use super::store_kind::StoreKind;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
 use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, Status, plural};
 use crate::inspect::versions::KeyRange;
@@ -12,12 +13,18 @@ use crate::{Attributes, Keyspace};
 const PROGRESS_STEP: u64 = 1000;
 
 /// Writes the whole store as text.
-pub(super) fn dump(args: &Args, format: Format, has_bom: bool, out: &mut Output) -> CliResult {
+pub(super) fn dump(
+    args: &Args,
+    format: Format,
+    has_bom: bool,
+    kind: &StoreKind,
+    out: &mut Output,
+) -> CliResult {
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
     let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal: out.is_terminal() };
-    if let Some(reader) = PairReader::open(args, out)? {
+    if let Some(reader) = PairReader::open(args, kind, out)? {
         return dump_foreign(args, reader, Exporter::start(format, style, out)?, out);
     }
     let db = store::open_reader(args, out)?;

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::foreign;
 use super::inspection::Inspection;
 use super::store;
+use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::FindArgs;
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
@@ -17,10 +18,15 @@ use crate::inspect::{Period, Timeline, utc};
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
 
-pub(super) fn find(args: &Args, options: &FindArgs, out: &mut Output) -> CliResult {
+pub(super) fn find(
+    args: &Args,
+    options: &FindArgs,
+    kind: &StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let given = args.common.decode("KEY", &options.key)?;
     let dir = args.store.dir()?;
-    let (foreign, chosen) = foreign::open(args, out)?.unzip();
+    let (foreign, chosen) = foreign::open(args, kind, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
     let decoder = out.key_decoder();
     let head = match (options.is_pattern, decoder) {

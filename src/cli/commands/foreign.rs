@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::range;
 use super::store::Catalog;
+use super::store_kind::StoreKind;
 use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::Finding;
@@ -56,9 +57,10 @@ fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
 /// current time.
 pub(super) fn open(
     args: &Args,
+    kind: &StoreKind,
     out: &mut Output,
 ) -> CliResult<Option<(ForeignStore, (Keyspace, u64))>> {
-    if out.engine.is_none() {
+    if !kind.is_foreign() {
         return Ok(None);
     }
     let dir = args.store.dir()?;
@@ -126,8 +128,12 @@ pub(super) struct PairReader {
 
 impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
-    pub(super) fn open(args: &Args, out: &mut Output) -> CliResult<Option<PairReader>> {
-        let Some((store, (keyspace, now_ms))) = open(args, out)? else { return Ok(None) };
+    pub(super) fn open(
+        args: &Args,
+        kind: &StoreKind,
+        out: &mut Output,
+    ) -> CliResult<Option<PairReader>> {
+        let Some((store, (keyspace, now_ms))) = open(args, kind, out)? else { return Ok(None) };
         let (reported, left_out) = Default::default();
         Ok(Some(PairReader { store, keyspace, now_ms, reported, left_out }))
     }

@@ -1,12 +1,13 @@
 //! `keyspaces`: lists the keyspaces, or deletes one.
 
+use super::store_kind::StoreKind;
 use super::{foreign, store};
 use crate::Keyspace;
 use crate::cli::{Args, CliResult, Output, Status, fields};
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
-pub(super) fn list(args: &Args, out: &mut Output) -> CliResult {
-    let (found, status) = match foreign::open(args, out)? {
+pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult {
+    let (found, status) = match foreign::open(args, kind, out)? {
         Some((store, _)) => (store.keyspaces(), foreign::report_damage(store.findings(), out)?),
         None => (store::read(args, out, |db| db.keyspaces())?, Status::Done),
     };

@@ -1,11 +1,11 @@
 //! `put`, `incr`, `get`, `ttl`, `del`, `scan`.
+#![cfg_attr(not(feature = "server"), allow(unused_variables, reason = "no store is served"))]
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use super::foreign::PairReader;
-#[cfg(feature = "server")]
-use super::remote::RemoteStore;
+use super::store_kind::StoreKind;
 use super::{input, range, store};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
 #[cfg(feature = "server")]
@@ -19,22 +19,32 @@ use crate::inspect::versions::KeyRange;
 use crate::text::{expiry, glob};
 use crate::{Attributes, Db, Keyspace, Options, Result, VALUE_SIZE_MAX, Value, WriteBatch};
 
+/// Returns the value for `put`, from the command line, a file or standard input.
+pub(super) fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
+    match (&options.value, &options.value_file) {
+        (_, Some(file)) => input::read(file, VALUE_SIZE_MAX),
+        (Some(dash), _) if dash == "-" => input::read(Path::new("-"), VALUE_SIZE_MAX),
+        (Some(value), _) => args.common.decode("VALUE", value),
+        (None, None) => Err(CommandError::Usage("no value given".to_owned())),
+    }
+}
+
 /// Stores a value.
-pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult {
+pub(super) fn put(
+    args: &Args,
+    options: &PutArgs,
+    value: &[u8],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let key = args.common.decode("KEY", &options.key)?;
-    let value = match (&options.value, &options.value_file) {
-        (_, Some(file)) => input::read(file, VALUE_SIZE_MAX)?,
-        (Some(dash), _) if dash == "-" => input::read(Path::new("-"), VALUE_SIZE_MAX)?,
-        (Some(value), _) => args.common.decode("VALUE", value)?,
-        (None, None) => return Err(CommandError::Usage("no value given".to_owned())),
-    };
-    bulk::check_sizes(&key, &value).map_err(CommandError::Usage)?;
+    bulk::check_sizes(&key, value).map_err(CommandError::Usage)?;
     let old = options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
     let is_conditional = options.if_absent || old.is_some();
     #[cfg(feature = "server")]
-    if let Some(mut server) = RemoteStore::of(args)? {
+    if let StoreKind::Served(mut server) = kind {
         let old_value = old.as_deref();
-        let written = server.put((&key, &value), options.ttl, options.if_absent, old_value)?;
+        let written = server.put((&key, value), options.ttl, options.if_absent, old_value)?;
         let seq = server.last_seqno()?;
         if !written {
             server.hint_if_unknown_keyspace(args, out);
@@ -45,10 +55,10 @@ pub(super) fn put(args: &Args, options: &PutArgs, out: &mut Output) -> CliResult
         };
     }
     if is_conditional {
-        return put_if(args, options, (&key, value), old, out);
+        return put_if(args, options, (&key, value.to_vec()), old, out);
     }
     write(args, true, options.no_sync, out, |db, batch| {
-        batch.put_with(store::keyspace(args, db)?.key(&key), &value, attributes(options, db));
+        batch.put_with(store::keyspace(args, db)?.key(&key), value, attributes(options, db));
         Ok(())
     })
 }
@@ -99,30 +109,33 @@ fn end_conditional(
 }
 
 /// Adds to a number.
-pub(super) fn incr(args: &Args, key: &OsStr, by: i64, out: &mut Output) -> CliResult {
+pub(super) fn incr(
+    args: &Args,
+    key: &OsStr,
+    by: i64,
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    let add_here = |out: &mut Output| {
-        let db = store::open_writer(args, true, out)?;
-        let value = db.increment(store::keyspace(args, &db)?.key(&key), by)?;
-        let seq = db.stats().last_seqno.0;
-        store::close(db, false)?;
-        CliResult::Ok((value, seq))
+    let (value, seq) = match kind {
+        #[cfg(feature = "server")]
+        StoreKind::Served(mut server) => (server.increment(&key, by)?, server.last_seqno()?),
+        _ => {
+            let db = store::open_writer(args, true, out)?;
+            let value = db.increment(store::keyspace(args, &db)?.key(&key), by)?;
+            let seq = db.stats().last_seqno.0;
+            store::close(db, false)?;
+            (value, seq)
+        }
     };
-    #[cfg(feature = "server")]
-    let (value, seq) = match RemoteStore::of(args)? {
-        Some(mut server) => (server.increment(&key, by)?, server.last_seqno()?),
-        None => add_here(out)?,
-    };
-    #[cfg(not(feature = "server"))]
-    let (value, seq) = add_here(out)?;
     out.line(value)?;
     out.end(Status::Done, fields!(seq, value))
 }
 
 /// Prints how long until a key expires, in the form that `put --ttl` takes.
-pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
+pub(super) fn ttl(args: &Args, key: &OsStr, kind: StoreKind, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    let (found, now_ms) = read(args, std::slice::from_ref(&key), out)?;
+    let (found, now_ms) = read(args, std::slice::from_ref(&key), kind, out)?;
     let Some((_, attributes)) = found.into_iter().next().flatten() else {
         print_absent(&key, out)?;
         return out.end(Status::Negative, fields!(found: false));
@@ -133,7 +146,7 @@ pub(super) fn ttl(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 }
 
 /// Removes keys, and a range of keys.
-pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult {
+pub(super) fn del(args: &Args, options: &DelArgs, kind: StoreKind, out: &mut Output) -> CliResult {
     let mut keys = Vec::new();
     for key in &options.keys {
         let key = args.common.decode("KEY", key)?;
@@ -141,7 +154,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
         keys.push(key);
     }
     if let Some(old) = &options.if_equals {
-        return del_if(args, &keys, &args.common.decode("OLD", old)?, out);
+        return del_if(args, &keys, &args.common.decode("OLD", old)?, kind, out);
     }
     let ends = [&options.prefix, &options.range.from, &options.range.to];
     if ends.into_iter().flatten().any(|end| end.is_empty()) {
@@ -150,7 +163,7 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
     }
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     #[cfg(feature = "server")]
-    if let Some(mut server) = RemoteStore::of(args)? {
+    if let StoreKind::Served(mut server) = kind {
         let ends = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
         server.delete(&keys, (range != KeyRange::default()).then_some((ends[0], ends[1])))?;
         server.hint_if_unknown_keyspace(args, out);
@@ -172,12 +185,18 @@ pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult
 }
 
 /// Removes a key only if its current value equals `old`.
-fn del_if(args: &Args, keys: &[Vec<u8>], old: &[u8], out: &mut Output) -> CliResult {
+fn del_if(
+    args: &Args,
+    keys: &[Vec<u8>],
+    old: &[u8],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let [key] = keys else {
         return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
     };
     #[cfg(feature = "server")]
-    if let Some(mut server) = RemoteStore::of(args)? {
+    if let StoreKind::Served(mut server) = kind {
         let written = server.delete_if(key, old)?;
         server.hint_if_unknown_keyspace(args, out);
         return end_conditional(key, true, written, server.last_seqno()?, out);
@@ -208,26 +227,37 @@ fn write(
 }
 
 /// Prints values; an absent key leads to [`Status::Negative`].
-pub(super) fn get(args: &Args, options: &GetArgs, out: &mut Output) -> CliResult {
+pub(super) fn get(args: &Args, options: &GetArgs, kind: StoreKind, out: &mut Output) -> CliResult {
     if options.raw && args.common.json {
         return Err(CommandError::Usage("--raw cannot be used with --json".to_owned()));
     }
-    look_up(args, &options.keys, Some(options), out)
+    look_up(args, &options.keys, Some(options), kind, out)
 }
 
 /// Checks whether keys exist.
-pub(super) fn exists(args: &Args, keys: &[OsString], out: &mut Output) -> CliResult {
-    look_up(args, keys, None, out)
+pub(super) fn exists(
+    args: &Args,
+    keys: &[OsString],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
+    look_up(args, keys, None, kind, out)
 }
 
 /// Looks up keys for `get` and `exists`, and prints the values if `get` is given. An absent key
 /// leads to [`Status::Negative`].
-fn look_up(args: &Args, keys: &[OsString], get: Option<&GetArgs>, out: &mut Output) -> CliResult {
+fn look_up(
+    args: &Args,
+    keys: &[OsString],
+    get: Option<&GetArgs>,
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
-    let mut reader = PairReader::open(args, out)?;
+    let mut reader = PairReader::open(args, &kind, out)?;
     let mut values =
-        if reader.is_none() { read(args, &keys, out)?.0 } else { Vec::new() }.into_iter();
+        if reader.is_none() { read(args, &keys, kind, out)?.0 } else { Vec::new() }.into_iter();
     let mut absent = 0;
     for key in &keys {
         let value = match &mut reader {
@@ -260,9 +290,14 @@ const FEW_KEYS: usize = 20;
 type FoundValue = Option<(Vec<u8>, Attributes)>;
 
 /// The values of keys, and the current time.
-fn read(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<(Vec<FoundValue>, u64)> {
+fn read(
+    args: &Args,
+    keys: &[Vec<u8>],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult<(Vec<FoundValue>, u64)> {
     #[cfg(feature = "server")]
-    if let Some(mut server) = RemoteStore::of(args)? {
+    if let StoreKind::Served(mut server) = kind {
         let values = keys.iter().map(|key| server.get(key)).collect::<CliResult<Vec<_>>>()?;
         if values.iter().all(Option::is_none) {
             server.hint_if_unknown_keyspace(args, out);
@@ -316,7 +351,12 @@ fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
 }
 
 /// Lists pairs in key order.
-pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResult {
+pub(super) fn scan(
+    args: &Args,
+    options: &ScanArgs,
+    kind: &StoreKind,
+    out: &mut Output,
+) -> CliResult {
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
         options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
@@ -334,7 +374,7 @@ pub(super) fn scan(args: &Args, options: &ScanArgs, out: &mut Output) -> CliResu
         out.end(status, fields!(records: count, ..left_out))
     };
     let mut count = 0;
-    if let Some(mut reader) = PairReader::open(args, out)? {
+    if let Some(mut reader) = PairReader::open(args, kind, out)? {
         if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
             out.hint("this is the default column family; `keyspaces` lists the others, for --in");
         }

@@ -39,6 +39,7 @@ mod rewind;
 #[cfg(feature = "server")]
 pub(crate) mod serve;
 mod store;
+mod store_kind;
 #[cfg(unix)]
 mod tour;
 #[cfg(feature = "server")]
@@ -46,6 +47,7 @@ pub(crate) mod user;
 
 use crate::cli::args::Verb;
 use crate::cli::{Args, CliResult, CommandError, Output};
+use store_kind::{StoreKind, goes_through_server};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
@@ -65,10 +67,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
     if !shares_store(verb) {
         store::release()?;
     }
-    out.engine = foreign::engine(args, verb)?;
-    match dispatch(args, verb, out) {
+    // Standard input can be read only once, so the value of `put` is read before the first attempt.
+    let value = match verb {
+        Verb::Put(options) if cfg!(unix) => kv::read_value(args, options)?,
+        _ => Vec::new(),
+    };
+    let mut attempt = || dispatch(args, verb, &value, StoreKind::of(args, verb, out)?, out);
+    match attempt() {
         // A server has just started. Its socket exists by now, so retry through the server.
-        Err(CommandError::Served(_)) if goes_through_server(verb) => dispatch(args, verb, out),
+        Err(CommandError::Served(_)) if goes_through_server(verb) => attempt(),
         ran => ran,
     }
 }
@@ -78,39 +85,31 @@ fn shares_store(verb: &Verb) -> bool {
     goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Apply(_) | Verb::Load(_))
 }
 
-/// Whether the whole command is sent to the server if a server has the store open. `apply` and
-/// `load` decide this for each batch instead.
-fn goes_through_server(verb: &Verb) -> bool {
-    matches!(
-        verb,
-        Verb::Put(_)
-            | Verb::Incr { .. }
-            | Verb::Get(_)
-            | Verb::Exists { .. }
-            | Verb::Ttl { .. }
-            | Verb::Del(_)
-    )
-}
-
-fn dispatch(args: &Args, verb: &Verb, out: &mut Output) -> CliResult {
+fn dispatch(
+    args: &Args,
+    verb: &Verb,
+    value: &[u8],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
     match verb {
-        Verb::Get(options) => kv::get(args, options, out),
-        Verb::Exists { keys } => kv::exists(args, keys, out),
-        Verb::Ttl { key } => kv::ttl(args, key, out),
-        Verb::Scan(options) => kv::scan(args, options, out),
-        Verb::Dump { format, bom } => export::dump(args, *format, *bom, out),
-        Verb::Keyspaces { drop: None } => keyspaces::list(args, out),
-        Verb::Lsm(options) => admin::lsm(args, options, out),
-        Verb::Stats(options) => admin::stats(args, options, out),
-        Verb::Check { coverage } => check::check(args, *coverage, out),
-        Verb::Find(options) => find::find(args, options, out),
+        Verb::Get(options) => kv::get(args, options, kind, out),
+        Verb::Exists { keys } => kv::exists(args, keys, kind, out),
+        Verb::Ttl { key } => kv::ttl(args, key, kind, out),
+        Verb::Scan(options) => kv::scan(args, options, &kind, out),
+        Verb::Dump { format, bom } => export::dump(args, *format, *bom, &kind, out),
+        Verb::Keyspaces { drop: None } => keyspaces::list(args, &kind, out),
+        Verb::Lsm(options) => admin::lsm(args, options, &kind, out),
+        Verb::Stats(options) => admin::stats(args, options, &kind, out),
+        Verb::Check { coverage } => check::check(args, *coverage, &kind, out),
+        Verb::Find(options) => find::find(args, options, &kind, out),
         Verb::Explain(options) => explain::explain(args, options, out),
-        Verb::Du(options) => du::du(args, options, out),
+        Verb::Du(options) => du::du(args, options, &kind, out),
         Verb::Diff(options) => diff::diff(args, options, out),
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
-        Verb::Put(options) => kv::put(args, options, out),
-        Verb::Incr { key, by } => kv::incr(args, key, *by, out),
-        Verb::Del(options) => kv::del(args, options, out),
+        Verb::Put(options) => kv::put(args, options, value, kind, out),
+        Verb::Incr { key, by } => kv::incr(args, key, *by, kind, out),
+        Verb::Del(options) => kv::del(args, options, kind, out),
         Verb::Apply(options) => apply::apply(args, options, out),
         Verb::Load(options) => load::load(args, options, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),

@@ -40,7 +40,7 @@ impl RemoteStore {
     }
 
     /// Prints a hint if the keyspace of `--in` does not exist, like
-    /// [`session::hint_if_unknown_keyspace`].
+    /// [`store::hint_if_unknown_keyspace`].
     pub(super) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
         // Ignore errors, because an older server does not support this command.
         if args.store.keyspace.is_some()

@@ -167,3 +167,35 @@ fn two_machines_do_not_write_one_store() {
     assert_eq!(ran.text(), "status 4\nstatus 0\nstatus 0\na1\na2\nb2\nfirst\n", "{}", ran.err);
     ran.stderr_has("locked by ").stderr_has("may be on another machine");
 }
+
+/// `put` has read its value and waits for the lock when the holder becomes a server. Its second
+/// attempt goes through that server, and must not read standard input again.
+#[cfg(feature = "server")]
+#[test]
+#[allow(clippy::disallowed_methods, reason = "the other process needs time to reach the lock")]
+fn a_piped_value_is_stored_whole_if_a_server_starts_during_the_wait() {
+    use std::io::Write;
+    use std::process::{Command, Stdio};
+
+    use beachdb::server::{Server, ServerOptions};
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let db = beachdb::Db::open(dir.path()).expect("a store");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    command.arg("--db").arg(dir.path()).args(["put", "--wait", "60", "key", "-"]);
+    let mut put = command.stdin(Stdio::piped()).spawn().expect("it starts");
+    // The value is larger than the pipe's buffer, so this write ends only when `put` is reading.
+    let value = vec![b'v'; 1 << 20];
+    put.stdin.take().expect("a pipe").write_all(&value).expect("written");
+    std::thread::sleep(Duration::from_millis(300));
+    let options = ServerOptions::new(([127, 0, 0, 1], 0).into());
+    let server = Server::bind(db.clone(), dir.path(), &options).expect("a server");
+    let control = server.control();
+    std::thread::scope(|scope| {
+        scope.spawn(|| server.run().expect("it runs"));
+        let status = put.wait();
+        control.stop();
+        assert!(status.expect("it ends").success());
+    });
+    assert_eq!(db.get("key").expect("a read").map(|it| it.len()), Some(value.len()));
+}

@@ -3,6 +3,7 @@
 use super::amplification;
 use crate::Keyspace;
 use crate::cli::args::RangeArgs;
+use crate::cli::commands::store_kind::StoreKind;
 use crate::cli::commands::{foreign, range, store};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
@@ -28,10 +29,11 @@ struct RangeTables {
 pub(in crate::cli::commands) fn lsm(
     args: &Args,
     options: &RangeArgs,
+    kind: &StoreKind,
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(args, options, None)?;
-    if let Some((store, (keyspace, _))) = foreign::open(args, out)? {
+    if let Some((store, (keyspace, _))) = foreign::open(args, kind, out)? {
         return foreign_lsm(&store, &range::within(args, keyspace, range), out);
     }
     let (db, within, names) = store::read(args, out, |db| {

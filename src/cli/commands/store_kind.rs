@@ -1,0 +1,53 @@
+//! Decides once for each command how it reaches its store.
+
+use super::foreign;
+#[cfg(feature = "server")]
+use super::remote::RemoteStore;
+use crate::cli::args::Verb;
+use crate::cli::{Args, CliResult, Output};
+
+/// How a command reaches the store on its command line.
+pub(super) enum StoreKind {
+    /// This process opens the store's files, or the command needs no store.
+    Local,
+    /// A server has the store open, and runs the command.
+    #[cfg(feature = "server")]
+    Served(RemoteStore),
+    /// LevelDB, RocksDB or Pebble wrote the store, so it can only be read.
+    Foreign,
+}
+
+impl StoreKind {
+    /// Examines the store. For a foreign store, it also names the engine in the JSON summary.
+    pub(super) fn of(args: &Args, verb: &Verb, out: &mut Output) -> CliResult<StoreKind> {
+        out.engine = foreign::engine(args, verb)?;
+        if out.engine.is_some() {
+            return Ok(StoreKind::Foreign);
+        }
+        #[cfg(feature = "server")]
+        if goes_through_server(verb)
+            && let Some(server) = RemoteStore::of(args)?
+        {
+            return Ok(StoreKind::Served(server));
+        }
+        Ok(StoreKind::Local)
+    }
+
+    pub(super) fn is_foreign(&self) -> bool {
+        matches!(self, StoreKind::Foreign)
+    }
+}
+
+/// Whether the whole command is sent to the server if a server has the store open. `apply` and
+/// `load` decide this for each batch instead.
+pub(super) fn goes_through_server(verb: &Verb) -> bool {
+    matches!(
+        verb,
+        Verb::Put(_)
+            | Verb::Incr { .. }
+            | Verb::Get(_)
+            | Verb::Exists { .. }
+            | Verb::Ttl { .. }
+            | Verb::Del(_)
+    )
+}
