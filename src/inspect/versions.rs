@@ -55,6 +55,21 @@ pub struct VersionQuery {
 /// An iterator over all versions in a range of keys.
 #[derive(Debug)]
 pub struct Versions {
+    source: VersionSource,
+    /// The progress last reported, with the total size of all SSTables.
+    progress: Progress,
+}
+
+#[derive(Debug)]
+enum VersionSource {
+    Native(Box<NativeVersions>),
+    #[cfg(feature = "cli")]
+    Foreign(Box<ForeignVersions>),
+}
+
+/// Merges the versions in the SSTables and WALs of a BeachDB store.
+#[derive(Debug)]
+struct NativeVersions {
     search: VersionSearch,
     logs: Logs,
     runs: Vec<SortedRun>,
@@ -65,11 +80,6 @@ pub struct Versions {
     /// Whether a reliable manifest determines the live files.
     has_manifest: bool,
     now_ms: u64,
-    /// The progress last reported, with the total size of all tables.
-    progress: Progress,
-    /// For another engine's store, the only source.
-    #[cfg(feature = "cli")]
-    foreign: Option<ForeignVersions>,
 }
 
 impl Versions {
@@ -98,11 +108,11 @@ impl Versions {
         }
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let logs = Logs::new(logs, query.range.clone(), query.values, in_tables, log::BUDGET);
-        let mut versions = Versions::new(tables, logs, query.range)?;
+        let mut versions = NativeVersions::new(tables, logs, query.range)?;
         versions.now_ms = query.now_ms;
         versions.has_manifest = view.state.is_some();
         versions.search.findings.clone_from(&view.findings);
-        Ok(versions)
+        Ok(versions.into())
     }
 
     /// The versions in another engine's store.
@@ -111,18 +121,13 @@ impl Versions {
     /// [`crate::Error::Io`].
     #[cfg(feature = "cli")]
     pub fn of_foreign(store: &ForeignStore, query: VersionQuery) -> Result<Versions> {
-        let none = Versions::of_tables(Vec::new(), KeyRange::default())?;
-        let foreign = ForeignVersions::new(store, query)?;
-        Ok(Versions { progress: foreign.progress(), foreign: Some(foreign), ..none })
+        let foreign = Box::new(ForeignVersions::new(store, query)?);
+        Ok(Versions { progress: foreign.progress(), source: VersionSource::Foreign(foreign) })
     }
 
     /// Whether the versions come from another engine's store.
     pub(super) fn is_foreign(&self) -> bool {
-        #[cfg(feature = "cli")]
-        if self.foreign.is_some() {
-            return true;
-        }
-        false
+        !matches!(self.source, VersionSource::Native(_))
     }
 
     /// Returns the versions in one SSTable.
@@ -139,46 +144,33 @@ impl Versions {
     /// Returns the versions in these SSTables.
     pub(super) fn of_tables(tables: Vec<StoreTable>, range: KeyRange) -> Result<Versions> {
         let logs = Logs::new(Vec::new(), range.clone(), false, SeqNo::ZERO, 0);
-        Versions::new(tables, logs, range)
+        Ok(NativeVersions::new(tables, logs, range)?.into())
     }
 
     /// Returns the versions in these WALs, including their values.
     pub(super) fn of_logs(logs: Vec<StoreLog>, range: KeyRange) -> Result<Versions> {
         let logs = Logs::new(logs, range.clone(), true, SeqNo::ZERO, log::BUDGET);
-        Versions::new(Vec::new(), logs, range)
-    }
-
-    fn new(tables: Vec<StoreTable>, logs: Logs, range: KeyRange) -> Result<Versions> {
-        let ranges = range_tombstones(&tables)?;
-        let runs = run::of(tables, &range)?;
-        let tables = runs.iter().flat_map(|run| &run.tables);
-        let total = tables.filter_map(|table| Some(table.meta.as_ref()?.size)).sum();
-        Ok(Versions {
-            search: VersionSearch { range, ranges, ..VersionSearch::default() },
-            logs,
-            runs,
-            source: None,
-            has_begun: false,
-            has_manifest: true,
-            now_ms: 0,
-            progress: Progress { done: 0, total },
-            #[cfg(feature = "cli")]
-            foreign: None,
-        })
+        Ok(NativeVersions::new(Vec::new(), logs, range)?.into())
     }
 
     /// Adds the operations in retained WALs, which are given oldest first. An operation that is
     /// also in an SSTable is yielded right after the SSTable's copy.
     pub(super) fn with_old_logs(mut self, logs: Vec<StoreLog>) -> Versions {
-        self.logs.add(logs);
+        match &mut self.source {
+            VersionSource::Native(native) => native.logs.add(logs),
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(_) => {}
+        }
         self
     }
 
     /// The progress, if it has changed since the last call.
     pub fn progress(&mut self) -> Option<Progress> {
-        let done = self.search.read;
-        #[cfg(feature = "cli")]
-        let done = self.foreign.as_ref().map_or(done, |it| it.progress().done);
+        let done = match &self.source {
+            VersionSource::Native(native) => native.search.read,
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(foreign) => foreign.progress().done,
+        };
         let changed = std::mem::replace(&mut self.progress.done, done) != done;
         changed.then_some(self.progress)
     }
@@ -186,35 +178,69 @@ impl Versions {
     /// Returns the SSTables that may hold a key in the range. Valid only before the first call to
     /// [`Versions::next`].
     pub fn tables(&self) -> impl Iterator<Item = &StoreTable> {
-        self.runs.iter().flat_map(|run| &run.tables)
+        let runs: &[SortedRun] = match &self.source {
+            VersionSource::Native(native) => &native.runs,
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(_) => &[],
+        };
+        runs.iter().flat_map(|run| &run.tables)
     }
 
     /// Problems found since the last call.
     pub fn take_findings(&mut self) -> Vec<Finding> {
-        #[cfg(feature = "cli")]
-        if let Some(foreign) = &mut self.foreign {
-            return foreign.take_findings();
+        match &mut self.source {
+            VersionSource::Native(native) => std::mem::take(&mut native.search.findings),
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(foreign) => foreign.take_findings(),
         }
-        std::mem::take(&mut self.search.findings)
     }
 
     /// Returns the bytes that hold no key versions, by usage category. Covers the WALs and the
     /// SSTables that have been read to their end.
     pub(super) fn overhead(&self) -> &ByteSums {
-        #[cfg(feature = "cli")]
-        if let Some(foreign) = &self.foreign {
-            return foreign.overhead();
+        match &self.source {
+            VersionSource::Native(native) => &native.search.overhead,
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(foreign) => foreign.overhead(),
         }
-        &self.search.overhead
     }
 
     /// The next version; none at the end.
     #[allow(clippy::should_implement_trait, reason = "a version borrows from its source")]
     pub fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
-        #[cfg(feature = "cli")]
-        if let Some(foreign) = &mut self.foreign {
-            return foreign.next();
+        match &mut self.source {
+            VersionSource::Native(native) => native.next(),
+            #[cfg(feature = "cli")]
+            VersionSource::Foreign(foreign) => foreign.next(),
         }
+    }
+}
+
+impl From<NativeVersions> for Versions {
+    fn from(native: NativeVersions) -> Versions {
+        let tables = native.runs.iter().flat_map(|run| &run.tables);
+        let total = tables.filter_map(|table| Some(table.meta.as_ref()?.size)).sum();
+        let source = VersionSource::Native(Box::new(native));
+        Versions { source, progress: Progress { done: 0, total } }
+    }
+}
+
+impl NativeVersions {
+    fn new(tables: Vec<StoreTable>, logs: Logs, range: KeyRange) -> Result<NativeVersions> {
+        let ranges = range_tombstones(&tables)?;
+        let runs = run::of(tables, &range)?;
+        Ok(NativeVersions {
+            search: VersionSearch { range, ranges, ..VersionSearch::default() },
+            logs,
+            runs,
+            source: None,
+            has_begun: false,
+            has_manifest: true,
+            now_ms: 0,
+        })
+    }
+
+    fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.logs.read(&mut self.search)?;
             self.runs.iter_mut().try_for_each(|run| run.open(&mut self.search))?;

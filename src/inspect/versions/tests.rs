@@ -89,7 +89,7 @@ fn tables_that_do_not_overlap_are_one_run() {
     }
     let runs = || {
         let view = StoreView::take(&*vfs, dir).unwrap();
-        Versions::of_store(&*vfs, &view, VersionQuery::default()).unwrap().runs.len()
+        run::of(view.tables, &KeyRange::default()).unwrap().len()
     };
     assert_eq!(runs(), 1);
     db.put("key1", "y").unwrap();
