@@ -88,8 +88,8 @@ fn modules_use_only_what_the_table_allows() {
 }
 
 #[test]
-fn the_module_dependency_table_matches_the_documentation() {
-    assert_none(&layers::undocumented_rows(&Tree::repository()));
+fn the_modules_form_no_cycle() {
+    assert_none(&layers::upward_dependencies(&layers::LAYERS));
 }
 
 #[test]

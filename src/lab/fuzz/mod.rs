@@ -97,7 +97,7 @@ pub fn run(name: &str, bytes: &[u8]) {
 /// The output of `--decode` never contains a newline or a tab.
 #[cfg(feature = "cli")]
 fn value(bytes: &[u8]) {
-    for decoder in <crate::cli::ValueDecoder as clap::ValueEnum>::value_variants() {
+    for decoder in <crate::text::ValueDecoder as clap::ValueEnum>::value_variants() {
         let shown = decoder.show(bytes).unwrap_or_default();
         assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
     }

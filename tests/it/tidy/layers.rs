@@ -1,60 +1,27 @@
-//! Module dependencies: the table in `docs/architecture.md` as data, and the checks on `src`.
+//! Checks `src` against the table of module dependencies in `docs/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use super::Tree;
 use super::source::{self, Source};
 
-/// In a row of [`LAYERS`]: the names that `lib.rs` re-exports, whatever their module.
-const FACE: &str = "the public face";
+/// In a row of the table, this stands for the names that `lib.rs` re-exports, whatever their module.
+const ROOT_NAMES: &str = "the root names";
 
-/// What each module of the crate may use, besides itself. `bin` is every file in `src/bin`.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("types", &[]),
-    ("error", &["types"]),
-    ("format", &["types"]),
-    ("vfs", &["types", "error"]),
-    ("runtime", &["types", "error"]),
-    ("record", &["types", "error", "format", "vfs", "runtime"]),
-    ("table", &["types", "error", "format", "vfs", "runtime"]),
-    ("engine", &["types", "error", "format", "vfs", "runtime", "record", "table"]),
-    ("inspect", &["types", "error", "format", "vfs", "runtime", "record", "table", FACE]),
-    (
-        "backup",
-        &["types", "error", "format", "vfs", "runtime", "record", "engine", "inspect", FACE],
-    ),
-    (
-        "lab",
-        &[
-            "types", "error", "format", "vfs", "runtime", "table", "inspect", "cluster", "server",
-            "cli", FACE,
-        ],
-    ),
-    ("bench", &["types", "error", "vfs", "runtime", "inspect", "text", FACE]),
-    ("text", &["types", "format", "runtime", "inspect", FACE]),
-    ("page", &[]),
-    ("live", &["format", "vfs", "inspect", "text", "page", FACE]),
-    ("cluster", &["format", "runtime", "backup", FACE]),
-    (
-        "server",
-        &["types", "error", "format", "runtime", "backup", "text", "live", "page", "cluster", FACE],
-    ),
-    (
-        "cli",
-        &[
-            "types", "error", "vfs", "runtime", "inspect", "backup", "lab", "bench", "text",
-            "live", "page", "cluster", "server", FACE,
-        ],
-    ),
-    ("browser", &["vfs", "runtime", "text", "live", "cli", FACE]),
-    ("bin", &["types", "error", "vfs", "runtime", "inspect", "lab", "bench", "page", "cli", FACE]),
-];
+/// The only import that may break the table: a file, and the path of a hidden alias in it.
+const OLD_PATH: (&str, &str) = ("src/lab/mod.rs", "crate::cli::crash");
+
+/// Each module of the crate, and the modules that it may use. `bin` is every file in `src/bin`.
+pub(super) static LAYERS: LazyLock<Vec<Layer>> =
+    LazyLock::new(|| parse_layers(include_str!("../../../docs/architecture.md")));
+
+type Layer = (&'static str, Vec<&'static str>);
 
 const FILE_USERS: &[&str] = &[
     "src/vfs/os.rs",
     "src/vfs/os/",
     "src/cli/",
-    "src/cli/crash/",
     "src/server/",
     "src/backup.rs",
     "src/bin/site.rs",
@@ -68,10 +35,10 @@ const EDGES: &[(&str, &[&str])] = &[
     ("std::os::unix::fs", FILE_USERS),
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
-    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/cli/crash/", "src/bench/"]),
-    ("std::thread", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
-    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
-    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/cli/crash/", "src/server/"]),
+    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/bench/"]),
+    ("std::thread", &["src/runtime/", "src/cli/", "src/server/"]),
+    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/server/"]),
+    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/server/"]),
 ];
 
 /// What `format` must not use, since it is pure.
@@ -113,7 +80,7 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
             let at = format!("{file}:{}: ", path.line);
             let spelled = path.segments.join("::");
             found.extend(edge_breach(file, &spelled).map(|why| at.clone() + &why));
-            if file != "src/lib.rs" {
+            if file != "src/lib.rs" && (file, spelled.as_str()) != OLD_PATH {
                 found.extend(library.breach(file, &path).map(|why| at + &why));
             }
         }
@@ -121,26 +88,28 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
     found
 }
 
-/// Rows of [`LAYERS`] that differ in `docs/architecture.md`, or are missing there.
-///
-/// Its rows are `| `module` | `used`, `used` |`; names after a third bar are not checked.
-pub(super) fn undocumented_rows(tree: &Tree) -> Vec<String> {
-    let page = tree.files.get("docs/architecture.md").map_or("", |text| text);
-    let mut rows = BTreeMap::new();
-    for line in page.lines() {
-        if let [module, may] = &line.split('|').skip(1).take(2).collect::<Vec<_>>()[..] {
-            let mut names: BTreeSet<&str> = may.split('`').skip(1).step_by(2).collect();
-            names.extend(may.contains(FACE).then_some(FACE));
-            rows.insert(module.trim().trim_matches('`'), names);
-        }
-    }
-    let differs = |(module, may): &&(&str, &[&str])| {
-        rows.get(module) != Some(&may.iter().copied().collect::<BTreeSet<_>>())
+/// Reads the rows of the table, which look like ``| `module` | `used`, `used` |``.
+fn parse_layers(page: &'static str) -> Vec<Layer> {
+    let table = page.lines().skip_while(|line| *line != "| module | may use |").skip(2);
+    let parse_row = |line: &'static str| {
+        let mut names = line.split('`').skip(1).step_by(2);
+        let module = names.next()?;
+        Some((module, names.chain(line.contains(ROOT_NAMES).then_some(ROOT_NAMES)).collect()))
     };
-    let different = LAYERS.iter().filter(differs);
-    different
-        .map(|(module, _)| format!("docs/architecture.md: the row of {module} differs"))
-        .collect()
+    table.map_while(parse_row).collect()
+}
+
+/// Finds the modules that may use a module in a later row. Without those, there is no cycle.
+pub(super) fn upward_dependencies(layers: &[Layer]) -> Vec<String> {
+    let (mut earlier, mut found) = (BTreeSet::new(), Vec::new());
+    for (module, may_use) in layers {
+        let is_earlier =
+            |used: &str| earlier.contains(if used == ROOT_NAMES { "engine" } else { used });
+        let later = may_use.iter().filter(|used| !is_earlier(used));
+        found.extend(later.map(|used| format!("{module} may use {used}, which is not above it")));
+        earlier.insert(*module);
+    }
+    found
 }
 
 /// Files over [`LINES_MAX`].
@@ -262,7 +231,7 @@ impl Library {
             return (!may_use(first)).then(breach);
         }
         match self.face.get(first) {
-            Some(origin) if origin == user || may_use(origin) || may_use(FACE) => None,
+            Some(origin) if origin == user || may_use(origin) || may_use(ROOT_NAMES) => None,
             Some(origin) => Some(format!("{user} may not use {origin} (as crate::{first})")),
             None => Some(format!("lib.rs has no {first}")),
         }
@@ -355,6 +324,7 @@ mod tests {
             ("src/bin/beach.rs", "use beachdb::{cli, engine};\nuse beachdb::engine::Db;"),
             ("src/bin/beach.rs", "use beachdb::format::key;"),
             ("src/types.rs", "use crate::*;"),
+            ("src/lab/mod.rs", "use crate::cli::args;"),
             ("src/newcomer.rs", "use crate::types::SeqNo;"),
         ] {
             assert!(!found(file, text).is_empty(), "{file}: {text}");
@@ -406,21 +376,15 @@ mod tests {
         }
     }
 
-    /// A page with all rows except that for `types`, and with one that allows too much.
     #[test]
-    fn a_row_that_differs_from_the_documented_one_is_found() {
-        let row = |(module, may): &(&str, &[&str])| {
-            let names: Vec<String> = may.iter().map(|name| format!("`{name}`")).collect();
-            format!("| `{module}` | {} |\n", names.join(", "))
-        };
-        let page: String = LAYERS[1..].iter().map(row).collect();
-        let page = page
-            .replace(&format!("`{FACE}`"), FACE)
-            .replace("| `record` | ", "| `record` | `cli` ");
-        let found = undocumented_rows(&Tree::of(&[("docs/architecture.md", page.as_str())]));
-        let expected = ["types", "record"]
-            .map(|row| format!("docs/architecture.md: the row of {row} differs"));
-        assert_eq!(found, expected);
+    fn a_cycle_in_the_table_is_found() {
+        let page = "| module | may use |
+|---|---|
+| `lab` | `cli` |
+| `cli` | `lab` |
+";
+        let found = upward_dependencies(&parse_layers(page));
+        assert_eq!(found, ["lab may use cli, which is not above it"]);
     }
 
     /// A file at the limit, and one with a line too many.

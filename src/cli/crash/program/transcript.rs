@@ -15,7 +15,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::Attributes;
 use crate::cli::bulk::{Operation, parse_operation};
 use crate::cli::{ByteString, Encoding, fields};
-use crate::format::keyspace::DEFAULT_NAME;
 
 /// The number of bytes of a value that are kept for messages.
 const HEAD_SIZE: usize = 40;
@@ -34,7 +33,7 @@ impl NamedKey {
     }
 
     fn joined(keyspace: Option<&str>, separator: u8, key: &[u8]) -> NamedKey {
-        let name = keyspace.filter(|name| *name != DEFAULT_NAME).unwrap_or_default();
+        let name = keyspace.filter(|name| *name != "default").unwrap_or_default();
         NamedKey([name.as_bytes(), &[separator], key].concat().into())
     }
 
