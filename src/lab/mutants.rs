@@ -48,28 +48,28 @@ impl Mutant {
     }
 }
 
-/// Short descriptions of the rules, numbered from 1.
+/// The rules, numbered from 1. A test keeps them equal to the list in `docs/durability.md`.
 pub const RULES: [&str; 20] = [
-    "a torn tail is allowed only past the last promise",
-    "marks promise what was synced; closes come in pairs",
-    "the manifest knows the live log before the first acknowledgement",
-    "logs are strict once synced; replay stops at the first hole",
-    "checksums cover headers, identity and place",
-    "a failed append or sync has an unknown outcome for ever",
-    "what was replayed is durable before it is served",
-    "each step is durable before the next relies on it",
-    "a missing CURRENT is damage; creation can be repeated",
-    "file numbers are used once; orphans go last",
-    "visible means whole, in order and, if asked, durable",
-    "a log goes when its memtables are flushed, oldest first",
-    "snapshots are registered, and compaction keeps what they see",
-    "a tombstone goes only where nothing older can be",
-    "all ways of reading agree",
-    "errors of reading are no ends, and nothing is installed after them",
-    "nothing is marked clean after an error; checkpoints are whole",
-    "a keyspace ends where the next begins",
-    "what has expired is deleted, for whoever sees that it has",
-    "what a majority has is there, and whoever asks gets the latest",
+    "A torn tail is accepted only after the last sync promise.",
+    "A sync mark promises only data that was synced, and close frames come in pairs.",
+    "The manifest names the live WAL before the first write is acknowledged.",
+    "The synced part of a WAL must be intact, and replay stops at the first hole.",
+    "Checksums cover the headers, the file's identity and the offset.",
+    "The outcome of a failed append or fsync stays unknown, so it is never retried.",
+    "Replayed writes are made durable before they can be read.",
+    "Each step is durable before the next step relies on it.",
+    "A missing `CURRENT` is corruption, and an interrupted creation can be repeated.",
+    "A file number is used once, and orphans are removed last.",
+    "A batch becomes visible whole, in order, and after its fsync if it asked for one.",
+    "A WAL is dropped only after its memtable is flushed, and the oldest memtable is flushed first.",
+    "Every snapshot is registered, and compaction keeps the versions that it sees.",
+    "A tombstone is dropped only where no older version of its key can exist.",
+    "Gets, iterators and snapshots agree with each other.",
+    "A read error is never taken for the end of the data, and no result is installed after one.",
+    "Nothing is marked as cleanly closed after an error, and a checkpoint is complete or absent.",
+    "A keyspace ends where the next keyspace begins.",
+    "Once a reader has found a key expired, the key stays deleted.",
+    "In a cluster, a write that a majority has stored survives, and every read sees the latest write.",
 ];
 
 /// A campaign, as `beach-crash` runs it against a mutant.
@@ -220,6 +220,13 @@ pub use self::insert_mutants as infect;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_manual_lists_the_same_rules() {
+        let list: String =
+            (1..).zip(RULES).map(|(number, rule)| format!("{number}. {rule}\n")).collect();
+        assert!(include_str!("../../docs/durability.md").contains(&list), "{list}");
+    }
 
     /// Every rule has a mutant, names are unique, and there are about ten quick ones.
     #[test]
