@@ -38,6 +38,7 @@ use crate::vfs::{Access, Lock, Vfs, is_desktop_metadata};
 use crate::{Checkpoint, Corruption, Db, Error, Result, record};
 use series::Source;
 
+#[doc(inline)]
 pub use crate::inspect::check::CheckOptions;
 
 /// The directory name of a backup that is being created or removed.

@@ -12,7 +12,7 @@
 //!
 //! let (open, done) = (db.keyspace("open")?, db.keyspace("done")?);
 //! db.put(open.key("task 1"), "build a castle")?;
-//! db.transact(move |tx| -> beachdb::Result<()> {  // nothing comes between what it reads and writes
+//! db.transact(move |tx| -> beachdb::Result<()> {  // no other write comes between these steps
 //!     if let Some(task) = tx.get(open.key("task 1"))? {
 //!         tx.put(done.key("task 1"), task).delete(open.key("task 1"));
 //!     }
@@ -22,7 +22,7 @@
 //!
 //! let mut batch = WriteBatch::new();
 //! batch.put("a", "1").delete("tide");
-//! db.write(batch, Durability::Buffered)?;         // whole or not at all
+//! db.write(batch, Durability::Buffered)?;         // atomic: all operations or none
 //!
 //! let snapshot = db.snapshot();
 //! db.put("b", "2")?;
@@ -34,9 +34,13 @@
 //! # }
 //! ```
 //!
-//! The guarantees are listed in `docs/semantics.md`; the on-disk format is documented in [`mod@format`].
+//! Start with [`Db`] and [`Options`]. In the repository, `docs/semantics.md` lists the guarantees,
+//! and `docs/formats` describes the files on disk.
+//!
+//! The default features build the command-line programs and the server too. If you need only the
+//! engine, depend on this crate with `default-features = false`.
 
-// In a browser, what only serves the commands that write is compiled, and then left out.
+// The browser build compiles the code behind the writing commands, but never calls it.
 #![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
 
 #[cfg(doctest)]
@@ -49,20 +53,29 @@ mod bench;
 #[cfg(all(feature = "browser", target_family = "wasm"))]
 mod browser;
 #[cfg(feature = "cli")]
+#[doc(hidden)]
 pub mod cli;
 #[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
 pub mod error;
+#[doc(hidden)]
 pub mod format;
+#[doc(hidden)]
 pub mod inspect;
 #[cfg(all(feature = "lab", unix))]
+#[doc(hidden)]
 pub mod lab;
 #[cfg(feature = "cli")]
+#[doc(hidden)]
 pub mod live;
 #[cfg(any(feature = "cli", feature = "site"))]
 #[doc(hidden)]
 pub mod page;
+#[doc(hidden)]
 pub mod record;
 pub mod runtime;
 #[cfg(feature = "server")]
@@ -70,25 +83,38 @@ pub mod server;
 #[cfg(test)]
 #[path = "../tests/support/mod.rs"]
 mod support;
+#[doc(hidden)]
 pub mod table;
 #[cfg(feature = "cli")]
+#[doc(hidden)]
 pub mod text;
+#[doc(hidden)]
 pub mod types;
 pub mod vfs;
 
+#[doc(inline)]
 pub use engine::{
     Action, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Cursor, Db, DroppedTail,
     Durability, Event, IngestWriter, Iter, LevelStats, Listener, MemoryStats, NextWrite, Options,
     ReadStats, Recovery, Snapshot, StallStats, Stats, Strategy, SyncTimes, TableBuilder, Trace,
     TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction, UndoMark, Value,
 };
+#[doc(inline)]
 pub use error::{Corruption, Error, Result};
+#[doc(inline)]
 pub use format::FORMAT_VERSION;
+#[doc(inline)]
 pub use format::attributes::Attributes;
+#[doc(inline)]
 pub use format::batch::{Op, WriteBatch};
+#[doc(inline)]
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
+#[doc(inline)]
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
 #[cfg(all(feature = "lab", unix))]
+#[doc(hidden)]
 pub use lab as crash;
-pub use table::Compression;
+#[doc(inline)]
+pub use table::{Compression, TableMeta};
+#[doc(inline)]
 pub use types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};

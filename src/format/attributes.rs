@@ -15,6 +15,7 @@ pub const ATTRIBUTES_SIZE: usize = 9;
 
 /// A value's expiry time and tag. By default it has neither.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[doc(alias("ttl", "expiry"))]
 pub struct Attributes {
     /// The expiry time, in milliseconds since 1970. From then on the key is absent.
     pub expires_ms: Option<u64>,

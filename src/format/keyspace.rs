@@ -41,6 +41,7 @@ pub const STORE_ORDER: &str = "bytewise in keyspaces";
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias("column family", "namespace"))]
 pub struct Keyspace(pub(crate) u32);
 
 impl Keyspace {

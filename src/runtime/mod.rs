@@ -11,15 +11,21 @@ pub(crate) mod heap;
 pub mod host;
 pub mod inline;
 #[cfg(unix)]
+#[doc(hidden)]
 pub mod limits;
+#[doc(hidden)]
 pub mod parallel;
 #[cfg(unix)]
+#[doc(hidden)]
 pub mod processes;
 #[cfg(unix)]
+#[doc(hidden)]
 pub mod signals;
 #[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod sockets;
 #[cfg(unix)]
+#[doc(hidden)]
 pub mod streams;
 #[cfg(unix)]
 pub mod threads;
@@ -28,6 +34,7 @@ mod time_slice;
 #[cfg(target_os = "linux")]
 mod trace;
 #[cfg(unix)]
+#[doc(hidden)]
 pub mod usage;
 
 use std::fmt;

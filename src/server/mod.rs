@@ -48,7 +48,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mio::Waker;
 
-use crate::cluster::{NodeOptions, Replica};
+use crate::cluster::Replica;
+#[doc(inline)]
+pub use crate::cluster::{NodeOptions, NodeStart, PeerTls};
 use crate::live::EventFeed;
 use crate::runtime::sockets::raise_backlog;
 use crate::{Db, Error, Options, Result};

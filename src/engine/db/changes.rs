@@ -82,6 +82,7 @@ pub struct Change {
 /// assert!(change.batch.ops().eq([beachdb::Op::Delete { key: b"tide" }]));
 /// # Ok(()) }
 /// ```
+#[doc(alias("change feed", "cdc"))]
 pub struct Changes {
     dir: FeedDir,
     /// The writer's notifier, if the writer is in this process.

@@ -18,6 +18,7 @@ use crate::types::SeqNo;
 
 /// How durable a write is when it returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(alias("fsync"))]
 pub enum Durability {
     /// The WAL record is on stable storage: the write survives a power loss.
     #[default]
