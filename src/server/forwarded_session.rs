@@ -50,7 +50,20 @@ impl ForwardedSession {
         })
     }
 
-    /// Restores the session for a client that has just arrived.
+    /// Returns the number that the client's database has on this server, and adds the client's
+    /// keyspace if it is unknown here.
+    ///
+    /// # Errors
+    /// If the keyspace cannot be added. The client must then be refused, because its writes would
+    /// go to another keyspace.
+    pub(crate) fn database(&self, server: &ServerState) -> Result<usize, String> {
+        match &self.keyspace {
+            Some(name) => server.databases.write().named(name, true),
+            None => Ok(self.database.min(DATABASES - 1)),
+        }
+    }
+
+    /// Restores the rest of the session for a client that has just arrived.
     pub(crate) fn apply(self, session: &mut ClientSession, server: &ServerState) {
         session.user = match &self.user {
             None => Some(Arc::clone(&OWNER)),
@@ -59,13 +72,6 @@ impl ForwardedSession {
         let mut info = session.info.lock();
         (info.user, info.name) = (session.user.clone(), self.name);
         drop(info);
-        // Add the keyspace if it is unknown here, because falling back to database 0 would be
-        // wrong.
-        let named = |name: String| server.databases.write().named(&name, true).ok();
-        session.database = match self.keyspace {
-            Some(name) => named(name).unwrap_or_default(),
-            None => self.database.min(DATABASES - 1),
-        };
         (session.is_resp3, session.reply_mode) = (self.is_resp3, self.answers);
         session.is_forwarded = true;
     }

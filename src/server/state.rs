@@ -42,7 +42,7 @@ const LATENCIES_MAX: usize = 160;
 
 /// The maximum number of never-written keyspaces that clients may select during one server run.
 /// Their names exist only in memory.
-const UNUSED_MAX: usize = 10_000;
+pub(super) const UNUSED_MAX: usize = 10_000;
 
 /// Key for the names of the databases' keyspaces, one per line, once databases were swapped.
 const DATABASES_KEY: &str = "databases";

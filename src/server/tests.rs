@@ -11,7 +11,8 @@ use super::client::Client;
 use super::commands::COMMANDS;
 use super::commit::{CommitGroup, run_group};
 use super::dispatch::{BlockReason, process_blocking};
-use super::state::{ClientInfo, ServerState};
+use super::forwarded_session::ForwardedSession;
+use super::state::{ClientInfo, ServerState, UNUSED_MAX};
 use crate::runtime::inline::InlineRuntime;
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -28,6 +29,22 @@ fn open(vfs: &SimVfs) -> Db {
 fn request(words: &[&str]) -> Vec<u8> {
     let words = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len()));
     [vec![format!("*{}\r\n", words.len())], words.collect()].concat().concat().into_bytes()
+}
+
+#[test]
+fn a_forwarded_client_never_falls_back_to_another_keyspace() {
+    let new_server = || {
+        let (db, address) = (Arc::new(open(&SimVfs::new())), ([127, 0, 0, 1], 0).into());
+        ServerState::new(db, Default::default(), address, PathBuf::from(DIR)).unwrap()
+    };
+    let (follower, leader, full_leader) = (new_server(), new_server(), new_server());
+    let mut client = Client::new(ClientInfo::default());
+    client.session.database = follower.databases.write().named("users", true).unwrap();
+    let forwarded = ForwardedSession::of(&client.session, &follower).unwrap();
+    let database = forwarded.database(&leader).unwrap();
+    assert_eq!(leader.databases.read().names[database], "users");
+    Arc::make_mut(&mut full_leader.databases.write().known).extend(vec![None; UNUSED_MAX]);
+    assert!(forwarded.database(&full_leader).unwrap_err().contains("never had a key"));
 }
 
 /// The writes acknowledged so far. 0 means none.

@@ -36,6 +36,12 @@ impl EventLoop {
             count(&state.stats.rejected, 1);
             return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
         }
+        let database = match forwarded.as_ref().map_or(Ok(0), |it| it.database(state)) {
+            Ok(database) => database,
+            Err(why) => {
+                return io::Write::write_all(&mut socket, format!("-ERR {why}\r\n").as_bytes());
+            }
+        };
         let index = self.free.pop().unwrap_or(self.connections.len());
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.registry().register(&mut *socket, Token(index), both)?;
@@ -54,6 +60,7 @@ impl EventLoop {
         let mut client = Box::new(Client::new(info));
         client.session.user = (is_owner || !state.requires_auth()).then(|| Arc::clone(&OWNER));
         if let Some(forwarded) = forwarded {
+            client.session.database = database;
             forwarded.apply(&mut client.session, state);
         }
         state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
