@@ -184,7 +184,8 @@ fn dump(dir: &Path) -> Vec<u8> {
 /// and the other tests here would prove nothing.
 #[test]
 fn the_fixture_stores_are_never_changed() {
-    let expected = [(37, 774_373_876), (33, 2_244_391_265)];
+    let expected: [_; FIXTURE_STORES.len()] =
+        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812)];
     for ((version, names), expected) in FIXTURE_STORES.into_iter().zip(expected) {
         let mut files: Vec<PathBuf> = names
             .iter()

@@ -241,7 +241,7 @@ proptest! {
     /// Frames with any content round-trip at any offset, however the payload is split into parts.
     #[test]
     fn frames_round_trip(
-        id: u64, place in 0..=u64::MAX / 8, synced: u64, kind in 1u8..=6,
+        id: u64, place in 0..=u64::MAX / 8, synced: u64, kind in 1u8..=7,
         payload in prop::collection::vec(any::<u8>(), 0..2000), cut: prop::sample::Index,
     ) {
         let (id, kind) = (FileId(id), FrameKind::from_repr(kind).unwrap());

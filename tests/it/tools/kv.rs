@@ -161,7 +161,7 @@ fn ranges_are_deleted_and_shown() {
     assert!(shadowed.text().contains("shadowed by range delete #10"), "{}", shadowed.text());
     let found = place.run(["find", "q", "--json"]).expect(0).objects();
     assert_eq!(found.iter().find(|it| it["kind"] == "put").expect("it")["deleted_by"], 11);
-    place.run(["explain", "get", "order:2"]).expect(1).stderr_has("");
+    place.run(["explain", "get", "order:2"]).expect(1);
     place.run(["check"]).expect(0);
     place.run(["flush"]).expect(0);
     place.run(["check"]).expect(0);
