@@ -35,7 +35,8 @@
 //! ```
 //!
 //! Start with [`Db`] and [`Options`]. In the repository, `docs/semantics.md` lists the guarantees,
-//! and `docs/formats` describes the files on disk.
+//! and `docs/formats` describes the files on disk. Comments in the source that cite a numbered
+//! rule refer to the list in `docs/durability.md`.
 //!
 //! The default features build the command-line programs and the server too. If you need only the
 //! engine, depend on this crate with `default-features = false`.

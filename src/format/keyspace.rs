@@ -19,8 +19,8 @@ const LEAD: [u8; 2] = [0xff; 2];
 const WIDE_FROM: u32 = 0x80;
 const WIDE: u32 = 1 << 31;
 
-/// The comparator name of a store with keyspaces. Older stores use the comparator name of their
-/// SSTables, `bytewise`.
+/// The comparator name in the manifest of a store that supports keyspaces. Stores that predate
+/// keyspaces record `bytewise` there, as SSTables always do.
 pub const STORE_ORDER: &str = "bytewise in keyspaces";
 
 /// A named set of keys in a store, separate from all others.

@@ -40,8 +40,9 @@ pub struct EventFeed {
     /// How many writes may still be shown before the next tick, and how many were not shown.
     writes_left: AtomicU32,
     skipped_writes: AtomicU64,
-    /// The duration of the slowest read in nanoseconds, and its time in milliseconds.
+    /// The duration of the slowest recent read, in nanoseconds.
     slowest_ns: AtomicU64,
+    /// When that read was recorded, in milliseconds.
     slowest_ms: AtomicU64,
     recent: Mutex<Recent>,
 }

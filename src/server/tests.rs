@@ -40,7 +40,7 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
     let (follower, leader, full_leader) = (new_server(), new_server(), new_server());
     let mut client = Client::new(ClientInfo::default());
     client.session.database = follower.databases.write().named("users", true).unwrap();
-    let forwarded = ForwardedSession::of(&client.session, &follower).unwrap();
+    let forwarded = ForwardedSession::capture(&client.session, &follower).unwrap();
     let database = forwarded.database(&leader).unwrap();
     assert_eq!(leader.databases.read().names[database], "users");
     Arc::make_mut(&mut full_leader.databases.write().known).extend(vec![None; UNUSED_MAX]);

@@ -71,7 +71,8 @@ impl SocketPath {
     /// The fallback if no socket can be created: writes the server's process id and address to a
     /// file, for programs that find the store locked.
     pub(crate) fn write_address(&self, address: SocketAddr) {
-        // If this write fails, those programs learn only the process id.
+        // This is best effort. Without the file, other programs still get the process id from the
+        // lock file, but not the address.
         let _ = fs::write(&self.path, format!("{} {address}\n", std::process::id()));
     }
 

@@ -214,7 +214,8 @@ impl TableIter {
             self.block = None;
             return Ok(());
         }
-        // Rule 15: a reverse scan returns the same entries as a forward scan.
+        // Rule 15: continue at the last entry of the previous block, so that a reverse scan skips
+        // nothing.
         self.enter(self.position - 1, |block| block.count() - 1)
     }
 

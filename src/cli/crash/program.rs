@@ -18,8 +18,8 @@ use super::campaign;
 use super::run::KillArgs;
 use crate::cli::bulk::{DumpReader, InputError, SheetArgs};
 use crate::cli::{
-    CliResult, CommandError, Output, ShutdownGuard, deadlines, fields, parse_duration, plural,
-    quoted, waiting,
+    CliResult, CommandError, Output, ShutdownGuard, expiry, fields, parse_duration, plural, quoted,
+    waiting,
 };
 use crate::lab::SeededRng;
 use crate::runtime::Runtime;
@@ -389,7 +389,7 @@ fn read_store(dir: &Path) -> crate::Result<StoreContents> {
     for (name, keyspace) in snapshot.keyspaces()? {
         for pair in snapshot.prefix(keyspace) {
             let (key, value) = pair?;
-            let attributes = deadlines::to_system_clock(value.attributes(), ahead_ms);
+            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
             pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
         }
     }

@@ -305,7 +305,8 @@ impl Changes {
         let may_be_gone = trail.last > 0 && !is_found && log_state.dropped_at.is_some();
         let is_gone = may_be_gone
             && (self.log.file.is_none()
-                || log_state.end.is_none() && self.dir.log(log)?.is_truncated_by(trail.last)?);
+                || log_state.end.is_none_or(|end| trail.last < end)
+                    && self.dir.log(log)?.is_truncated_by(trail.last)?);
         Ok(match log_state.dropped_at.filter(|_| is_gone) {
             Some(flushed) if seqno < flushed => Some(too_old()),
             flushed if is_found || flushed == Some(seqno) => None,

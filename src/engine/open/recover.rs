@@ -74,7 +74,7 @@ pub(super) fn recover(
 fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     let scan = &log.facts.scan;
     let number = log.meta.number;
-    // A promise about a later WAL also covers the older WALs.
+    // If any part of a later WAL is recorded as synced, all of this WAL is synced.
     let mut later = loaded.logs.iter().filter(|later| later.meta.number > number);
     let by_manifest = loaded.state.log_synced;
     if by_manifest.is_some_and(|(promised, _)| promised > number)

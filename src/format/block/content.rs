@@ -291,7 +291,7 @@ impl Block {
         Ok(())
     }
 
-    /// Offsets of the regions after the prefix.
+    /// The offset of the array of trailers, which follows the header and the shared key prefix.
     #[inline]
     fn trailers(&self) -> usize {
         HEADER_SIZE + usize::from(self.prefix_size)

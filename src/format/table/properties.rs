@@ -84,8 +84,8 @@ pub struct Properties {
     pub data_bytes: u64,
     /// The order of the keys: [`COMPARATOR`].
     pub comparator: String,
-    /// The SSTable's range tombstones, and the sequence number up to which the store's range
-    /// tombstones were applied to it.
+    /// The range tombstones in this SSTable, and a watermark: no range tombstone in the store at or
+    /// below that sequence number deletes an entry of this SSTable.
     #[serde(skip)]
     pub ranges: TableRanges,
     /// A summary of the expiry times of the SSTable's values.

@@ -205,7 +205,8 @@ impl<'a> GapSearch<'a> {
     fn flush(&mut self, table: &TableMeta, last: SeqNo) {
         let first = self.flushed.plus(1);
         self.record_write(table, first, last);
-        // Range tombstones are split and joined, so with them the entry count proves nothing.
+        // One entry for each sequence number proves that the flush dropped nothing, unless the
+        // SSTable has range tombstones: they are split and merged, which changes the count.
         let count = last.0.saturating_sub(self.flushed.0);
         let is_whole = table.ranges.tombstones.is_empty() && table.entries == count;
         if last > self.at && !is_whole {

@@ -20,7 +20,8 @@ use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
 
-/// Lines are sent in chunks of this many bytes. A larger batch must wait for a memory permit.
+/// The target size in bytes of one chunk of the change feed. A larger write batch is read only
+/// after memory has been reserved for it.
 const LINES_SIZE: usize = 64 << 10;
 
 /// The minimum interval between two syncs requested by one consumer.

@@ -114,7 +114,7 @@ fn no_command_bypasses_permissions() {
     // Permitted commands do work.
     let mut client = log_in(&server, "shop", &shop);
     assert_eq!(client.call(&["SET", "shop:1", "new"]), "+OK\r\n");
-    assert_eq!(client.call(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
+    assert_eq!(client.call(&["RANGE", "shop:1", "shop:10"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
     assert!(client.call(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
     assert!(client.call(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
     for words in [

@@ -86,7 +86,8 @@ impl LoadedStore {
             return Ok(None);
         }
         let manifest = (self.manifest_header.number, self.manifest_end);
-        // An overwritten range tombstone is needed only by the superversions that are still in use.
+        // Collect the sequence numbers at which live superversions read. `publish_ranges` keeps an
+        // overwritten range tombstone only if one of these readers still needs it.
         self.published.retain(|superversion| superversion.strong_count() > 0);
         let readers: Vec<SeqNo> = self
             .published

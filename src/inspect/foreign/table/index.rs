@@ -30,9 +30,9 @@ pub(super) struct ForeignIndex {
     /// its keys.
     blocks: Vec<(ForeignHandle, Option<Range<usize>>)>,
     keys: Vec<u8>,
-    /// The position in the SSTable of the first of `blocks`, and the index key of the block before
-    /// it.
+    /// The number of `blocks[0]` among the SSTable's data blocks, from 0.
     first: u64,
+    /// The index key of the block before `blocks[0]`: a lower bound for the keys in `blocks`.
     floor: Option<Vec<u8>>,
     next: usize,
     has_begun: bool,
