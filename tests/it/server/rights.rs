@@ -103,7 +103,7 @@ fn nobody_gets_round_their_rights() {
     // Whatever is allowed does work.
     let mut client = known(&server, "shop", &shop);
     assert_eq!(client.ask(&["SET", "shop:1", "new"]), "+OK\r\n");
-    assert_eq!(client.ask(&["RANGE", "shop:1", "shop:2"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
+    assert_eq!(client.ask(&["RANGE", "shop:1", "shop:10"]), "*2\r\n$6\r\nshop:1\r\n$3\r\nnew\r\n");
     assert!(client.ask(&["RANGE", "", "", "PREFIX", "shop:"]).contains("shop:1"));
     assert!(client.ask(&["LOGADD", "shop:log:", "1"]).contains("shop:log:0"));
     for words in [
