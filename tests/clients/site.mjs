@@ -324,7 +324,7 @@ async function large() {
   await timed('dump', () => pressed('Save as a dump').then(() => until('a dump', () => window.written.isClosed)));
   report.written = await page.evaluate(() => window.written);
   await pressed('Check');
-  await pressed('Stop');
+  await click('[data-stop=job]');
   await settled();
   assert.deepEqual([await text('#notes'), await page.$('#verdict')], ['Stopped before its end.', null]);
 
