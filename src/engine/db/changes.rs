@@ -272,7 +272,8 @@ impl Changes {
         let may_be_gone = trail.last > 0 && !is_found && fate.dropped_at.is_some();
         let is_gone = may_be_gone
             && (self.log.file.is_none()
-                || fate.end.is_none_or(|end| trail.last < end) && self.dir.log(log)?.breaks_off_by(trail.last)?);
+                || fate.end.is_none_or(|end| trail.last < end)
+                    && self.dir.log(log)?.breaks_off_by(trail.last)?);
         Ok(match fate.dropped_at.filter(|_| is_gone) {
             Some(flushed) if seqno < flushed => Some(too_old()),
             flushed if is_found || flushed == Some(seqno) => None,
