@@ -197,12 +197,12 @@ fn trace(event: &Event) {
             tracing::warn!(target: TARGET, %error, "a background job failed");
         }
         Event::Stopped { us } => {
-            tracing::warn!(target: TARGET, us, "a writer waited for a flush");
+            tracing::warn!(target: TARGET, us, "write stall: a writer waited for a flush");
         }
         Event::Opened { clean, replayed_bytes, dropped_tails, .. } => {
             tracing::info!(target: TARGET, clean, replayed_bytes, dropped_tails, "opened the store");
         }
-        Event::Slowed { slowed } => tracing::info!(target: TARGET, slowed, "writers slowed down"),
+        Event::Slowed { slowed } => tracing::info!(target: TARGET, slowed, "write throttling changed"),
         Event::Logged { .. } | Event::Synced { .. } | Event::Merging { .. } => {}
         other => tracing::debug!(target: TARGET, event = ?other),
     }

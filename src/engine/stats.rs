@@ -171,7 +171,7 @@ pub struct Stats {
     /// metadata. The estimate assumes that every entry outside the largest sorted run replaces or
     /// deletes an entry in that run. At most 1000, and `None` without SSTables.
     pub space_amplification: Option<f64>,
-    /// Bytes that must still be read before no compaction is due.
+    /// The compaction debt: the bytes that compactions must still read before no more are due.
     pub debt_bytes: u64,
     /// Write stalls by reason.
     pub stalls: StallStats,

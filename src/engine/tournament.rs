@@ -2,9 +2,9 @@
 //!
 //! This is a loser tree in which each source is represented by its *head*: eight bytes of its
 //! current key. Every inner node stores the loser of its match. When the winner advances, only the
-//! matches on its path to the root are replayed. That is about log2 of the number of sources: no
-//! match for one source, and one match for two. A match compares two integers in the tree, and
-//! compares the sources themselves only on a tie.
+//! matches on its path to the root are replayed. For n sources that is about log2(n) matches: none
+//! for one source, and one for two sources. A match compares two heads, and compares the full
+//! entries only on a tie.
 //!
 //! Invariants:
 //! - A tournament allocates only when it gets more sources than ever before.
@@ -16,8 +16,8 @@ use std::cmp::Ordering;
 
 /// A sorted source, positioned on an entry or at its end.
 pub(crate) trait Contender {
-    /// Returns eight bytes of the current key that order most entries, or `None` at the end of the
-    /// source. See [`head`].
+    /// Returns eight bytes of the current key as an integer, which is enough to decide most
+    /// comparisons. Returns `None` at the end of the source. See [`head`].
     fn head(&self) -> Option<u64>;
 
     /// Compares the current entries of two sources. Called only if both have an entry and their
@@ -45,7 +45,7 @@ pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
-/// One source in a match.
+/// A source as it is stored in a node of the tournament tree.
 #[derive(Clone, Copy, Debug)]
 struct Seat {
     /// The source's head. It is inverted when iterating backwards, so that the smaller head always
@@ -136,7 +136,8 @@ impl Tournament {
         let count = self.seats.len();
         let mut best = EMPTY;
         let mut node = (count + self.seats.first()?.index()) / 2;
-        // The runner-up has lost only against the winner.
+        // The runner-up can have lost only to the winner, so it is on the winner's path to the
+        // root.
         while node > 0 {
             let mut other = *self.seats.get(node)?;
             play(&mut best, &mut other, |a, b| goes_first(sources, self.mask, a, b));

@@ -17,7 +17,8 @@ pub(super) struct Source {
     tables: std::vec::IntoIter<Arc<Table>>,
     /// Positioned on an entry; `None` at the end of the run.
     scan: Option<TableScan>,
-    /// The complete user key of the current entry. Callers may swap it out to keep it.
+    /// The complete user key of the current entry. Callers may take it with `mem::swap`, to avoid a
+    /// copy.
     pub(super) user: Vec<u8>,
     head: u64,
     /// Length of the prefix that all keys of the merge share.
@@ -77,7 +78,7 @@ impl Source {
     #[cold]
     pub(super) fn out_of_order(&self) -> Error {
         let Some(scan) = &self.scan else {
-            return Error::InvalidArgument("a run without an entry was asked for one".to_owned());
+            return Error::InvalidArgument("internal error: a compaction input has no current entry".to_owned());
         };
         let offset = scan.stored().map(|stored| stored.place.1);
         Error::corruption(scan.table().path(), offset, "data block: keys out of order")
@@ -86,7 +87,8 @@ impl Source {
     /// Moves to the first entry of the next block, which may be in the next SSTable.
     fn next_block(&mut self) -> Result<()> {
         while let Some(scan) = &mut self.scan {
-            // Rule 16: if a compaction cannot read an input, it installs nothing.
+            // Rule 16 in docs/durability.md: if a compaction cannot read an input, it installs
+            // nothing.
             if scan.next_block()? {
                 self.entries += scan.entry().map_or(0, |(block, _)| block.count() as u64);
                 self.load();

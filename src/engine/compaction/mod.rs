@@ -1,7 +1,7 @@
 //! Compaction: merges SSTables, so that reads search fewer of them and space is reclaimed.
 //!
-//! The picker is pure: it takes the shape of the tree and returns one job. Facts that are not in an
-//! SSTable's metadata come from the background garbage scan. The merge itself (`run`, `merge`,
+//! The picker is a pure function: it takes the SSTable metadata of each level and returns one job.
+//! It also uses estimates from the background garbage scan. The merge itself (`run`, `merge`,
 //! `retention`) reads and writes SSTables without depending on a store. The compaction worker runs
 //! one job of an open store and installs its result with a single manifest edit.
 //!
@@ -71,9 +71,7 @@ pub(crate) struct PickerInputs {
     /// Values that expired by this time are expired for all readers and can be dropped.
     pub(crate) now_ms: u64,
     /// Whether the store is idle, or a caller is waiting for compactions to finish. If so, optional
-    /// compactions also run.
-    ///
-    /// This costs some extra rewriting while the store is small.
+    /// compactions also run, which costs some extra rewriting while the store is small.
     pub(crate) idle: bool,
 }
 
@@ -140,7 +138,7 @@ impl fmt::Display for Cause {
 /// The compaction backlog, which determines how much writers are throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Debt {
-    /// Bytes that must still be read before no compaction is due.
+    /// The compaction debt: the bytes that compactions must still read before no more are due.
     pub(crate) bytes: u64,
     /// The debt, in bytes, at which the write pressure reaches 1. Writers are not throttled up to
     /// half of this limit.

@@ -2,8 +2,8 @@
 
 use crate::format::table::TableMeta;
 
-/// An SSTable may overlap at most this many times its target size in the level below. This bounds
-/// the cost of compacting it later.
+/// An output SSTable may overlap at most this many times its target size in bytes of the level
+/// below. This bounds the cost of compacting that SSTable later.
 pub(super) const OVERLAP_MAX: u64 = 10;
 
 /// Decides at which user keys the output SSTables end.
@@ -12,11 +12,10 @@ pub(super) const OVERLAP_MAX: u64 = 10;
 /// in the level below. A later compaction of the output then involves as few SSTables as possible.
 #[derive(Debug)]
 pub(super) struct OutputSplitter<'a> {
-    /// The SSTables in the level below the output, without those that end before the last key
-    /// checked.
+    /// The SSTables in the level below the output. An SSTable is removed from this list once the
+    /// output keys have passed its end.
     below: &'a [&'a TableMeta],
-    /// Total size of the SSTables in the level below that have ended since the current output
-    /// started.
+    /// Total size of the SSTables in the level below whose ends the current output has passed.
     overlap: u64,
     /// Target size of an output SSTable, in bytes.
     table_size: u64,
@@ -99,8 +98,8 @@ mod tests {
         assert_eq!(ends(&[(430, 1), (460, 1), (999, 1)], 300, 1), [431, 881]);
     }
 
-    /// The output is too small to end at any of the many boundaries below it. It ends once it
-    /// overlaps more than ten times the target size.
+    /// The output stays below half its target size, so no SSTable boundary in the level below ends
+    /// it. It ends once it overlaps more than ten times the target size in that level.
     #[test]
     fn overlap_with_the_level_below_is_limited() {
         let below: Vec<(u32, u64)> = (1..100).map(|i| (10 * i, 100)).collect();

@@ -1,4 +1,5 @@
-//! Decides which versions of a key a compaction keeps.
+//! Decides which versions of a key a compaction keeps. These are the drop rules of a compaction
+//! iterator; the loop that applies them is in `run`.
 //!
 //! This module is pure. It examines the versions of one user key, newest first. The live snapshots
 //! divide the sequence numbers into stripes, and all versions within a stripe are visible to the
@@ -26,9 +27,11 @@ use crate::types::SeqNo;
 pub(super) struct RetentionPolicy<'a> {
     /// Live snapshots, ascending.
     snapshots: &'a [SeqNo],
-    /// The stripe of the last version kept, or `None` if no version of this key is kept yet.
+    /// The snapshot stripe of the last version kept, or `None` if no version of this key is kept
+    /// yet.
     stripe: Option<usize>,
-    /// A tombstone that is held back. It is kept only if an older version is kept.
+    /// A tombstone whose output is deferred until it is known whether an older version of its key
+    /// remains.
     held: Option<Trailer>,
 }
 
@@ -48,7 +51,7 @@ pub(super) enum VersionVerdict {
 impl<'a> RetentionPolicy<'a> {
     /// Creates a policy for these live snapshots, which must be in ascending order.
     pub(super) fn new(snapshots: &'a [SeqNo]) -> RetentionPolicy<'a> {
-        debug_assert!(snapshots.is_sorted(), "snapshots ascend");
+        debug_assert!(snapshots.is_sorted(), "snapshots must be in ascending order");
         RetentionPolicy { snapshots, stripe: None, held: None }
     }
 
@@ -82,11 +85,13 @@ impl<'a> RetentionPolicy<'a> {
         }
     }
 
-    /// Number of snapshots that do not see an entry with this sequence number.
+    /// Returns the entry's snapshot stripe: the number of snapshots that are too old to see
+    /// `seqno`.
     #[inline]
     fn stripe_of(&self, seqno: SeqNo) -> usize {
         match self.snapshots.last() {
-            // Rule 13: a snapshot sees the write right before it.
+            // A snapshot at sequence number s sees entries up to and including s (Rule 13 in
+            // docs/durability.md).
             Some(&last) if seqno <= last => self.snapshots.partition_point(|&s| s < seqno),
             _ => self.snapshots.len(),
         }
@@ -100,7 +105,8 @@ impl<'a> RetentionPolicy<'a> {
 pub struct OlderTables<'a> {
     /// SSTables that may overlap each other.
     loose: Vec<&'a TableMeta>,
-    /// Sorted runs of non-overlapping SSTables, without those that end before the last key checked.
+    /// Sorted runs of non-overlapping SSTables. An SSTable is removed from its run once the checked
+    /// keys have passed its end.
     runs: Vec<&'a [&'a TableMeta]>,
 }
 
@@ -225,7 +231,7 @@ pub(super) mod tests {
         }
     }
 
-    /// The cases of the rule as readable examples.
+    /// Shows on one example history which versions are kept for various sets of snapshots.
     #[test]
     fn example_histories_keep_the_expected_versions() {
         let put = |seqno| Trailer::new(SeqNo(seqno), ValueKind::Put);
@@ -236,7 +242,7 @@ pub(super) mod tests {
             merge(&history, &snapshots, older).0
         };
         assert_eq!(kept(&[], true), [put(9)]);
-        assert_eq!(kept(&[7], false), [put(9)]); // Snapshot 7 saw a tombstone before, and nothing after.
+        assert_eq!(kept(&[7], false), [put(9)]); // Snapshot 7 finds no value either way.
         assert_eq!(kept(&[7], true), [put(9), del(7)]);
         assert_eq!(kept(&[5, 8], false), [put(9), del(7), put(5)]);
         assert_eq!(kept(&[4], true), [put(9), del(3)]);

@@ -28,20 +28,20 @@ use crate::types::{SeqNo, ValueKind};
 
 pub use super::retention::OlderTables;
 
-/// Bytes of input between two calls of `pause`.
+/// The `pause` callback is called each time a merge has read this many bytes of input.
 pub(crate) const PAUSE_SIZE: u64 = 256 << 10;
 
-/// Describes a merge.
+/// The inputs and settings of one compaction merge.
 pub struct MergePlan<'a> {
     /// The inputs, newest run first. The SSTables of each run are in key order, without overlap.
     pub runs: Vec<Vec<Arc<Table>>>,
     /// The live snapshots, in ascending order. Snapshots taken later see everything in the inputs.
     pub snapshots: &'a [SeqNo],
-    /// No reader sees values that expired by this time.
+    /// Values that expired by this time are invisible to all readers, so the merge removes them.
     pub now_ms: u64,
     /// The SSTables that may hold versions older than the inputs.
     pub older: OlderTables<'a>,
-    /// Range tombstones, those of the inputs included.
+    /// The store's range tombstones, including those in the input SSTables.
     pub ranges: Option<&'a RangeTombstones>,
     /// All entries deleted by range tombstones up to this sequence number are dropped.
     pub applied_upto: SeqNo,
@@ -175,7 +175,8 @@ impl Runner<'_> {
                 std::mem::swap(&mut self.user, &mut source.user);
                 self.maybe_split_output()?;
             }
-            // Rule 15: within a level, all versions of a key are in one SSTable.
+            // Versions of one key must come newest first. They go to the same output, so that a
+            // level has all versions of a key in one SSTable (Rule 15 in docs/durability.md).
             Ordering::Equal if self.trailer > trailer => {}
             _ => return Err(source.out_of_order()),
         }
@@ -190,7 +191,8 @@ impl Runner<'_> {
             self.merged.dropped_shadowed += 1;
             return Ok(());
         }
-        // Rule 19: an expired value hides older versions like a tombstone, and becomes one.
+        // An expired value must keep hiding older versions, so it becomes a tombstone (Rule 19 in
+        // docs/durability.md).
         let trailer = match is_expired(trailer, source.value(), self.now_ms) {
             true => Trailer::new(trailer.seqno(), ValueKind::Delete),
             false => trailer,
@@ -221,7 +223,8 @@ impl Runner<'_> {
         let tombstone = RangeTombstone { from, to, seqno };
         let has_older_snapshot = self.snapshots.first().is_some_and(|oldest| *oldest < seqno);
         if has_older_snapshot || (self.is_needed)(&tombstone) {
-            // The range tombstone also deletes everything that the held tombstone hides.
+            // Drop the pending point tombstone of this key: the range tombstone also deletes every
+            // version that it hides.
             self.merged.dropped_tombstones += u64::from(self.retention.drop_held());
             return self.write(trailer, &tombstone.to);
         }
@@ -234,7 +237,8 @@ impl Runner<'_> {
     fn end_key(&mut self) -> Result<()> {
         match self.retention.end_key() {
             None => Ok(()),
-            // Rule 14: a tombstone is dropped only if nothing older can exist.
+            // Rule 14 in docs/durability.md: a tombstone is dropped only if nothing older can
+            // exist.
             Some(tombstone) if self.older.may_hold(&self.user) => self.write(tombstone, &[]),
             Some(_) => {
                 self.merged.dropped_tombstones += 1;
@@ -330,7 +334,7 @@ impl Runner<'_> {
         }
         let (read, written) = (merged.entries_in, merged.entries_out);
         Err(Error::InvalidArgument(format!(
-            "a merge read {read} entries, wrote {written} and dropped {dropped}"
+            "internal error: compaction entry counts do not match: read {read}, wrote {written}, dropped {dropped}"
         )))
     }
 }

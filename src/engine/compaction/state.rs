@@ -33,8 +33,7 @@ pub(crate) struct CompactionState {
     pub(crate) pauses: u32,
     /// Whether no job was due at the last check and the tree has not changed since.
     pub(crate) up_to_date: bool,
-    /// The number of consecutive failed jobs. `retry_at_us` is the earliest time for the next
-    /// attempt.
+    /// The number of consecutive failed jobs. After a failure, no job starts before `retry_at_us`.
     pub(crate) failures: u32,
     pub(crate) retry_at_us: u64,
     /// Set when a job finds corruption. No job runs until the store is reopened.
@@ -42,7 +41,8 @@ pub(crate) struct CompactionState {
     /// If set, only jobs of up to this many bytes start. Used when the handle is about to close and
     /// the jobs that are due would take too long.
     pub(crate) size_max: Option<u64>,
-    /// Whether an optional job has run while a caller may have been waiting for the worker.
+    /// Whether an optional compaction has run although the store was not idle. Only one such job is
+    /// allowed, because a handle that is closing waits for it.
     pub(crate) ran_optional_job: bool,
     /// The time from which the store counts as idle, unless another flush comes first. `None`
     /// before the first flush.
@@ -57,7 +57,8 @@ pub(crate) struct ManualCompaction {
     pub(crate) from: Option<Vec<u8>>,
     pub(crate) to: Option<Vec<u8>>,
     pub(crate) upto: SeqNo,
-    /// Values that expire after this time are kept. Otherwise the compaction might never finish.
+    /// The time of the request. Only values that expired by then are dropped; otherwise the
+    /// compaction might never finish.
     pub(crate) now_ms: u64,
     pub(crate) done: AtomicBool,
 }

@@ -89,13 +89,13 @@ pub struct Changes {
     notifier: Option<Arc<WriteNotifier>>,
     durable: DurableHistory,
     log: FrameTail,
-    /// The position after the last emitted change. While `chunks` is set, the position after the
-    /// last chunk.
+    /// The feed position after the last emitted change. While `chunks` is set, this is already the
+    /// position that will be reached after the final chunk.
     at: ChangePosition,
     chunks: Option<TableChunks>,
     failure: Option<Error>,
-    /// A batch of more bytes than this is not read. Its size is stored in `oversized_batch_size`
-    /// instead.
+    /// The size limit for a batch, in bytes. The feed stops before a larger batch without reading
+    /// it, and stores its size in `oversized_batch_size`.
     pub(crate) batch_size_max: usize,
     pub(crate) oversized_batch_size: usize,
     /// Whether the feed has stopped at a batch that is not known to be durable yet.
@@ -142,8 +142,8 @@ impl Db {
             version: tables.version,
             frozen_at: Some(seqno),
         };
-        // Include expired values: the store's time is an ordinary write, and may not be durable
-        // yet.
+        // Read at time 0 to include expired values: the write that advanced the store's clock past
+        // their expiry time may not be durable yet.
         let at = ReadPoint { seqno, now_ms: 0 };
         let pairs = Iter::of(&self.reader, Arc::new(superversion), at, KeyBounds::everything());
         changes.chunks = Some(TableChunks::Store(Box::new(pairs)));
@@ -281,8 +281,8 @@ impl Changes {
         self.notifier.as_ref().is_some_and(|notifier| notifier.is_closed())
     }
 
-    /// Checks the position against the history read so far, and returns the error if it does not
-    /// match. If it matches, the WAL reader is left at that position.
+    /// Checks the consumer's feed position against the history read so far. Returns the resync
+    /// error if the position does not match. Otherwise moves the WAL reader to that position.
     fn validate_position(&mut self) -> Result<Option<Error>> {
         let ChangePosition { seqno, log, history, trail } = self.at;
         let Some(log_state) = self.durable.history.logs.get(&log) else {
@@ -300,8 +300,8 @@ impl Changes {
                 .any(|it| (it.id.seqno, it.id.checksum) == (seqno, checksum)),
             _ => self.log.seek_past(trail)?,
         };
-        // The position's batch was removed with its WAL, or was never synced there. That is
-        // harmless if no write followed it in that WAL.
+        // The last batch that the consumer read may be missing, because its WAL was removed or the
+        // batch was never synced. The position stays valid if that batch was the WAL's last write.
         let may_be_gone = trail.last > 0 && !is_found && log_state.dropped_at.is_some();
         let is_gone = may_be_gone
             && (self.log.file.is_none()
@@ -327,8 +327,8 @@ impl Changes {
         };
     }
 
-    /// Takes the synced offsets from a writer in this process. They include syncs that have no sync
-    /// mark yet.
+    /// If the writer is in this process, asks it how far the WAL and the manifest are synced. Its
+    /// offsets include syncs that are not yet recorded in the WAL.
     fn load_writer_offsets(&mut self) -> Result<()> {
         if self.notifier.is_none() {
             return Ok(());
@@ -442,7 +442,8 @@ impl Changes {
                     self.switch_log(next)?
                 }
                 (_, Some(file)) if is_synced && !is_ended => {
-                    // This is corruption only if the directory still holds the same history.
+                    // Report corruption only if the WAL still exists and was not replaced, for
+                    // example by a restore.
                     self.dir.reopen(&self.log)?.ok_or_else(too_old)?;
                     return Err(Error::corruption(
                         file.path(),
@@ -457,8 +458,8 @@ impl Changes {
         Ok(None)
     }
 
-    /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so it may
-    /// belong to another history.
+    /// Moves from a fully read WAL to the WAL `number`. That file is opened by name, so this checks
+    /// that it is the expected WAL and not, for example, one from a restored copy.
     fn switch_log(&mut self, number: FileNumber) -> Result<()> {
         let (next, previous, seqno) = (self.dir.log(number)?, self.log.number, self.at.seqno);
         let is_gone = self.notifier.is_none() && self.dir.reopen(&self.log)?.is_none();
@@ -473,7 +474,8 @@ impl Changes {
         if has_batch && is_abandoned || next.file.is_some() && next.id != next_state.id {
             return Err(replaced());
         }
-        // WALs that fed one memtable are dropped together. The last of them ends where the SSTables then end.
+        // The WALs of one memtable are dropped together, at the sequence number of its flush. If
+        // the feed leaves the last of them before reaching that number, it has missed writes.
         let logs = &mut self.durable.history.logs;
         *logs = logs.split_off(&number);
         if log_state.dropped_at > Some(seqno)

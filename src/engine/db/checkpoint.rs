@@ -118,8 +118,8 @@ impl Db {
         // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
         let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
         let _lock = lock_dir(&*vfs, dir)?;
-        // Check this before taking the superversion, so that a time written in between is in the
-        // superversion.
+        // Check for an unwritten store time before taking the superversion. If the time is written
+        // between the two steps, the superversion then contains it.
         let time = self.reader.unwritten_time();
         let (superversion, seqno, _pin) = self.pin_current_state();
         let store = StoreId(self.reader.files.runtime.random_u64());
@@ -136,17 +136,18 @@ impl Db {
         }
         .run(time);
         if checkpoint.is_err() {
-            // The marker file still covers any files that cannot be removed.
+            // Ignore errors: if cleanup fails, the marker file stays and identifies the leftovers
+            // as an unfinished checkpoint.
             let _ = clean_up_failed(&*vfs, dir);
         }
         checkpoint
     }
 
-    /// Returns the current superversion, its sequence number, and the pin that keeps the range
+    /// Returns the current superversion, its sequence number, and a pin that keeps the range
     /// tombstones up to that number.
     ///
-    /// Takes the write lock, because during a write the superversion may be behind the visible
-    /// sequence number, or ahead of it (an ingest publishes one after the other).
+    /// Takes the write lock, because during a write the superversion may be behind or ahead of the
+    /// visible sequence number. An ingest, for example, publishes the two in separate steps.
     fn pin_current_state(&self) -> (Arc<SuperVersion>, SeqNo, Option<ReadPin<&StoreReader>>) {
         let _writing = self.writer.as_ref().map(|writer| writer.write_state.lock());
         let superversion = self.reader.superversion.load_full();
@@ -156,8 +157,8 @@ impl Db {
 }
 
 impl CheckpointBuilder<'_> {
-    /// Writes the checkpoint. `time` is a batch that sets the store's time. It is given if reads
-    /// have relied on a time that the superversion may not contain yet.
+    /// Writes the checkpoint. `time` is an extra batch that advances the checkpoint's clock, so
+    /// that keys stay expired if reads have already found them expired. It is `None` if not needed.
     fn run(mut self, time: Option<WriteBatch>) -> Result<Checkpoint> {
         create_marker(&*self.files.vfs, &self.files.dir)?;
         let mut tables = self.link_or_copy_tables()?;
@@ -189,7 +190,8 @@ impl CheckpointBuilder<'_> {
         let vfs = &*self.files.vfs;
         let number = table.meta.number;
         let to = self.files.table_path(number);
-        // A compaction that has finished in the meantime has renamed the file to its obsolete name.
+        // If a compaction has replaced the SSTable in the meantime, the file has been renamed, so
+        // try both names.
         let names = [filename::table(number), filename::table_obsolete(number)];
         let own = names.map(|name| self.reader.files.path(name));
         let linkable = match self.source {
@@ -203,8 +205,9 @@ impl CheckpointBuilder<'_> {
         for from in linkable {
             match vfs.link(&from, &to) {
                 Ok(()) if vfs.open(&to, Access::Read).is_ok_and(is_expected) => return Ok(true),
-                // On a read-only handle, the writer may have removed the name, or a restore may have
-                // given it to another file; the right file is still open here.
+                // The link points to the wrong file, so remove it. On a read-only handle, the
+                // writer may have removed the name, or a restore may have reused it. The copy below
+                // reads the file that is still open.
                 Ok(()) => vfs.remove(&to)?,
                 Err(error) if vfs::cannot_link(&error) || error.is_not_found() => {}
                 Err(error) => return Err(error),
@@ -217,7 +220,8 @@ impl CheckpointBuilder<'_> {
     fn write_memtables(&self) -> Result<Vec<(Level, TableMeta)>> {
         let immutables =
             self.superversion.immutables.iter().rev().map(|immutable| &immutable.memtable);
-        // Rule 17: a checkpoint includes the writes that were only in the memtables and the WAL.
+        // Rule 17 in docs/durability.md: a checkpoint includes the writes that were only in the
+        // memtables and the WAL.
         let memtables = immutables.chain([&self.superversion.memtable]);
         let compression = self.reader.options.compression;
         let write = |it| self.files.write_memtable(it, &[self.seqno], (0, &[]), compression);
@@ -292,7 +296,7 @@ fn lock_dir(vfs: &dyn Vfs, dir: &Path) -> Result<Box<dyn Lock>> {
 /// Checks that a checkpoint can be made in a directory.
 pub(crate) fn check_vacant(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let taken = |why: &str| {
-        let detail = format!("no new store can be made in {}: {why}", dir.display());
+        let detail = format!("cannot create a store in {}: {why}", dir.display());
         Err(Error::InvalidArgument(detail))
     };
     match record::read_current(vfs, dir) {

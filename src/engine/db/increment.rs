@@ -14,7 +14,8 @@ use crate::format::keyspace::{Key, Keyspace, StoredKey};
 /// prefix.
 const COUNTER_PREFIX: &[u8] = b"appended ";
 
-/// No append log reaches this number, so keys from here on are unrelated keys such as `log:2026`.
+/// The exclusive upper limit of append log numbers. Keys that sort at or after it, such as
+/// `log:2026`, are not entries of the append log.
 const NUMBER_END: u64 = 10_000_000_000_000_000;
 
 impl Transaction {
@@ -68,7 +69,7 @@ impl Transaction {
     #[cfg(feature = "cli")]
     pub(crate) fn raise_append_counter(&mut self, prefix: impl Key, last: u64) -> Result<()> {
         if last >= NUMBER_END {
-            return Err(Error::InvalidArgument(format!("no append log reaches the number {last}")));
+            return Err(Error::InvalidArgument(format!("append log number {last} is too large")));
         }
         let counter = counter_key(&prefix.stored());
         if self.get(&counter)?.and_then(|it| parse_number(&it)).unwrap_or(0) < last {
@@ -98,7 +99,7 @@ impl Transaction {
 
     /// Adds `by` to `old`, the integer stored under the user key `key`. An absent key counts as 0.
     pub(crate) fn sum(key: &[u8], old: Option<&[u8]>, by: i64) -> Result<i64> {
-        // Canonical form only: `007` is an identifier, or a mistake.
+        // Accept only the canonical decimal form: a value such as `007` is probably not a counter.
         let number = |old: &[u8]| {
             let number: i64 = str::from_utf8(old).ok()?.parse().ok()?;
             (number.to_string().as_bytes() == old).then_some(number)

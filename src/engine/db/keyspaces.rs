@@ -160,8 +160,8 @@ impl Snapshot {
         let mut names = read_names(self.prefix(name_key("")))?;
         names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
         let last = names.last_key_value().map_or(0, |(keyspace, _)| keyspace.0);
-        // Only raise the cached number, never initialize it: this snapshot may be too old to hold
-        // the highest number.
+        // Raise the cached highest keyspace number, but never initialize it from here: this
+        // snapshot may be too old to contain the highest number.
         if self.reader.last_keyspace.load(Ordering::Relaxed) > 0 {
             self.reader.last_keyspace.fetch_max(last, Ordering::Relaxed);
         }
@@ -184,7 +184,7 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
         next.0 += 1;
     }
     if next >= Keyspace::NONEXISTENT {
-        return Err(Error::InvalidArgument("the store has no keyspaces left".to_owned()));
+        return Err(Error::InvalidArgument("cannot create a keyspace: all keyspace numbers are in use".to_owned()));
     }
     if !tx.is_dry_run {
         tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);
@@ -203,7 +203,7 @@ fn last_number(tx: &mut Transaction) -> Result<Keyspace> {
     }
 }
 
-/// Reads the pairs that hold the names.
+/// Decodes the system keyspace entries that map keyspace names to numbers.
 fn read_names(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
     let read = |pair: Result<(Vec<u8>, Value)>| {
         let (key, number) = pair?;
@@ -223,7 +223,7 @@ fn adopt_name(
 ) -> Result<()> {
     let conflict = |own_name: &str, own: Keyspace| {
         Err(Error::InvalidArgument(format!(
-            "the batch makes {name:?} keyspace {keyspace}, but in this store {own_name:?} is {own}; a copy must not create keyspaces of its own"
+            "keyspace conflict: the batch assigns {name:?} to {keyspace}, but in this store {own_name:?} is {own}; a copy must not create keyspaces of its own"
         )))
     };
     if let Some(number) = tx.get(name_key(&name))? {
@@ -231,7 +231,7 @@ fn adopt_name(
         return if own == keyspace { Ok(()) } else { conflict(&name, own) };
     }
     let last = last_number(tx)?;
-    // A number above all others is free, and that is the usual case.
+    // A number above all assigned numbers cannot conflict, so the names are read only otherwise.
     if keyspace <= last && known.is_none() {
         *known = Some(read_names(tx.prefix(name_key("")))?);
     }

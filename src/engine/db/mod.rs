@@ -301,7 +301,8 @@ impl Drop for DbClones {
             return;
         }
         writer.close_without_sync();
-        // The writer itself holds one reference.
+        // If a snapshot or iterator still holds the reader, and with it the store's lock, register
+        // it so that a lock error can name it. The writer accounts for one reference.
         if Arc::strong_count(&writer.reader) > 1 {
             error::register_holder(Arc::<StoreReader>::downgrade(&writer.reader));
         }

@@ -19,7 +19,8 @@ impl Db {
         self.reader.superversion.load().memtables().for_each(|memtable| memtable.prefetch(keys));
     }
 
-    /// Writes a batch that a cluster has agreed on, without a sync. Unlike [`Db::write`], it does not check keyspace names.
+    /// Writes a batch that the cluster has committed, without an fsync. Unlike [`Db::write`], it
+    /// does not check keyspace names.
     pub(crate) fn write_replicated(&self, batch: crate::WriteBatch) -> crate::Result<SeqNo> {
         self.writer()?.write(batch, crate::Durability::Buffered)
     }

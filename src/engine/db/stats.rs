@@ -18,7 +18,8 @@ use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// The maximum number of deleted ranges that an estimate examines in each set of range tombstones.
+/// The space amplification estimate examines at most this many deleted ranges for each memtable,
+/// and this many for the SSTables.
 const SPANS_MAX: usize = 100;
 
 impl Db {

@@ -25,8 +25,8 @@ const RUNS_MAX: usize = 1024;
 
 /// The dead runs of one memtable.
 pub(crate) struct DeadRuns {
-    /// All older memtables and SSTables have only lower sequence numbers. Reads at a lower sequence
-    /// number neither use nor record runs.
+    /// No older memtable or SSTable has a sequence number above this one. Reads at a lower sequence
+    /// number neither use nor record dead runs.
     pub(crate) first_seqno: SeqNo,
     /// The runs, indexed by their first key. They do not overlap.
     runs: RwLock<Runs>,
@@ -47,14 +47,16 @@ impl DeadRuns {
         DeadRuns { first_seqno, runs: RwLock::default() }
     }
 
-    /// The run that contains a key, if a read at `seqno` may skip it.
+    /// Returns the range of deleted keys that contains `key`, if a read at `seqno` may skip that
+    /// range.
     pub(crate) fn around(&self, key: &[u8], seqno: SeqNo) -> Option<Range<Vec<u8>>> {
         let runs = self.runs.read();
         let (start, run) = runs.around(key).filter(|(_, run)| run.since <= seqno)?;
         Some(start.clone()..run.end.clone())
     }
 
-    /// Removes a key from its run, because a value for it was just inserted.
+    /// Removes `key` from the range of deleted keys that contains it, because a value was just
+    /// inserted.
     pub(super) fn revive(&self, key: &[u8]) {
         if self.runs.read().around(key).is_some() {
             self.runs.write().split(key);
@@ -69,7 +71,8 @@ impl DeadRuns {
             first.filter(|(_, run)| run.end >= keys.start).map_or(&keys.start, |it| it.0).clone();
         let touched = runs.0.extract_if(start.clone()..=keys.end.clone(), |_, _| true);
         let touched: Vec<(Vec<u8>, Run)> = touched.collect();
-        // Only the gaps between the known runs can have entries that the cursor did not see.
+        // Check the gaps between the known runs for puts that the cursor did not see. The writer
+        // already keeps the known runs up to date.
         let (mut joined, mut live) =
             (Run { end: start.clone(), since: self.first_seqno }, Vec::new());
         let after_all = (keys.end.clone(), Run { end: keys.end, since: self.first_seqno });
@@ -101,7 +104,8 @@ impl Runs {
 
     fn insert(&mut self, start: Vec<u8>, run: Run) {
         if self.0.len() >= RUNS_MAX {
-            // Start over. Scans record the runs that they still need again.
+            // The limit is reached, so forget all runs. Later scans record the runs that they need
+            // again.
             self.0.clear();
         }
         if start < run.end {
@@ -126,7 +130,7 @@ fn find_live(memtable: &Arc<Memtable>, from: &[u8], to: &[u8], live: &mut Vec<Ve
         if !trailer.is_tombstone() {
             live.push(key.clone());
         }
-        // A key may have any number of versions. The successor is the smallest key above it.
+        // Skip the older versions with one seek. Appending a zero byte gives the next possible key.
         key.push(0);
         entries.seek(&key, Trailer::FIRST);
     }

@@ -56,7 +56,7 @@ impl<'t> MemEntry<'t> {
         let (Ok(key_size), Ok(mut value_size @ ..INDIRECT)) =
             (u16::try_from(key.user.len()), u32::try_from(value.len()))
         else {
-            panic!("a key of {} or a value of {} bytes", key.user.len(), value.len());
+            panic!("memtable entry is too large: key has {} bytes, value has {} bytes", key.user.len(), value.len());
         };
         let (mut value, address) = (value, value.as_ptr().expose_provenance().to_ne_bytes());
         if value.len() >= HUGE_SIZE && adopted.is_some_and(|it| it.contains(value)) {
@@ -87,7 +87,7 @@ impl<'t> MemEntry<'t> {
     /// The arena that the entry is in must live for `'t`, and this thread must have obtained the
     /// pointer in a way that also makes the entry's bytes visible to it.
     pub(super) unsafe fn from_ptr(start: *mut u8) -> MemEntry<'t> {
-        debug_assert!(!start.is_null(), "a slot that was never published");
+        debug_assert!(!start.is_null(), "null entry pointer: the slot was never published");
         // SAFETY: pointers from `as_ptr` are not null.
         MemEntry { start: unsafe { NonNull::new_unchecked(start) }, arena: PhantomData }
     }

@@ -1,9 +1,10 @@
 //! A hash index beside the B+tree. It finds the newest entry of a user key with two cache misses
 //! instead of a dozen.
 //!
-//! Each key hashes to a bucket and a tag. Keys with the same bucket and tag share a slot, which
-//! points to the entry inserted last. A slot therefore always holds the newest entry of that
-//! entry's key. If the bucket has no slot with a key's tag and is not full, the key is absent.
+//! Each key hashes to a bucket and a one-byte tag. Keys with the same bucket and tag share a slot,
+//! which points to the entry inserted last. So if the slot's entry has the wanted key, it is that
+//! key's newest version. If the bucket has no slot with the key's tag and is not full, the key is
+//! absent.
 //!
 //! All other lookups fall back to the tree. The index never grows, and collisions cost only time.
 
@@ -17,7 +18,8 @@ use crate::format::bloom_filter;
 
 const SLOTS: usize = 7;
 
-/// Bytes of memtable capacity per bucket. This leaves room for all keys if entries have 150 bytes.
+/// The index has one bucket for each this many bytes of memtable capacity. That gives every key a
+/// slot if entries average 150 bytes.
 const BYTES_PER_BUCKET: u64 = 1 << 10;
 const BUCKETS_MAX: u64 = 1 << 18;
 
@@ -71,7 +73,8 @@ pub(super) struct HashPosition<'t> {
 }
 
 impl<'t> HashPosition<'t> {
-    /// The bucket's tags, and the slot that has this tag or else the first free one.
+    /// Returns the bucket's tags and the index of the slot with this key's tag. If no slot has that
+    /// tag, the index is that of the first free slot, or `None` if the bucket is full.
     #[inline]
     fn slot(self) -> ([u8; 8], Option<usize>) {
         let tags = self.bucket.tags.load(Acquire).to_le_bytes();

@@ -1,8 +1,9 @@
 //! Iterates over the memtable in both directions.
 //!
-//! An iterator keeps the path to its leaf, with the permutation that it loaded at each inner node.
-//! The slots that a permutation lists are immutable, so the path stays valid during writes. To
-//! reach the next leaf, the iterator climbs to the nearest node that has a next child.
+//! An iterator keeps the path to its leaf. For each inner node, the path includes the permutation
+//! (the sorted list of slots in use) that the iterator loaded. The slots that a permutation lists
+//! are immutable, so the path stays valid during writes. To reach the next leaf, the iterator
+//! climbs to the nearest node that has a next child.
 //!
 //! The iterator returns every entry that was in the tree when it was last positioned, in order and
 //! exactly once. It may or may not return entries inserted later.
@@ -161,7 +162,7 @@ impl MemtableIter {
     }
 
     pub(super) fn entry(&self) -> MemEntry<'static> {
-        self.position.expect("an iterator is asked only while it is valid").entry
+        self.position.expect("the memtable iterator is not positioned on an entry").entry
     }
 
     fn seek_to_edge(&mut self, side: Side) {

@@ -55,7 +55,7 @@ pub struct Memtable {
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
     /// Created once the memtable has many tombstones; see [`MemtableWriter::allow_dead_runs`].
     dead_runs: OnceLock<DeadRuns>,
-    /// The write times recorded in this memtable's WALs.
+    /// The wall-clock times at which this memtable's entries were written, as recorded in its WALs.
     pub(crate) times: Mutex<Timeline>,
 }
 
@@ -88,7 +88,7 @@ struct MemtableCounters {
 /// Memory used by a range tombstone besides its keys, in bytes.
 const RANGE_SIZE: u64 = 160;
 
-/// The number of tombstones from which a memtable keeps [`DeadRuns`].
+/// A memtable starts tracking [`DeadRuns`] once it has this many tombstones.
 const DEAD_RUNS_FROM: u64 = 32;
 
 impl Memtable {
@@ -306,9 +306,9 @@ impl MemtableWriter {
 
     /// Makes the range tombstones inserted so far visible, and returns whether there were any.
     ///
-    /// Call this before any read at a sequence number that includes them. Until then, deleting a
-    /// range many times costs no more than deleting it once. If `readers` is `None`, reads are
-    /// assumed to be possible at every sequence number.
+    /// Call this before any read at a sequence number that includes them. Between calls, deleting a
+    /// range many times costs no more than deleting it once. `readers` reports which sequence
+    /// numbers are still being read; if it is `None`, any sequence number may be.
     #[inline]
     pub fn publish_ranges(&mut self, readers: Option<ReaderBefore<'_>>) -> bool {
         if self.unpublished.is_empty() {
@@ -401,7 +401,8 @@ impl MemtableWriter {
     }
 }
 
-/// There is only one writer, so a load and a store suffice, and are cheaper than an atomic add.
+/// Adds to a counter. There is only one writer, so a load and a store suffice, and they are cheaper
+/// than an atomic add.
 fn add(counter: &AtomicU64, more: u64) {
     counter.store(counter.load(Ordering::Relaxed) + more, Ordering::Relaxed);
 }

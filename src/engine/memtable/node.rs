@@ -26,8 +26,8 @@ use std::sync::atomic::{AtomicPtr, AtomicU64};
 use super::arena::{Arena, Bump, LINE_SIZE};
 use super::entry::{MemEntry, SearchKey, prefetch};
 
-/// Maximum number of entries in a leaf or separators in an inner node: as many four-bit indexes as
-/// fit into a word with their count.
+/// Maximum number of entries in a leaf or separators in an inner node. Fifteen four-bit slot
+/// indexes and a four-bit count fill one 64-bit word.
 pub(super) const SLOT_COUNT: usize = 15;
 
 /// Which slots are in use, in key order: four bits for their count, then four bits per slot.
@@ -60,14 +60,15 @@ impl Permutation {
     }
 }
 
-/// The sorted part of a node; a leaf has nothing else.
+/// The sorted entries of a leaf, or the separators of an inner node. A leaf consists only of this.
 #[repr(C, align(64))]
 pub(super) struct NodeKeys {
     permutation: AtomicU64,
     /// Length of a prefix that the user keys of all entries share.
     skip: u16,
     inner: bool,
-    /// [`SearchKey::head`] of each slot's key after `skip`, so that a search reads few entries.
+    /// For each slot, the eight key bytes after the shared prefix ([`SearchKey::head`]). A search
+    /// compares these first, so it reads few entries.
     heads: [AtomicU64; SLOT_COUNT],
     entries: [AtomicPtr<u8>; SLOT_COUNT],
 }
@@ -78,7 +79,8 @@ pub(super) struct NodeKeys {
 #[repr(C, align(64))]
 pub(super) struct InnerNode {
     keys: NodeKeys,
-    /// By slot, the children to the left of the separators, then those to the right.
+    /// The first half holds each separator's left child, and the second half its right child. Both
+    /// halves are indexed by the separator's slot.
     children: [AtomicPtr<NodeKeys>; 2 * SLOT_COUNT],
 }
 
@@ -93,8 +95,8 @@ const _: () = assert!(LEAF_SIZE == 4 * LINE_SIZE && INNER_SIZE == 8 * LINE_SIZE)
 pub(super) struct NodePosition {
     /// Number of entries smaller than the target.
     pub(super) index: usize,
-    /// Whether any entry has the same head as the target. If not, no entry has the target's user
-    /// key.
+    /// Whether any entry has the same head (eight key bytes after the shared prefix) as the target.
+    /// If not, no entry has the target's user key.
     pub(super) head_matches: bool,
 }
 
@@ -144,7 +146,7 @@ impl<'t> Node<'t> {
     /// The arena that the node is in must live for `'t`, and this thread must have obtained the
     /// pointer in a way that also makes the node's bytes visible to it.
     pub(super) unsafe fn from_ptr(start: *mut NodeKeys) -> Node<'t> {
-        debug_assert!(!start.is_null(), "a slot that was never published");
+        debug_assert!(!start.is_null(), "null node pointer: the slot was never published");
         // SAFETY: pointers from `as_ptr` are not null.
         Node { start: unsafe { NonNull::new_unchecked(start) }, arena: PhantomData }
     }
@@ -191,8 +193,8 @@ impl NodeKeys {
         keys
     }
 
-    /// The node's current permutation. All other methods take it as an argument, so that a search
-    /// sees a consistent state of the node.
+    /// Loads the node's permutation: the slots in use, in key order. All other methods take it as
+    /// an argument, so that a search sees a consistent state of the node.
     pub(super) fn permutation(&self) -> Permutation {
         Permutation(self.permutation.load(Acquire))
     }
@@ -295,8 +297,9 @@ impl InnerNode {
     pub(super) fn child(&self, permutation: Permutation, index: usize) -> Node<'_> {
         let left = if index < permutation.count() { permutation.slot(index) + 1 } else { 0 };
         let right = if index > 0 { permutation.slot(index - 1) + 1 } else { 0 };
-        // If both adjacent separators point to a child, use the newer separator. Here a separator
-        // in slot s counts as s + 1, and a missing one as 0. A node has at least one separator.
+        // The separators on both sides of the gap each point to a child. The one in the higher slot
+        // is newer and therefore correct. `left` and `right` are the slot number plus 1, or 0 if
+        // there is no separator on that side. A node has at least one separator.
         let place = if right > left { SLOT_COUNT + right } else { left } - 1;
         let start = self.children[place].load(Relaxed);
         // SAFETY: as in `NodeKeys::entry`.

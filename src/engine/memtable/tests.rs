@@ -73,7 +73,7 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     assert!(memtable.allocated_bytes() >= memtable.size_bytes());
 }
 
-/// Compares `get`, `seek` and `seek_before` at one internal key.
+/// Compares the results of `get`, `seek` and `seek_before` for one internal key with the model.
 fn check_at(model: &Model, memtable: &Arc<Memtable>, user: &[u8], trailer: Trailer) {
     let at = (user.to_vec(), Reverse(trailer));
     let mut iter = memtable.iter();
@@ -322,8 +322,8 @@ fn iterators_stay_valid_during_inserts() {
     }
 }
 
-/// The hash index is built only after some writes, and then answers nearly all lookups. Batches of
-/// arbitrary keys still reach the tree.
+/// The hash index is built only after some writes, and then answers nearly all lookups. The tree
+/// must still contain every key of the batches.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_hash_index_answers_most_gets() {
@@ -439,7 +439,7 @@ fn read_points(memtable: &Arc<Memtable>, seqno: SeqNo, encode: fn(u64) -> [u8; 1
     }
 }
 
-/// Repeatedly reads where the writer is currently writing.
+/// Repeatedly gets the most recently published key, which is where the tree is changing.
 fn read_latest(memtable: &Arc<Memtable>, visible: &AtomicU64, encode: fn(u64) -> [u8; 16]) {
     for _ in 0..1000 {
         let seqno = visible.load(Ordering::Acquire);

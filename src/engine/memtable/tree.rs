@@ -58,8 +58,8 @@ pub(super) struct LeafPosition<'t> {
     pub(super) leaf: Node<'t>,
     pub(super) permutation: Permutation,
     pub(super) index: usize,
-    /// Whether any entry of the leaf has the same head as the target. If not, none has the target's
-    /// user key.
+    /// Whether any entry of the leaf has the same head (eight key bytes after the shared prefix) as
+    /// the target. If not, no entry has the target's user key.
     pub(super) head_matches: bool,
     /// The first entry after the leaf.
     pub(super) upper: Option<MemEntry<'t>>,
@@ -137,7 +137,7 @@ impl BPlusTree {
         let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
         let mut nodes = [self.root(); PREFETCH_BATCH];
         let mut at_root = true;
-        // All leaves are equally deep.
+        // All leaves are at the same depth, so checking the first search is enough.
         while nodes[0].as_inner().is_some() {
             for node in &nodes[..user_keys.len()] {
                 node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
@@ -345,8 +345,9 @@ impl TreeWriter {
         if upper.is_some() {
             return self.leaf(arena, Some(entries[0]), entries, upper);
         }
-        // Shorten the prefix by three bytes. A decimal counter then breaks the guess only once in a
-        // thousand leaves, and five bytes of the head remain to distinguish keys.
+        // Guess a prefix that is three bytes shorter than the shared one. Keys that end in a
+        // decimal counter then outgrow the guess only once in a thousand leaves. Five of the eight
+        // key bytes cached in the node still distinguish keys.
         let skip = common_prefix_size(like.user(), entries[0].user()).saturating_sub(3);
         Node::leaf(arena, &mut self.bump, skip, entries)
     }
@@ -364,7 +365,7 @@ impl TreeWriter {
     }
 }
 
-/// A node's separators and children, after splitting one child.
+/// Returns copies of an inner node's separators and children, with `split` replacing one child.
 fn gather<'t>(step: PathStep<'t>, split: Split<'t>) -> (Vec<MemEntry<'t>>, Vec<Node<'t>>) {
     let PathStep { inner, permutation, index } = step;
     let mut separators: Vec<_> = inner.keys().entries(permutation).collect();

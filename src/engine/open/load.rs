@@ -45,12 +45,12 @@ pub(crate) struct LoadedStore {
     pub(super) last_seqno: SeqNo,
     /// WAL bytes replayed into the memtable.
     pub(super) replayed_bytes: u64,
-    /// The time in the last time mark of the last WAL.
+    /// The last wall-clock time recorded in the last WAL.
     pub(super) last_time_mark_ms: Option<u64>,
     /// The directory listing.
     pub(super) names: Vec<String>,
-    /// Checksums that identify the files and the bytes read from them; empty until
-    /// [`LoadedStore::with_fingerprints`].
+    /// One checksum for each file, used by a refresh to detect that the file was replaced or
+    /// rewritten. Empty until [`LoadedStore::with_fingerprints`] is called.
     fingerprints: Vec<u32>,
     /// The superversions of a read-only handle that share this memtable, oldest first. They are the
     /// memtable's only readers.
@@ -112,7 +112,7 @@ impl LoadedStore {
     /// Returns the first file number above all numbers in the manifest and the directory.
     pub(super) fn next_number(&self) -> FileNumber {
         let above = filename::number_above(&self.names).0;
-        // Rule 10: new file numbers are above every number seen on disk.
+        // Rule 10 in docs/durability.md: new file numbers are above every number seen on disk.
         FileNumber(self.state.next_file.0.max(above))
     }
 }
@@ -135,7 +135,7 @@ pub(crate) enum MissingCurrent {
 /// [`Error::Corruption`] if CURRENT must have existed: there is an SSTable, or a WAL with a frame.
 pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<MissingCurrent> {
     let missing = |name: &str| {
-        Error::corruption(dir.join(filename::CURRENT), None, format!("it is missing beside {name}"))
+        Error::corruption(dir.join(filename::CURRENT), None, format!("it is missing, but the directory contains {name}"))
     };
     let mut taken = None;
     let names = vfs.list(dir)?;
@@ -144,8 +144,9 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
     for name in names {
         match filename::parse(&name) {
             FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
-            // Rule 9: if these files exist, a missing CURRENT is corruption. A store whose creation
-            // was interrupted can be created again.
+            // These files prove that the store was fully created, so a missing CURRENT is
+            // corruption. Only an interrupted creation may be repeated (Rule 9 in
+            // docs/durability.md).
             FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
                 return Err(missing(&name));
             }
@@ -180,7 +181,8 @@ pub(super) fn log_is_left_over(vfs: &dyn Vfs, path: &Path, store: StoreId) -> Re
     let file = vfs.open(path, Access::Read)?;
     match record::none_if_damaged(record::read_header(&*file, FileKind::Wal))? {
         Some(header) if header.store == store => Ok(true),
-        // Perhaps from an interrupted creation of this store, which used another id.
+        // A WAL with another store id may be left from an interrupted attempt to create this store.
+        // It can be removed if it has no records.
         Some(_) => record::is_blank(&*file),
         None => Ok(has_partial_wal_header(&*file)? && record::is_blank(&*file)?),
     }
@@ -209,9 +211,9 @@ pub(crate) fn load(
     })
 }
 
-/// Checks whether the manifest has lost its last edits, and returns that error if so. Called when
-/// the files do not match the manifest. A sync mark in any WAL of the store can prove the loss,
-/// even in a WAL that this manifest does not list.
+/// Returns a corruption error if the manifest has lost its last edits. Called when the files do not
+/// match the manifest. WALs record how far the manifest was synced, so any WAL of the store can
+/// prove the loss, even a WAL that this manifest does not list.
 fn detect_stale_manifest(vfs: &dyn Vfs, dir: &Path, manifest: &LoadedManifest) -> Option<Error> {
     let mut marks = None;
     for name in vfs.list(dir).ok()? {
@@ -253,7 +255,7 @@ fn load_state(
             replay.log(file, header, end, gapless)
         })?;
         log.records_end = replay.records_end;
-        // Rule 4: replay stops at the first hole.
+        // Once a WAL is incomplete, later WALs are not replayed (Rule 4 in docs/durability.md).
         gapless &= log.facts.ending().is_complete();
         logs.push(log);
     }
@@ -324,7 +326,7 @@ fn read_manifest(
     let file = open_referenced(vfs, &path, access, "CURRENT")?;
     let header = record::read_header(&*file, FileKind::Manifest).map_err(foreign_as_corruption)?;
     if header.number != number {
-        let detail = format!("its header says it is manifest {}", header.number);
+        let detail = format!("its header identifies it as manifest {}", header.number);
         return Err(Error::corruption(path, 0, detail));
     }
     let mut state = State::default();
@@ -332,8 +334,8 @@ fn read_manifest(
         apply_edit(&mut state, kind, payload)
             .map_err(|reason| Error::corruption(&path, offset, reason))
     })?;
-    // First validate the manifest against its own promises: a truncated manifest lists the wrong
-    // SSTables and WALs.
+    // First check that the manifest is as long as its own frames record as synced: a truncated
+    // manifest lists the wrong SSTables and WALs.
     validate::validate_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
     Ok(LoadedManifest { path, file, header, scan, state, store })
@@ -341,7 +343,7 @@ fn read_manifest(
 
 fn apply_edit(state: &mut State, kind: FrameKind, payload: &[u8]) -> Result<(), String> {
     if kind != FrameKind::Edit {
-        return Err(format!("a frame of kind {kind} in a manifest"));
+        return Err(format!("unexpected frame of kind {kind} in a manifest"));
     }
     let edit = Edit::decode(payload)?;
     edit.tables_added.iter().try_for_each(|(_, table)| table.check())?;
@@ -358,10 +360,10 @@ fn foreign_as_corruption(error: Error) -> Error {
 
 fn check_store(path: &Path, header: &Header, state: &State) -> Result<StoreInfo> {
     let Some(store) = state.store.clone() else {
-        return Err(Error::corruption(path, FIRST_FRAME, "no edit says which store this is"));
+        return Err(Error::corruption(path, FIRST_FRAME, "no manifest edit records the store id"));
     };
     if store.id != header.store {
-        let detail = format!("its header is of store {}, its edits of {}", header.store, store.id);
+        let detail = format!("its header has store id {}, but its edits have store id {}", header.store, store.id);
         return Err(Error::corruption(path, 0, detail));
     }
     if ![COMPARATOR, STORE_ORDER].contains(&store.comparator.as_str()) {
@@ -375,7 +377,7 @@ fn check_tables_exist(dir: &Path, state: &State, names: &[String]) -> Result<()>
     for (level, table) in state.tables() {
         let name = filename::table(table.number);
         if names.binary_search(&name).is_err() {
-            let detail = format!("it is missing, but the manifest has it in {level}");
+            let detail = format!("it is missing, but the manifest lists it in {level}");
             return Err(Error::corruption(dir.join(name), None, detail));
         }
     }
@@ -394,12 +396,12 @@ fn open_log(
     let path = dir.join(filename::log(meta.number));
     let file = open_referenced(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
-    // Rule 3: a WAL is at least as large as the manifest records.
+    // Rule 3 in docs/durability.md: a WAL is at least as large as the manifest records.
     if let Some(detail) = identity::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
-    // Rule 3: this file is the WAL that the manifest refers to.
+    // Rule 3 in docs/durability.md: this file is the WAL that the manifest refers to.
     let other = identity::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));
@@ -430,7 +432,7 @@ fn check_unlisted_logs(
             && header.store == store
             && record::has_frame(&*file, header.id)?
         {
-            let detail = "it holds records of this store, but the manifest does not name it";
+            let detail = "it holds records of this store, but the manifest does not list it";
             return Err(Error::corruption(path, FIRST_FRAME, detail));
         }
     }
@@ -444,7 +446,7 @@ struct Replay {
     bytes: u64,
     /// The end offset of the last record in the current WAL.
     records_end: u64,
-    /// The time in the last time mark of the current WAL.
+    /// The last wall-clock time recorded in the current WAL.
     last_time_mark_ms: Option<u64>,
 }
 
@@ -473,7 +475,7 @@ impl Replay {
                 | FrameKind::Close
                 | FrameKind::End => Ok(()),
                 FrameKind::Edit | FrameKind::Gap => {
-                    Err(format!("a frame of kind {kind} in a live log"))
+                    Err(format!("unexpected frame of kind {kind} in a live WAL"))
                 }
             };
             result.map_err(|reason| Error::corruption(file.path(), offset, reason))
@@ -486,13 +488,14 @@ impl Replay {
 
     fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
         replay_batch(&mut self.memtable_writer, &mut self.last_seqno, payload)?;
-        // The memtable has no readers until the replay is complete.
+        // The memtable has no readers during the replay, so no overwritten range tombstone has to
+        // be kept.
         self.memtable_writer.publish_ranges(Some(&|_| None));
         Ok(())
     }
 }
 
-/// Adds a time mark to the memtable's timeline, and returns the time.
+/// Adds a WAL's record of the wall-clock time to the memtable's timeline, and returns that time.
 fn replay_time(writer: &MemtableWriter, payload: &[u8]) -> Result<u64, String> {
     let TimePayload { first, time_ms } = TimePayload::decode(payload)?;
     writer.memtable().times.lock().mark(first, time_ms);

@@ -156,7 +156,8 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
         made.push(ancestor);
     }
     vfs.create_dir_all(dir)?;
-    // Rule 9: creating a store makes its name durable too.
+    // Sync the parent of each new directory, so that the store's path survives a crash (Rule 9 in
+    // docs/durability.md).
     for path in made {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         vfs.sync_dir(parent.unwrap_or(Path::new(".")))?;
@@ -168,7 +169,7 @@ fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free => Ok(()),
         MissingCurrent::Unfinished => {
-            Err(no_store(dir, "it holds a checkpoint that was not finished"))
+            Err(no_store(dir, "it holds an unfinished checkpoint"))
         }
         MissingCurrent::Taken(name) => {
             Err(no_store(dir, &format!("it holds other files ({name}) and no CURRENT")))
@@ -185,7 +186,8 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
     // Start the file numbers above those of any partly created store.
     let files = Arc::new(FileManager::new(&options, held, store, filename::number_above(&names)));
     let counters = Arc::new(HandleCounters::default());
-    // The first WAL will either be synced often or stay small, so filling it with zeros pays off.
+    // Fill the first WAL with zeros. That pays off if it is synced often, and costs little if it
+    // stays small.
     let log = files.create_log(Fill::Zeros, 0, 0)?;
     let first = Edit {
         reason: Reason::Create,
@@ -249,7 +251,8 @@ fn resume(
         // data written from now on. Start a new manifest first, which they reject.
         manifest.require_rollover();
     }
-    // Rule 7: nothing is appended after a torn tail.
+    // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in
+    // docs/durability.md).
     let wal = if loaded.can_continue() {
         resume_clean(&files, &counters, &loaded)?
     } else {
@@ -279,10 +282,10 @@ fn resume_clean(
 ) -> Result<Wal> {
     let Some((live, older)) = loaded.logs.split_last() else {
         // Cannot happen: `is_clean` has checked the last WAL.
-        return Err(Error::corruption(&files.dir, None, "a closed store without a log"));
+        return Err(Error::corruption(&files.dir, None, "the store is marked as cleanly closed, but has no WAL"));
     };
     let scan = &live.facts.scan;
-    // A promise in the live WAL also covers the older WALs.
+    // If any part of the live WAL is recorded as synced, the older WALs are fully synced too.
     let unsynced: Vec<_> = older
         .iter()
         .filter(|log| log.facts.recorded_end.is_none() && scan.promised == 0)

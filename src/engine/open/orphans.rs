@@ -66,7 +66,8 @@ pub(super) fn remove_orphans(
 fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
     for name in names {
-        // Skip unreadable SSTables: they cannot hide any other entries.
+        // Skip unreadable SSTables: their entries cannot be read, so they cannot shadow other
+        // entries.
         if let FileName::Table(number) = filename::parse(name)
             && state.tree.table(number).is_none()
             && let Ok((table, _)) = Table::open_file(&*files.vfs, &files.path(name))
@@ -79,6 +80,7 @@ fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Re
     if tables.is_empty() {
         return Ok(false);
     }
-    // The sequence numbers of uncommitted entries will be reused from now on.
+    // Make the renames durable now, because new writes will reuse the sequence numbers of the
+    // uncommitted entries in these files.
     files.sync_dir().map(|()| true)
 }

@@ -49,7 +49,8 @@ pub(crate) struct DurableTables {
     pub(crate) version: Arc<Version>,
     pub(crate) seqno: SeqNo,
     pub(crate) log: LogMeta,
-    /// The end of the manifest. `written` is the last sequence number in the WALs.
+    /// The manifest's file number and end offset. The next field, `written`, is the last sequence
+    /// number in the WALs.
     pub(crate) manifest: (FileNumber, u64),
     pub(crate) written: SeqNo,
 }
@@ -70,8 +71,8 @@ impl StoreReader {
     /// Reads the store's current set of SSTables, without refreshing the handle.
     pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
         load_with_retries(&*self.files.vfs, &*self.files.runtime, &self.files.dir, |loaded| {
-            // The writer is still syncing its last edit, or was killed before it could record the
-            // sync.
+            // The last edit may not be durable: the writer is still syncing it, or was killed
+            // before it could record the sync. Sync the manifest here before relying on that edit.
             if loaded.manifest_promised < loaded.manifest_end && loaded.state.edits > 1 {
                 loaded.manifest_file.sync()?;
             }
@@ -97,7 +98,7 @@ impl StoreReader {
         }
         *last = load_with_retries(&*self.files.vfs, &*self.files.runtime, dir, |mut loaded| {
             if loaded.store.id != self.files.store {
-                let detail = "another store has taken its place".to_owned();
+                let detail = "it was replaced by a different store after this handle was opened".to_owned();
                 return Err(Error::NoStore { path: dir.clone(), detail });
             }
             self.publish_loaded(&mut loaded)?;

@@ -1,16 +1,16 @@
 //! Recovery after a crash: replayed writes are made durable before the store can be used.
 //!
-//! Records that no promise covers may exist only in the page cache. Worse, if a sync by an earlier
-//! process failed, the kernel may have marked the pages clean: they can still be read, but another
-//! sync would succeed without writing them. So such records are not synced in place, but rewritten
-//! to the new WAL. Likewise, a manifest with such a tail is replaced by a new manifest.
+//! Records that are not recorded as synced may exist only in the page cache. Worse, if a sync by an
+//! earlier process failed, the kernel may have marked the pages clean: they can still be read, but
+//! another sync would succeed without writing them. So such records are not synced in place, but
+//! rewritten to the new WAL. Likewise, a manifest with such a tail is replaced by a new manifest.
 //!
 //! The steps, in order:
 //! 1. Add the new WAL to the manifest.
-//! 2. Write and sync the records in the new WAL. Make no promise yet, since it would also cover the
-//!    old WALs.
+//! 2. Write and sync the records in the new WAL. Do not record that sync yet, since that would
+//!    imply that the old WALs are fully synced too.
 //! 3. Append the edit that ends each old WAL at its durable offset.
-//! 4. Write the sync mark.
+//! 4. Write the sync mark, the frame that records the sync of step 2.
 //!
 //! After a crash before step 3, the old WALs are unchanged, and the new WAL is ignored.
 
@@ -31,7 +31,8 @@ use crate::vfs::Fill;
 /// Bytes of records that are rewritten with one write.
 const CHUNK_SIZE: usize = 4 << 20;
 
-/// With more bytes of records to rewrite than this, zero-filling the new WAL does not pay off.
+/// If more bytes than this must be rewritten, the new WAL is only preallocated, because filling it
+/// with zeros does not pay off.
 const ZEROS_SIZE_MAX: u64 = 1 << 20;
 
 /// Makes replayed writes durable and starts a new WAL.
@@ -46,7 +47,8 @@ pub(super) fn recover(
     }
     let unsynced: u64 = loaded.logs.iter().map(|log| unsynced_size(loaded, log)).sum();
     let fill = if unsynced > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
-    // Records copied from the middle of a WAL need their time mark repeated.
+    // Reserve room for one extra time record per old WAL: records copied from the middle of a WAL
+    // must be preceded by their wall-clock time again.
     let log = files.create_log(fill, unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);
@@ -55,12 +57,12 @@ pub(super) fn recover(
         let edit = Edit { logs_added: added, ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;
         rewrite_unsynced(&mut wal, loaded)?;
-        // Rule 7: replayed writes are durable before they can be read.
+        // Rule 7 in docs/durability.md: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
         edit.logs_added = added;
     }
-    // Rule 4: the edit that adds the next WAL records where the old WALs end.
+    // Rule 4 in docs/durability.md: the edit that adds the next WAL records where the old WALs end.
     end_logs(&mut edit, loaded);
     manifest.append(edit).map_err(WriteFailure::into_error)?;
     if unsynced > 0 {
@@ -86,7 +88,7 @@ fn durable_end(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     scan.promised.max(by_manifest.map_or(0, |(_, upto)| upto)).max(FIRST_FRAME)
 }
 
-/// Returns the size of a WAL's replayed records that no promise covers.
+/// Returns the size of a WAL's replayed records that are not known to be synced.
 fn unsynced_size(loaded: &LoadedStore, log: &OpenLog) -> u64 {
     match log.facts.recorded_end {
         Some(_) => 0,
@@ -103,13 +105,14 @@ fn end_logs(edit: &mut Edit, loaded: &LoadedStore) {
             // This WAL has no records: the handle that created it wrote nothing.
             (None, true) if log.records_end == 0 => edit.logs_dropped.push(number),
             (None, true) => edit.logs_ended.push((number, durable_end(loaded, log))),
-            // WALs after the first hole are ignored, but their files stay until the next flush.
+            // This WAL follows an incomplete WAL, so record it as empty. Its file stays until the
+            // next flush.
             (None, false) => edit.logs_ended.push((number, FIRST_FRAME)),
         }
     }
 }
 
-/// Copies the records that no promise covers to the new WAL.
+/// Copies the replayed records that are not known to be synced to the new WAL.
 fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
     for log in loaded.logs.iter().filter(|log| unsynced_size(loaded, log) > 0) {
         let end = durable_end(loaded, log);
@@ -122,7 +125,7 @@ fn rewrite_unsynced(wal: &mut Wal, loaded: &LoadedStore) -> Result<()> {
                 return Ok(());
             }
             let Some((first, batch)) = payload.split_first_chunk() else {
-                let detail = "a batch record without a sequence number";
+                let detail = "a batch record has no sequence number";
                 return Err(Error::corruption(log.file.path(), offset, detail));
             };
             let first = SeqNo(u64::from_le_bytes(*first));

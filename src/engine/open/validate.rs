@@ -1,10 +1,11 @@
-//! Distinguishes torn tails from corruption, using the sync promises in the WALs and the manifest.
+//! Distinguishes torn tails from corruption. It uses the *promises* in the WALs and the manifest:
+//! stored statements that a file was synced up to some offset.
 //!
 //! This module does no I/O. A crash can only destroy bytes that were never promised to be durable.
 //! So bytes that fail verification are corruption
 //! 1. if any frame promises that they were on stable storage,
-//! 2. if a single flipped bit explains them, and a lost or lone sector does not: a power loss
-//!    leaves old, torn or missing sectors, but does not flip bits,
+//! 2. if a single flipped bit explains them, and a sector that was lost or written on its own does
+//!    not: a power loss leaves old, torn or missing sectors, but does not flip bits,
 //! 3. if they lie after the end of a WAL that recovery or rotation has recorded.
 //!
 //! Anything else is an unsynced tail, and the WAL ends before it.
@@ -73,17 +74,17 @@ pub(super) fn validate_logs(
         }
         check_flipped(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
-            return Err(log.damage(log.scan.valid_end, "bytes after the end of a finished log"));
+            return Err(log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame"));
         }
         if let LogContinuity::Contradicted(next) = continuity {
             let detail = format!(
-                "the log breaks off here, but log {} says that it was synced to its end",
+                "the WAL is truncated here, but WAL {} records that it was synced to its end",
                 logs[next].number
             );
             return Err(log.damage(log.scan.valid_end, detail));
         }
-        // This is the last live WAL. No promise covers any later data, in this WAL or in later
-        // WALs.
+        // This is the last live WAL. No data after this point is recorded as synced, in this WAL or
+        // in later WALs.
         verdict.live = index + 1;
         verdict.closed = later.is_empty() && log.scan.closed.is_some();
         verdict.dropped.extend(dropped_tail(log));
@@ -103,7 +104,7 @@ fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
     match &log.scan.first_bad {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
         None if log.scan.valid_end != end => {
-            let detail = format!("the log ends here, but its recovered end is {end:#x}");
+            let detail = format!("the WAL ends here, but recovery recorded its end at {end:#x}");
             Err(log.damage(log.scan.valid_end, detail))
         }
         None => Ok(()),
@@ -111,7 +112,8 @@ fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
 }
 
 fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
-    // Rule 1: the WAL is valid at least as far as any frame promises.
+    // The WAL must be valid at least up to the offset that is recorded as synced (Rule 1 in
+    // docs/durability.md).
     if promised <= log.scan.valid_end {
         return Ok(());
     }
@@ -121,7 +123,7 @@ fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
 }
 
 fn check_flipped(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
-    // Rule 1: a crash tears and loses sectors, but does not flip bits.
+    // Rule 1 in docs/durability.md: a crash tears and loses sectors, but does not flip bits.
     match bad.filter(|bad| bad.flipped.is_some()) {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
         None => Ok(()),
@@ -132,7 +134,7 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
     let bad = log.scan.first_bad.as_ref()?;
     let reason = match bad.frames_after {
         0 => format!("torn tail: {}", bad.detail),
-        count => format!("unsynced writes out of order, {count} frames after it: {}", bad.detail),
+        count => format!("unsynced writes reached the disk out of order ({count} frames follow the gap): {}", bad.detail),
     };
     let bytes = log.scan.size - bad.offset;
     Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })
@@ -141,12 +143,12 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
 fn dropped_whole_log(log: &LogFacts) -> DroppedTail {
     let offset = FIRST_FRAME;
     let bytes = log.scan.size - offset;
-    let reason = "unsynced, and the log before it breaks off".to_owned();
+    let reason = "the WAL is unsynced, and an earlier WAL is truncated".to_owned();
     DroppedTail { path: log.path.clone(), offset, bytes, reason }
 }
 
-/// Returns the offset up to which a manifest is known to be on stable storage, from its own
-/// promises and from the sync `marks` in the WALs.
+/// Returns the offset up to which a manifest is known to be on stable storage, as recorded in its
+/// own frames or in the WALs (`marks`).
 pub(super) fn manifest_promised(
     number: FileNumber,
     scan: &LogScan,
@@ -156,17 +158,18 @@ pub(super) fn manifest_promised(
     scan.promised.max(marked.map_or(0, |(_, upto)| upto))
 }
 
-/// Validates the manifest's tail against its own promises and the sync `marks` in the WALs. Returns
-/// the torn tail, if there is one.
+/// Checks that the manifest is intact as far as its own frames and the WALs (`marks`) record it as
+/// synced. Returns the torn tail, if there is one.
 pub(super) fn validate_manifest(
     path: &std::path::Path,
     number: FileNumber,
     scan: &LogScan,
     marks: Option<(FileNumber, u64)>,
 ) -> Result<Option<DroppedTail>, Error> {
-    // Rule 2: sync marks in the WALs promise how far the manifest was synced.
+    // The WALs record which manifest was synced. If that is a later manifest, this one is out of
+    // date (Rule 2 in docs/durability.md).
     if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
-        let detail = format!("it is older than the store: a log knows of manifest {marked}");
+        let detail = format!("the manifest is out of date: a WAL refers to the newer manifest {marked}");
         return Err(Error::corruption(path, None, detail));
     }
     let promised = manifest_promised(number, scan, marks);

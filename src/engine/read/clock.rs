@@ -1,10 +1,10 @@
 //! The store's clock, which decides whether a value has expired.
 //!
 //! Once a read has found a value expired, the value stays expired, even if the system clock is set
-//! back. The read only records the time in memory. That time is written before the next commit
-//! group, as an ordinary pair in the system keyspace. So any write that survives a crash comes
-//! after the times that its writer's reads relied on. If no write arrives, a worker writes the time
-//! a second later.
+//! back. The read itself records the current time only in memory. That time is written before the
+//! next commit group, as an ordinary pair in the system keyspace. So if a write survives a crash,
+//! every expiry that its writer observed survives too. If no write arrives, a worker writes the
+//! time a second later.
 //!
 //! After the system clock is set back, the store's time continues from its last value and runs
 //! ahead of the system clock. To preserve this across short-lived processes, the offset is written
@@ -38,15 +38,16 @@ use crate::runtime::Worker;
 use crate::table::NoObserver;
 use crate::types::SeqNo;
 
-/// The time of a read that began while the store's written time could not be read.
+/// A placeholder for a read's time, used if the time stored in the database could not be loaded
+/// when the read began.
 pub(super) const UNKNOWN_MS: u64 = u64::MAX;
 
-/// How long the worker waits for a write before it persists a time that a read relied on, in
-/// microseconds.
+/// After a read finds an expired value, the next write also persists the store's time. If no write
+/// arrives within this many microseconds, the clock worker persists it.
 const PERSIST_DELAY_US: u64 = 1_000_000;
 
-/// The key that is written together with the store's time. Its value holds that time, its offset
-/// from the system clock, and the machine's boot time by the system clock.
+/// The key that records how far the store's clock is ahead of the system clock. Its value holds
+/// three numbers: the store's time, that offset, and the machine's boot time by the system clock.
 const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
 
 /// Boot times that differ by at most this many milliseconds are treated as the same boot.
@@ -67,7 +68,8 @@ pub(crate) struct StoreClock {
     pub(crate) written_ms: AtomicU64,
     /// The last written time that is in an SSTable, where no crash can undo it.
     in_tables_ms: AtomicU64,
-    /// The latest time that a read or compaction has relied on.
+    /// The latest time at which a read or compaction has treated values as expired. The store's
+    /// clock does not fall below it.
     seen_ms: AtomicU64,
     /// The latest expiry time that a read has found to be in the past. The written time must reach
     /// at least this value.
@@ -77,13 +79,13 @@ pub(crate) struct StoreClock {
     expired_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     monotonic_offset_ms: AtomicU64,
-    /// Values that expired by this time need no write of the time: a time at least this late is
-    /// durable, or the store is closed.
+    /// The store's time is durable up to here, so finding a value that expired by then requires no
+    /// write. Also raised when the store is closed, to stop further writes.
     pub(crate) durable_ms: AtomicU64,
     /// When the worker must next run, by the monotonic clock; 0 if it is idle.
     pub(crate) due_us: AtomicU64,
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
-    /// Whether the written time could not be read yet.
+    /// Whether loading the store's written time has failed and must be retried.
     is_unread: AtomicBool,
     /// Held while the written time and the visible sequence number change together.
     changing: Mutex<()>,
@@ -153,7 +155,8 @@ impl StoreClock {
 
 #[cfg(feature = "cli")]
 impl crate::Db {
-    /// If a batch writes the store's time, returns how far that time was ahead of the system clock.
+    /// If a batch writes the store's time, returns how many milliseconds that time was ahead of the
+    /// system clock.
     pub(crate) fn ahead_ms_written(batch: &WriteBatch) -> Option<u64> {
         batch.time_ms()?;
         let written = batch.ops().filter(|op| op.key() == AHEAD_KEY).last();
@@ -187,8 +190,8 @@ impl StoreReader {
         }
     }
 
-    /// Returns the store's time after the system clock was set back. It continues from `floor_ms`,
-    /// the last time relied on, until the system clock has caught up.
+    /// Returns the store's time after the system clock was set back. It advances with the monotonic
+    /// clock from `floor_ms`, the latest time already used, until the system clock has caught up.
     #[cold]
     fn continue_from(&self, floor_ms: u64) -> u64 {
         let ticks_ms = self.files.runtime.monotonic_us() / 1000;
@@ -251,7 +254,8 @@ impl StoreReader {
 
     /// How far the store's time is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
-        // Call this first: it detects whether the system clock was set back.
+        // Call `now_ms` before loading the offset: it sets the offset if the system clock was set
+        // back.
         let now_ms = self.now_ms();
         match self.clock.monotonic_offset_ms.load(Ordering::Acquire) {
             0 => 0,
@@ -273,12 +277,14 @@ impl StoreReader {
         !self.clock.is_unread.load(Ordering::Acquire) || self.reload_time().is_ok()
     }
 
-    /// The time by which a value must have expired to be absent for all current and future reads, even after a crash.
+    /// Returns the expiry horizon: values that expired by this time are absent for all current and
+    /// future reads, even after a crash.
     pub(crate) fn horizon_ms(&self) -> u64 {
         self.snapshots.horizon_ms(|| match self.options.clock {
-            // A power loss must not undo the time that a compaction has relied on.
+            // Use only a time that is already in an SSTable, so that a power loss cannot undo it
+            // after a compaction has dropped values.
             Clock::Written => self.clock.in_tables_ms.load(Ordering::Acquire),
-            // Here a power loss may undo the time: a compaction turns expired values into
+            // The system time need not be durable: a compaction turns expired values into
             // tombstones, which hide older versions permanently.
             Clock::System => {
                 let now_ms = self.now_ms();
@@ -302,8 +308,8 @@ impl StoreReader {
                 return (superversion, at, None);
             }
             let (is_known, _held) = self.lock_time();
-            // Take the time before the sequence number, so that a value renewed by that time is
-            // visible.
+            // Read the time before the sequence number, so that the read sees every TTL renewal
+            // made by that time.
             let now_ms = self.now_ms_if_known(is_known);
             let (seqno, pin) = self.pin_latest(&superversion);
             // If the superversion is still current, it contains every write, and the values that
@@ -361,7 +367,8 @@ impl StoreReader {
         }
         clock.seen_ms.fetch_max(now_ms, Ordering::AcqRel);
         clock.expired_ms.fetch_max(expires_ms, Ordering::AcqRel);
-        // A transaction commits the time with its own writes.
+        // If this read is in a transaction, have the transaction commit the time with its own
+        // writes.
         record_transaction_expiry(self, now_ms);
         // A read-only handle has no worker, so the expiry holds only for this handle.
         let Some(worker) = clock.worker.get() else { return };

@@ -46,7 +46,8 @@ pub struct Cursor {
     reader: Arc<StoreReader>,
     read_point: ReadPoint,
     bounds: KeyBounds,
-    /// Cached [`KeyBounds::plain_below`]: most keys need no other check against the bounds.
+    /// Cached [`KeyBounds::plain_below`]. A key whose first byte is below this value is not past
+    /// the upper bound and has no keyspace prefix, so it needs no further check.
     plain_below: u8,
     state: CursorState,
     /// The current key, as it is stored.
@@ -255,7 +256,7 @@ impl Cursor {
     /// # Errors
     /// As [`Cursor::first`].
     #[inline]
-    #[allow(clippy::should_implement_trait)] // It lends the current pair, and it can fail.
+    #[allow(clippy::should_implement_trait)] // Unlike `Iterator`, it lends and can fail.
     pub fn next(&mut self) -> Result<()> {
         match std::mem::replace(&mut self.state, CursorState::Unpositioned) {
             CursorState::Forward => self.merge.next()?,
@@ -369,7 +370,8 @@ impl Cursor {
             return self.merge.next();
         }
         match self.merge.skip_expired(now_ms)? {
-            // Record the expiry, so that the skipped entries stay expired as if they had been read.
+            // `is_unexpired` is called for its side effect: it records the expiry, so that the
+            // skipped entries stay expired as if they had been read.
             Some(latest_ms) => {
                 self.reader.is_unexpired(Attributes::expiring(latest_ms), now_ms).map(drop)
             }

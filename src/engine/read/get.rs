@@ -126,7 +126,8 @@ impl StoreReader {
         if found.is_some() || !had_value {
             return Ok(found);
         }
-        // The value may have been renewed between the lookup and its expiry, so read it again.
+        // The TTL may have been renewed between the lookup and the reading of the clock. Look the
+        // key up again at a consistent sequence number and time.
         let (superversion, at, _pin) = self.current_read_point();
         self.unless_expired(get(&superversion, key, at.seqno, &mut NoObserver)?, at.now_ms)
     }

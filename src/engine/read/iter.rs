@@ -29,8 +29,8 @@ pub struct Iter {
     reader: Arc<StoreReader>,
     at: ReadPoint,
     bounds: KeyBounds,
-    /// Stays on the last pair yielded from the front. Advancing right away could fail, and that
-    /// pair would be lost.
+    /// The forward cursor. It stays on the last pair yielded from the front, because advancing
+    /// right away could fail and lose that pair.
     front: Option<Cursor>,
     /// Whether the front cursor's pair has not been yielded yet, because [`Iter::seek`] moved the
     /// cursor there.
@@ -40,7 +40,7 @@ pub struct Iter {
     from: Bound<Vec<u8>>,
     /// Whether the front has reached the end of the range.
     front_ended: bool,
-    /// Stays on the last pair yielded from the back.
+    /// The reverse cursor. It stays on the last pair yielded from the back.
     back: Option<Cursor>,
     /// Whether the back cursor's pair has not been yielded, because the front had passed it. A seek
     /// can make that pair available again.
@@ -172,7 +172,7 @@ impl Iter {
         &mut self,
         taken: Result<Option<(Vec<u8>, Value)>>,
     ) -> Option<Result<(Vec<u8>, Value)>> {
-        // Rule 16: after an error an iterator yields nothing more.
+        // Rule 16 in docs/durability.md: after an error an iterator yields nothing more.
         self.failed |= taken.is_err();
         taken.transpose()
     }

@@ -279,7 +279,7 @@ pub(crate) struct MergeIter {
     sources: Vec<SortedSource>,
     tournament: Tournament,
     forward: bool,
-    /// Whether any source has reached a huge value so far.
+    /// Whether any source has reached a huge value (2 MiB or more) so far.
     has_huge: bool,
 }
 
@@ -294,7 +294,8 @@ impl MergeIter {
                 iter: SourceIter::Memtable(memtable.iter()),
             })
             .collect();
-        // A memtable may receive keys with any prefix.
+        // The SSTables' common key prefix can be skipped only if no memtable is read, because a
+        // memtable may receive keys with any prefix.
         let common_prefix_size =
             if sources.is_empty() { superversion.version.common_size() } else { 0 };
         for run in 0..superversion.version.runs().len() {
@@ -346,7 +347,7 @@ impl MergeIter {
     /// Moves forward. Only after [`MergeIter::first`] or [`MergeIter::seek`].
     #[inline]
     pub(crate) fn next(&mut self) -> Result<()> {
-        debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
+        debug_assert!(self.forward, "the merging iterator cannot change direction without a seek");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].next();
         self.replay(winner, moved)
@@ -389,7 +390,7 @@ impl MergeIter {
     /// Seeks forward, but only in the source of the current entry. The other sources may still be
     /// before the target.
     pub(crate) fn advance(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        debug_assert!(self.forward, "a merge keeps its direction until it is placed anew");
+        debug_assert!(self.forward, "the merging iterator cannot change direction without a seek");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].seek(SeekTarget::From(user, trailer));
         self.replay(winner, moved)
@@ -398,7 +399,7 @@ impl MergeIter {
     /// Moves backward. Only after [`MergeIter::last`] or [`MergeIter::seek_before`].
     #[inline]
     pub(super) fn prev(&mut self) -> Result<()> {
-        debug_assert!(!self.forward, "a merge keeps its direction until it is placed anew");
+        debug_assert!(!self.forward, "the merging iterator cannot change direction without a seek");
         let Some(winner) = self.tournament.winner() else { return Ok(()) };
         let moved = self.sources[winner].prev();
         self.replay(winner, moved)
@@ -434,7 +435,8 @@ impl MergeIter {
 
     fn seek_all(&mut self, target: SeekTarget<'_>, forward: bool) -> Result<()> {
         self.forward = forward;
-        // Start the disk reads of all runs before waiting for the first of them.
+        // Seek without blocking first, which starts the disk reads of all runs. Then repeat the
+        // seeks that needed the disk.
         let mut pending = Vec::new();
         table::from_memory(|| {
             let sources = self.sources.iter_mut().enumerate();

@@ -56,7 +56,8 @@ pub(crate) struct StoreReader {
     /// `keyspaces`.
     pub(crate) last_keyspace: AtomicU32,
 
-    /// Present only on writing handles, and held until the last handle and the last snapshot are gone.
+    /// The store's directory lock. Present only on writing handles, and held until the last handle
+    /// and the last snapshot are dropped.
     pub(crate) lock: Option<Box<dyn Lock>>,
 }
 
@@ -64,8 +65,8 @@ pub(crate) struct StoreReader {
 pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
 
 impl ReadPin<Arc<StoreReader>> {
-    /// Pins `seqno` for an iterator over a superversion, if a pin is needed. The caller must keep
-    /// the number valid during this call.
+    /// Pins `seqno` for an iterator over a superversion, if a pin is needed. `seqno` must already
+    /// be pinned, or be the latest sequence number for the duration of this call.
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
         superversion: &SuperVersion,
@@ -92,9 +93,10 @@ impl StoreReader {
         SeqNo(self.visible.load(Ordering::Acquire))
     }
 
-    /// Returns the last sequence number that a read of this superversion sees. The superversion
-    /// must be loaded first. It then holds all writes up to that number, or ends at a memtable
-    /// rotation in between, which is also a consistent state.
+    /// Returns the last sequence number that a read of this superversion sees. Load the
+    /// superversion before calling this. It then holds all writes up to that number or, if the
+    /// memtable was rotated in between, all writes up to the rotation, which is also a consistent
+    /// state.
     pub(crate) fn seqno_of(&self, superversion: &SuperVersion) -> SeqNo {
         superversion.frozen_at.unwrap_or_else(|| self.visible_seqno())
     }
@@ -152,6 +154,8 @@ impl StoreReader {
         self.lock.as_ref().is_some_and(|lock| !lock.is_held())
     }
 
+    /// Checks that this is the process that opened the store.
+    ///
     /// # Errors
     /// Fails in a forked child, where this handle must not be used.
     #[inline]
@@ -215,7 +219,7 @@ impl LockHolder for StoreReader {
 
 #[cold]
 fn write_in_transaction_error() -> Error {
-    let detail = "inside a transaction, write through the transaction, not to the store";
+    let detail = "cannot write directly to the store inside a transaction: write through the transaction instead";
     Error::InvalidArgument(detail.to_owned())
 }
 

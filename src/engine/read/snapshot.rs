@@ -22,7 +22,7 @@ use crate::types::SeqNo;
 /// first.
 pub(crate) const READS_AHEAD: usize = 128;
 
-/// The pinned read points.
+/// The read points (sequence number and time) that live snapshots and running reads have pinned.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotList {
     /// The pin count of each read point. Several read points may have the same sequence number but
@@ -30,17 +30,19 @@ pub(crate) struct SnapshotList {
     pinned: Mutex<BTreeMap<ReadPoint, usize>>,
 }
 
-/// The time stored in a pin that protects only a sequence number. Such a read already holds its
-/// superversion, so compactions may drop expired values.
+/// The placeholder time of a pin that protects only a sequence number. Such a read already holds
+/// its superversion, so compactions may drop expired values without affecting it.
 const NO_TIME_MS: u64 = u64::MAX;
 
 impl SnapshotList {
-    /// Pins the current read point. `current` runs with the list locked, so a later reader of the
-    /// list either sees the pin, or saw a visible sequence number and time at or below it.
+    /// Pins the read point that `current` returns. `current` runs with the list locked. A flush or
+    /// compaction that reads the list therefore either sees this pin, or works with a sequence
+    /// number and time that are not later than the pin's.
     pub(crate) fn pin(&self, current: impl FnOnce() -> ReadPoint) -> ReadPoint {
         let mut pinned = self.pinned.lock();
         let read_point = current();
-        // Rule 13: every flush and compaction that drops versions takes all snapshots into account.
+        // Register the pin, so that flushes and compactions keep the versions that it sees (Rule 13
+        // in docs/durability.md).
         *pinned.entry(read_point).or_default() += 1;
         read_point
     }
@@ -50,7 +52,7 @@ impl SnapshotList {
         self.pin(|| ReadPoint { seqno: visible(), now_ms: NO_TIME_MS }).seqno
     }
 
-    /// Like `pin_seqno`, for a sequence number that is already pinned, or that no write can pass
+    /// Like `pin_seqno`, for a sequence number that is already pinned, or that stays the latest one
     /// during this call.
     pub(super) fn pin_again(&self, seqno: SeqNo) {
         self.pin_seqno(|| seqno);
@@ -113,8 +115,8 @@ impl SnapshotList {
 pub struct Snapshot {
     pub(crate) reader: Arc<StoreReader>,
     at: ReadPoint,
-    /// The superversion to read, on a read-only handle. The writer's compactions cannot see this
-    /// snapshot's pin.
+    /// On a read-only handle, the superversion that this snapshot reads. The snapshot must hold it,
+    /// because compactions in the writing process cannot see this snapshot's pin.
     superversion: Option<Arc<SuperVersion>>,
 }
 
@@ -130,8 +132,8 @@ impl Snapshot {
         let (is_known, _held) = reader.lock_time();
         let at = reader.snapshots.pin(|| match &frozen {
             Some((_, at, _)) => *at,
-            // Take the time before the sequence number, so that a value renewed by that time is
-            // visible.
+            // Read the time before the sequence number, so that the snapshot sees every TTL renewal
+            // made by that time.
             None => ReadPoint {
                 now_ms: reader.now_ms_if_known(is_known),
                 seqno: reader.visible_seqno(),

@@ -14,7 +14,8 @@ use crate::types::{SeqNo, ValueKind};
 /// The cursor checks whether it is in a known run of deleted keys once per this many deleted keys.
 const LOOKUP_INTERVAL: u32 = 8;
 
-/// A streak is recorded if it took at least this many steps.
+/// A streak of deleted keys is recorded as a dead run only if the cursor stepped over at least this
+/// many keys.
 const RECORDED_MIN: u32 = 32;
 
 /// A long streak is recorded in parts of this many steps, because recording a part blocks the
@@ -30,7 +31,8 @@ pub(super) struct DeletedStreak {
     seqno: SeqNo,
     /// The number of keys that were passed one by one since the streak began or was last recorded.
     steps: u32,
-    /// The key range of the streak since the first lookup; empty before that lookup.
+    /// The key range that the streak covers. It is tracked only from the first check for a known
+    /// dead run on, and is empty before that.
     keys: Range<Vec<u8>>,
 }
 
@@ -92,7 +94,8 @@ impl DeletedStreak {
         self.keys.end.clear();
     }
 
-    /// Extends the streak by the keys from `start` to the concatenation of `end`.
+    /// Extends the streak's key range to cover `start..end`. The key `end` is given in parts, to be
+    /// concatenated.
     fn include(&mut self, start: &[u8], end: &[&[u8]]) {
         if self.keys.is_empty() || start < self.keys.start.as_slice() {
             start.clone_into(&mut self.keys.start);

@@ -109,7 +109,7 @@ pub enum TraceOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct TraceBlock {
-    /// Its position in the index.
+    /// The block's ordinal in the index.
     #[serde(rename = "block")]
     pub position: usize,
     /// Its offset in the file.
@@ -136,8 +136,8 @@ struct Tracer<'r, W> {
     /// When the previous step ended.
     last: u64,
     memtables: usize,
-    /// The `place` of an SSTable step is filled in at the end of the read, and only if a trace is
-    /// wanted.
+    /// The steps so far. For an SSTable step, the level and path (`place`) are filled in at the end
+    /// of the read, and only if a trace is wanted.
     steps: Steps,
     has_filter: bool,
     /// Whether to also time the steps that cannot have taken long. Reading the clock is most of the

@@ -10,13 +10,13 @@ use crate::types::Level;
 pub(super) const RUNS: usize = 4;
 
 /// L0 is merged directly into the bottom level if that rewrites at most this many bytes for each
-/// byte moved down. Small stores therefore need no slots.
+/// byte moved down. Small stores therefore do not use the levels in between.
 const DIRECT_RATIO_MAX: f64 = 4.0;
 
 /// Size limit for a compaction that could also be split into steps, as a number of output SSTables.
 pub(super) const JOB_TABLES: u64 = 16;
 
-/// The size of one step of a larger compaction, as a number of output SSTables.
+/// A large compaction is split into jobs of about this size, as a number of output SSTables.
 pub(super) const STEP_TABLES: u64 = 8;
 
 /// Estimates the size of these SSTables at the compression ratio of the bottom level.
@@ -73,8 +73,9 @@ fn compression_ratio(shape: &TreeShape<'_>) -> Option<f64> {
     (raw > 0).then(|| shape.bytes(BOTTOM) as f64 / raw as f64)
 }
 
-/// Returns the slice that compacts these L0 SSTables. Its output is the bottom level if that is
-/// cheap. Otherwise it is a free slot, so no other SSTables are rewritten.
+/// Returns the slice that compacts the L0 SSTables at the indices `top`. Its output is the bottom
+/// level if that is cheap. Otherwise it is the empty level just above the first non-empty one, so
+/// that no other SSTables are rewritten, or L1 if L1 is not empty.
 pub(super) fn l0_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
     limits: &PickerInputs,
@@ -90,14 +91,14 @@ pub(super) fn l0_slice<'s, 'a>(
     }
 }
 
-/// Returns the debt, as (bytes, limit), of `count` L0 runs that total `size` bytes.
+/// Returns the compaction debt, as (bytes, limit), of `count` L0 runs that total `size` bytes.
 pub(super) fn runs_debt(count: usize, size: u64) -> (u64, u64) {
     let one = (size / (count as u64).max(1)).max(1).saturating_mul(2);
     (one.saturating_mul(count.saturating_sub(RUNS) as u64), one.saturating_mul(2 * RUNS as u64))
 }
 
-/// Adds two debts, each given as (bytes, limit). The result has the higher of their two ratios of
-/// bytes to limit.
+/// Adds two compaction debts, each given as (bytes, limit). The result's limit is chosen so that
+/// its ratio of bytes to limit equals the higher of the two input ratios.
 pub(super) fn combine_debts(a: (u64, u64), b: (u64, u64)) -> Debt {
     let weight = |(bytes, limit): (u64, u64)| bytes as f64 / (limit as f64).max(1.0);
     let bytes = a.0.saturating_add(b.0);

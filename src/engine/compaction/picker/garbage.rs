@@ -29,8 +29,8 @@ pub(crate) struct TableGarbage {
 /// The garbage estimates of the SSTables that have been scanned.
 pub(crate) type GarbageEstimates = BTreeMap<FileNumber, TableGarbage>;
 
-/// Merges an SSTable into the bottom level, or rewrites it there, if the job frees at least a
-/// quarter of the bytes that it reads.
+/// Picks a job that merges an SSTable with garbage into the bottom level, or rewrites it if it is
+/// already there. The job must free at least a quarter of the bytes that it reads.
 pub(crate) fn pick(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
@@ -97,8 +97,8 @@ fn may_have_shadowed(table: &TableMeta) -> bool {
     table.min_seqno < table.max_seqno
 }
 
-/// Returns the sequence number of the newest range tombstone that a rewrite of this SSTable would
-/// apply, if any.
+/// Returns the sequence number of the newest range tombstone that may delete entries of this
+/// SSTable in a rewrite, or `None` if there is no such tombstone.
 pub(crate) fn newest_range(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,

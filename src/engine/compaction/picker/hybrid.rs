@@ -11,9 +11,10 @@
 //! - When the data above the bottom level exceeds a quarter of that level's size, a slice through
 //!   all slots is merged into the bottom level. An idle store continues down to a tenth.
 //!
-//! The picker takes the slice with the most data above for each byte below. The other slices fill
-//! up in the meantime, so each has about twice the average amount above it when it is picked. The
-//! bottom level is therefore rewritten half as often as the ratio of a quarter would suggest.
+//! A *slice* is a key range with its SSTables in several levels. The picker takes the slice with
+//! the most upper-level data per byte of the output level. The other slices keep filling up in the
+//! meantime, so a slice has about twice the average amount of upper-level data when it is picked.
+//! The bottom level is therefore rewritten half as often as the ratio of a quarter would suggest.
 //!
 //! Every job moves entries down or removes tombstones from the bottom level, so picking terminates
 //! when there are no writes.
@@ -31,10 +32,11 @@ use crate::types::Level;
 /// Maximum number of L0 SSTables in one job, if the others can be left out. The oldest are taken.
 const RUNS_MAX: usize = 2 * RUNS;
 
-/// Number of slots that may always be in use.
+/// The number of slots (levels between L0 and the bottom level) that may be in use however small
+/// the store is.
 const SLOTS: usize = 3;
 
-/// Target size ratio of the bottom level to all levels above it.
+/// Target ratio of the bottom level's size to the total size of all levels above it.
 const SPACE_RATIO: u64 = 4;
 
 /// Replaces [`SPACE_RATIO`] while the store is idle and its slots hold more data than [`RUNS`]
@@ -51,7 +53,7 @@ pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
         .or_else(|| tombstones::pick(shape, limits))
 }
 
-/// Returns the bytes in L0 and the bytes in all slots.
+/// Returns two sizes in bytes: that of L0, and that of all levels between L0 and the bottom level.
 fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
     (shape.bytes(0), (1..BOTTOM).map(|level| shape.bytes(level)).sum())
 }
@@ -94,15 +96,16 @@ fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     Some(l0_slice(shape, limits, oldest.collect()).job(Cause::Runs))
 }
 
-/// Frees a slot when none is left for L0. Until it has [`RUNS_MAX`] SSTables, L0 waits for a free
-/// slot instead of being merged with a whole run.
+/// Merges slots (the levels between L0 and the bottom level) when none is left empty for L0's
+/// output. While L0 has fewer than [`RUNS_MAX`] SSTables, this takes priority over compacting L0,
+/// which would have to rewrite the overlapping part of L1.
 fn free_a_slot(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let waits = shape.first_run() == Some(1) && shape.levels[0].len() < RUNS_MAX;
     waits.then(|| merge_slots(shape, limits)).flatten()
 }
 
-/// Returns the number of slots that the data needs if each is about four times as large as the slot
-/// above.
+/// Returns how many slots (levels between L0 and the bottom level) the data needs if each slot is
+/// about four times as large as the slot above.
 fn slots_max(shape: &TreeShape<'_>, limits: &PickerInputs) -> usize {
     let one = (limits.memtable_size.saturating_mul(RUNS as u64) / 2).max(1);
     let slots = bytes_above(shape).1 / one;
@@ -145,8 +148,9 @@ fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> 
     Some(slice.job(Cause::LevelFull(Level(BOTTOM as u8 - 1))))
 }
 
-/// Returns the slice with the highest gain that starts from adjacent SSTables in one of `levels`
-/// and extends down to `output`.
+/// Returns the slice with the highest gain, that is, bytes moved down per byte rewritten in
+/// `output`. The slice starts from adjacent SSTables in one of `levels` and extends down to
+/// `output`.
 fn best_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
     limits: &PickerInputs,
@@ -165,8 +169,8 @@ fn best_slice<'s, 'a>(
             let fits = |slice: &Slice<'_, '_>| slice.size() <= size_max;
             fits(&a.2).cmp(&fits(&b.2)).then(a.2.gain().total_cmp(&b.2.gain()))
         })?;
-    // Include neighbours with about the same gain. Each job needlessly rewrites the SSTables that
-    // only its ends overlap, so wider jobs waste less.
+    // Widen the slice by neighbouring SSTables while its gain stays about the same. At each end, a
+    // job rewrites a lower SSTable that it only partly overlaps, so wider jobs waste less.
     let gain_min = slice.gain() * 0.9;
     let mut tables = at..at + 1;
     loop {
@@ -187,9 +191,10 @@ fn best_slice<'s, 'a>(
 /// Returns the compaction debt: the L0 runs beyond the number that triggers a compaction, plus the
 /// bytes above the bottom level that exceed their target.
 ///
-/// The part with the higher pressure sets the limit. L0 runs throttle writers from twice [`RUNS`]
-/// and reach the limit at three times [`RUNS`]. The bytes throttle writers from 1.5 times their
-/// target and reach the limit at twice the target.
+/// The part that is closer to its limit determines the throttling. Writers are throttled once L0
+/// has twice [`RUNS`] runs, and the limit is reached at three times [`RUNS`]. They are also
+/// throttled once the bytes above the bottom level are 1.5 times their target, and that limit is
+/// reached at twice the target.
 pub(crate) fn debt(shape: &TreeShape<'_>, limits: &PickerInputs) -> Debt {
     let (top, slots) = bytes_above(shape);
     let share = (shape.bytes(BOTTOM) / SPACE_RATIO).max(limits.memtable_size.saturating_mul(8));

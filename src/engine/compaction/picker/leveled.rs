@@ -10,7 +10,7 @@ use crate::types::Level;
 /// Size ratio of a level to the one above it.
 const RATIO: u64 = 10;
 
-/// Target size of the shallowest level in use, in memtables.
+/// Target size of the shallowest level in use, as a multiple of the memtable size.
 const BASE: u64 = 4;
 
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {

@@ -51,14 +51,16 @@ pub(crate) fn pick(
         })
 }
 
-/// Picks all of the target's L0 SSTables at once, since they usually span all keys.
+/// Picks all L0 SSTables that the manual compaction covers in one job, since each usually spans all
+/// keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
     let taken = shape.with_older(|table| target.includes(table));
     (!taken.is_empty()).then(|| l0_slice(shape, limits, taken).job(Cause::Manual))
 }
 
-/// Merges the target's first SSTables in this level, and everything that they overlap below, into
-/// the bottom level. Takes as many SSTables as fit into one step.
+/// Picks the first SSTables in `level` that the manual compaction covers, to be merged into the
+/// bottom level with everything that they overlap below. Takes as many SSTables as fit into the
+/// size limit of one job.
 fn pick_level(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,

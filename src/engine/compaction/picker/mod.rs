@@ -94,9 +94,9 @@ fn garbage_scan(tables: impl Iterator<Item = FileNumber>) -> Option<Pick> {
 /// Returns whether a flush of the keys `from..=to` should be compressed. Compaction output always
 /// is.
 ///
-/// A flushed SSTable is usually compacted soon, and compressing it twice costs more time than the
+/// A flushed SSTable is usually compacted soon, so compressing it costs more time than the saved
 /// space is worth. There are two exceptions: an SSTable that overlaps no other moves to the bottom
-/// level without a rewrite, and FIFO never rewrites any.
+/// level without a rewrite, and FIFO compaction never rewrites SSTables.
 pub(crate) fn flush_compresses(
     strategy: Strategy,
     shape: &TreeShape<'_>,

@@ -98,11 +98,11 @@ impl<'a> TreeShape<'a> {
     }
 }
 
-/// The inputs of a merge; see the module's invariants.
+/// The input SSTables of one compaction, from one or more levels; see the module's invariants.
 #[derive(Clone, Debug)]
 pub(crate) struct Slice<'s, 'a> {
     shape: &'s TreeShape<'a>,
-    /// Indices in L0, ascending: newest first.
+    /// The indices of the input SSTables in L0, ascending, so the newest comes first.
     top: Vec<usize>,
     /// The range of SSTable indices in each level below L0. The entry for L0 stays empty.
     ranges: [Range<usize>; Level::COUNT],
@@ -211,12 +211,12 @@ impl<'s, 'a> Slice<'s, 'a> {
         self.tables(self.output)
     }
 
-    /// Bytes that move down.
+    /// Total size of the inputs above the output level, whose data moves down.
     pub(super) fn bytes_above(&self) -> u64 {
         self.above().map(|table| table.size).sum()
     }
 
-    /// Bytes that are rewritten in place.
+    /// Total size of the inputs in the output level, whose data is rewritten without moving down.
     pub(super) fn bytes_below(&self) -> u64 {
         self.below().map(|table| table.size).sum()
     }
@@ -226,7 +226,8 @@ impl<'s, 'a> Slice<'s, 'a> {
         self.bytes_above() + self.bytes_below()
     }
 
-    /// Bytes above for each byte below: the benefit of the merge relative to its cost.
+    /// Returns the bytes moved down per byte rewritten in the output level: the benefit of the
+    /// compaction relative to its cost.
     pub(super) fn gain(&self) -> f64 {
         self.bytes_above() as f64 / (self.bytes_below() as f64).max(1.0)
     }

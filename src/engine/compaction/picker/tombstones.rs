@@ -7,7 +7,7 @@ use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{Level, SeqNo};
 
-/// The number of tombstones from which an SSTable can slow down scans.
+/// An SSTable with fewer tombstones than this is not considered to slow down scans.
 const TOMBSTONES_MIN: u64 = 1000;
 
 /// Maximum number of entries to rewrite for each entry dropped.

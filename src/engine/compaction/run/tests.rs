@@ -356,8 +356,8 @@ fn blocks_without_overlap_are_copied() {
     }
 }
 
-/// An uncompressed block is copied into a compressed SSTable only if compression was already tried
-/// on it.
+/// An uncompressed block is copied into a compressed SSTable only if its own SSTable was written
+/// with compression, which means that the block is incompressible.
 #[test]
 fn blocks_are_copied_only_if_their_compression_matches_the_output() {
     let (dir, lz4) = (Dir::new(), options(4096, Compression::Lz4));
@@ -451,7 +451,8 @@ fn outputs_end_where_tables_below_end() {
     check_tables(&dir, &merged.tables, &sequential_entries(0, 4000));
     let ends: Vec<&[u8]> = merged.tables.iter().map(|t| t.largest.user.as_slice()).collect();
     assert_eq!(ends[0], b"key00000699");
-    // The next boundary is too near, and the one after it is too far.
+    // The boundary at key 800 comes before the second output is half full, and the boundary at key
+    // 2100 comes after it has reached its maximum size.
     assert!(ends[1] > b"key00001700".as_slice() && ends[1] < b"key00002099".as_slice());
     for (index, table) in merged.tables.iter().enumerate() {
         let size_max = if index == 1 { 3 * table_size / 2 } else { table_size };

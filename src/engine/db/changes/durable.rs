@@ -1,8 +1,8 @@
 //! Tracks which writes a change feed consumer may treat as durable.
 //!
-//! The tracker reads ahead in the WALs for sync marks, and reads the manifests up to the offset
-//! that each mark promises. It therefore holds the state of the store as of some mark, and nothing
-//! that a power loss could undo.
+//! The tracker reads ahead in the WALs for sync marks, the frames that record how far the WAL and
+//! the manifest were synced. It reads the manifests only up to those offsets. It therefore holds
+//! the state of the store as of some mark, and nothing that a power loss could undo.
 
 use std::collections::VecDeque;
 
@@ -16,11 +16,11 @@ use crate::format::table::TableMeta;
 use crate::record;
 use crate::types::{FileNumber, SeqNo};
 
-/// With more files than this in the directory, an idle consumer lists them only when the manifest
-/// has changed.
+/// If the directory has more files than this, an idle consumer lists it only when the manifest has
+/// changed.
 const LARGE_DIR_FILES: usize = 256;
 
-/// A manifest edit and its position.
+/// A manifest edit, with the file and offset at which it ends.
 struct PositionedEdit {
     end: (FileNumber, u64),
     trail: Trail,
@@ -43,21 +43,22 @@ pub(super) struct DurableHistory {
     pub(super) ingests: VecDeque<PastIngest>,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
-    /// The position up to which the manifests were read. `edits` counts the store's edits up to
-    /// there.
+    /// The manifest file and offset that have been read so far. `edits` is the number of edits in
+    /// the store's history up to there.
     manifest: (FileNumber, u64),
     edits: u64,
     last_edits: Trail,
-    /// The reader that searches for the next sync mark. `is_ended` is set if its last frame was an
-    /// end frame.
+    /// The WAL reader that runs ahead of the feed to find the next sync mark. `is_ended` is set if
+    /// the last frame that it read was an end frame.
     pub(super) ahead: FrameTail,
     is_ended: bool,
-    /// Whether a directory listing has ever found no later WAL.
+    /// Whether any directory listing so far has shown that `ahead` was reading the newest WAL.
     was_newest: bool,
-    /// The current manifest and its size when a large directory last had no later WAL, not even an
-    /// empty one.
+    /// The current manifest and its size at the last listing of a large directory, if that listing
+    /// found no later WAL, not even an empty one. Listing is skipped until the manifest changes.
     listed_at: Option<(FileNumber, u64)>,
-    /// Whether the last poll found nothing. The files may have been overwritten since.
+    /// Whether the last poll found nothing new. If so, the WAL is reopened before the next frame is
+    /// used, because it may have been overwritten while the consumer was idle.
     has_paused: bool,
 }
 
@@ -78,8 +79,8 @@ impl DurableHistory {
         Ok(durable)
     }
 
-    /// Records how far a WAL and a manifest are synced, and reads the manifest up to there. The
-    /// WAL's promise was made first.
+    /// Records the offsets up to which a WAL and a manifest are synced, and reads the manifest up
+    /// to its offset. The caller must have obtained the WAL's offset no later than the manifest's.
     pub(super) fn record_promises(
         &mut self,
         dir: &FeedDir,
@@ -144,7 +145,8 @@ impl DurableHistory {
         let mut next = first_edit(dir, current)?;
         while let Some(first) = next.filter(|it| it.end.0 > self.manifest.0) {
             if DroppedLog::decode_all(&first.encoded).is_some() {
-                // Forget the WALs that the hint does not list: the history after them is gone.
+                // Start again from the WALs that this edit lists. The edits that tracked the other
+                // WALs have been removed.
                 self.history.logs.clear();
                 self.apply_edit(first);
                 return Ok(true);
@@ -242,8 +244,8 @@ impl DurableHistory {
     /// Returns the next WAL that contains a frame. If there is one, the current WAL is no longer
     /// being written.
     fn next_log(&mut self, dir: &FeedDir) -> Result<Option<FrameTail>> {
-        // Avoid listing a large directory: a writer in this process ends each WAL with an end
-        // frame.
+        // Avoid listing the directory. A writer in this process ends each WAL with an end frame, so
+        // there is no later WAL until that frame has been read.
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
             return Ok(None);
         }
@@ -318,7 +320,7 @@ fn next_edit(tail: &mut FrameTail) -> Result<Option<PositionedEdit>> {
 }
 
 pub(super) fn too_old() -> Error {
-    Error::BeginAgain("what was written after this position is no longer kept")
+    Error::BeginAgain("the changes after this position are no longer retained")
 }
 
 pub(super) fn replaced() -> Error {

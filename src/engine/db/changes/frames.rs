@@ -23,8 +23,8 @@ const READ_SIZE: usize = 16 << 10;
 /// A [`Trail`] covers the frames that start at most this many bytes before its last frame.
 pub(super) const TRAIL_SIZE: u64 = 32 << 10;
 
-/// A fingerprint of the last frames read from a file. It detects that the file now holds a
-/// different history.
+/// A fingerprint of the last frames read from a file. It detects that the file has been replaced or
+/// rewritten since, for example by a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trail {
     /// The offsets of the first and the last frame; 0 if there is none.
@@ -39,8 +39,8 @@ pub(super) struct Trail {
 #[derive(Debug)]
 pub(super) struct FeedDir {
     pub(super) files: Arc<FileManager>,
-    /// Accesses the directory by path. Set if the store's lock is not held, because another
-    /// directory may then replace the open one.
+    /// A file system that looks up the directory by path on every access. Set if this handle does
+    /// not hold the store's lock, because the directory may then be replaced while it is open.
     pub(super) by_path: Option<Arc<dyn Vfs>>,
 }
 
@@ -97,7 +97,8 @@ pub(super) struct FrameTail {
     /// A cached copy of the file's bytes from offset `start` on.
     buffer: Vec<u8>,
     start: u64,
-    /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
+    /// The offset and header checksum of each recently read frame, for the `Trail` fingerprint.
+    /// `recent_sum` is the sum of those checksums.
     recent: VecDeque<(u64, u32)>,
     recent_sum: u32,
 }

@@ -14,7 +14,8 @@ use crate::types::{FileNumber, SeqNo};
 pub struct ChangePosition {
     pub(super) seqno: SeqNo,
     pub(super) log: FileNumber,
-    /// The XOR of the WAL's random id, the store's random id and the sequence number.
+    /// Ties the position to one store and WAL: the XOR of the WAL's random id, the store's random
+    /// id and the sequence number.
     pub(super) history: u64,
     /// A fingerprint of the frames up to the last batch read from the WAL. If no batch was read, it
     /// holds only the checksum of the last ingest, if any.
@@ -33,7 +34,8 @@ impl fmt::Display for ChangePosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ChangePosition { seqno, log, history, trail: Trail { first, last, checksum } } = self;
         write!(f, "{}-{}-{last}-{history:016x}{checksum:08x}", seqno.0, log.0)?;
-        // Positions from earlier versions cover a single frame and lack this part.
+        // The suffix is omitted if the fingerprint covers one frame, as in all positions from
+        // earlier BeachDB versions.
         if first == last { Ok(()) } else { write!(f, "-{first}") }
     }
 }
@@ -57,7 +59,7 @@ impl FromStr for ChangePosition {
         };
         let invalid = || {
             Error::InvalidArgument(format!(
-                "{:?} is not a position",
+                "{:?} is not a valid change feed position",
                 &text[..text.floor_char_boundary(100)]
             ))
         };

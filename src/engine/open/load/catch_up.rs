@@ -18,7 +18,8 @@ use crate::record;
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
 
-/// The size of the first read, which is enough if nothing is new, and the size of later reads.
+/// Two read sizes in bytes: a small one for the first read, which is enough if nothing was
+/// appended, and a large one for later reads.
 const READ_SIZES: (usize, usize) = (4 << 10, 256 << 10);
 
 /// A file's fingerprint covers this many bytes before the end of the part that was read.
@@ -68,7 +69,8 @@ impl LoadedStore {
         self.names = vfs.list(dir)?;
         check_tables_exist(dir, &self.state, &self.names)?;
         check_unlisted_logs(vfs, dir, self.store.id, &self.state, &self.names)?;
-        // An ingest uses a sequence number without writing a WAL record.
+        // An ingest uses a sequence number without writing a WAL record, so the manifest may be
+        // ahead.
         self.last_seqno = self.last_seqno.max(self.state.last_seqno);
         is_whole &= match self.read_logs(vfs, dir)? {
             Some(is_whole) => is_whole,
@@ -126,19 +128,21 @@ impl LoadedStore {
                     FrameKind::Time => drop(super::replay_time(writer, payload)?),
                     FrameKind::End => has_ended = true,
                     FrameKind::Edit | FrameKind::Gap => {
-                        return Err(format!("a frame of kind {kind} in a live log"));
+                        return Err(format!("unexpected frame of kind {kind} in a live WAL"));
                     }
                 }
                 Ok(())
             };
             let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
-            // Rule 2: the records after a sync mark come after the manifest edits that the mark
-            // promises.
+            // Retry if a frame is incomplete, or if the WAL records a manifest sync beyond the part
+            // that was read. The WAL's later records come after those edits (Rule 2 in
+            // docs/durability.md).
             if !is_whole || marked > Some(manifest) {
                 return Ok(Some(false));
             }
-            // Rule 4: replay stops at the first hole.
+            // Do not read later WALs until this one has its end frame (Rule 4 in
+            // docs/durability.md).
             if !has_ended {
                 return Ok(Some(index + 1 == self.state.logs.len()));
             }
@@ -216,7 +220,7 @@ mod tests {
     use crate::{Durability, Options, Result, WriteBatch};
 
     /// A queue trims its front with range deletes. The cost of each delete grows with the number of
-    /// spans, so that number must stay small.
+    /// range tombstones kept in the memtable, so that number must stay small.
     #[test]
     fn a_refresh_keeps_only_the_range_tombstones_that_a_view_needs() -> Result<()> {
         let spans = |count: u64| -> Result<usize> {

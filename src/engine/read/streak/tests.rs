@@ -62,8 +62,8 @@ fn draining_a_queue_takes_linear_steps() -> Result<()> {
     Ok(())
 }
 
-/// Puts into dead runs, old snapshots and iterators, flushes, and undone transactions must not
-/// change any result.
+/// Scans that skip runs of deleted keys must match a sorted set. The histories include puts into
+/// those runs, old snapshots and iterators, flushes, and undone transactions.
 #[test]
 fn scans_that_skip_runs_equal_a_sorted_set() -> Result<()> {
     for seed in 0..by_tier(10, 200) {

@@ -1,5 +1,5 @@
-//! A model of the tree whose SSTables are lists of entries. It also records every write, to check
-//! reads against.
+//! A model of the LSM tree whose SSTables are lists of entries. It also records every write, so
+//! that tests can compute the expected result of a read.
 
 use crate::engine::compaction::picker::garbage::{GarbageEstimates, TableGarbage};
 use crate::engine::compaction::{Action, Job, TreeShape};
@@ -9,8 +9,8 @@ use crate::types::{FileId, FileNumber, Level, SeqNo, ValueKind};
 
 /// Size of an entry, in bytes.
 pub(super) const UNIT: u64 = 100;
-/// The number of real entries that one model entry represents. The pickers ignore small numbers of
-/// tombstones.
+/// The number of real entries that one model entry represents. Counts are scaled up because the
+/// pickers ignore small numbers of tombstones.
 const ENTRY_SCALE: u64 = 1000;
 /// The number of entries in an output SSTable.
 const TABLE_ENTRIES: usize = 8;

@@ -41,7 +41,7 @@ fn event() -> impl Strategy<Value = Event> {
         (any::<u8>(), 1..40u8).prop_map(|(from, count)| {
             (0..count).map(|at| (from.wrapping_add(at), true)).collect()
         }),
-        // In order, so that tables can move.
+        // Consecutive keys, so that some SSTables qualify for a trivial move.
         (any::<u8>(), 1..10u8).prop_map(|(from, count)| {
             (0..count).map(|at| (from.saturating_add(at), false)).collect()
         }),

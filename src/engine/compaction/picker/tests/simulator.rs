@@ -237,7 +237,8 @@ impl Simulator {
                     .filter(|((level, _), _)| *level == job.output)
                     .map(|(_, run)| run.meta.size as f64)
                     .sum();
-                // Merged small SSTables become a single SSTable, like a run of L0.
+                // Small SSTables are merged into a single SSTable. Pass level 0, where output is
+                // never split.
                 let is_one = job.cause == Cause::SmallTables;
                 let merged = self.merge(&inputs, if is_one { 0 } else { output });
                 let written = merged.iter().map(|run| run.meta.size as f64).sum::<f64>();
