@@ -1,8 +1,8 @@
 //! The header of a WAL or manifest: its first 64 bytes, which identify the file and its store.
 //!
-//! The layout is documented in [`frame`](super::frame). The header's checksum has no
-//! [`mix`](super::coding::mix), because the header itself holds the file id from which the mix is
-//! computed.
+//! The layout is documented in [`frame`](super::frame). Unlike a frame's checksum, the header's
+//! checksum is not XORed with [`mix`](super::coding::mix), because that value is computed from the
+//! file id, which the header itself holds.
 
 use std::fmt;
 
@@ -73,7 +73,7 @@ pub struct Header {
     pub version: u16,
     /// The number in the file's name when it was created.
     pub number: FileNumber,
-    /// The file's id, mixed into each of its frames.
+    /// The file's id, which is mixed into the checksums of each of its frames.
     pub id: FileId,
     /// The store that the file belongs to.
     pub store: StoreId,

@@ -7,10 +7,10 @@ use super::header::Header;
 use super::table::{Footer, TableMeta};
 use crate::types::{FileId, FileNumber, StoreId};
 
-/// Checks the size of a WAL or manifest. The file may have grown, but must not be smaller than its
-/// known size.
+/// Checks that a WAL or manifest has at least its recorded size, `least`. It may be larger, because
+/// these files grow.
 pub(crate) fn too_short(size: u64, least: u64) -> Option<String> {
-    (size < least).then(|| format!("it has {size} bytes, expected at least {least}"))
+    (size < least).then(|| format!("the file has {size} bytes, expected at least {least}"))
 }
 
 /// Compares the header of a WAL or manifest with the expected store, id and number, where these are
@@ -22,11 +22,11 @@ pub(crate) fn header_mismatch(
     number: Option<FileNumber>,
 ) -> Option<String> {
     let what = if let Some(store) = store.filter(|store| *store != header.store) {
-        format!("it is of store {}, the manifest is of {store}", header.store)
+        format!("it belongs to store {}, but the manifest belongs to store {store}", header.store)
     } else if let Some(id) = id.filter(|id| *id != header.id) {
-        format!("its id is {}, the manifest says {id}", header.id)
+        format!("its id is {}, the manifest records {id}", header.id)
     } else if number.is_some_and(|number| number != header.number) {
-        format!("it was made as number {}", header.number)
+        format!("it was created as file number {}", header.number)
     } else {
         return None;
     };
@@ -35,12 +35,12 @@ pub(crate) fn header_mismatch(
 
 /// Checks the size of an SSTable, which never changes.
 pub(crate) fn size_mismatch(size: u64, meta: &TableMeta) -> Option<String> {
-    (size != meta.size).then(|| format!("it has {size} bytes, the manifest says {}", meta.size))
+    (size != meta.size).then(|| format!("the file has {size} bytes, the manifest records {}", meta.size))
 }
 
 /// Checks the file id of an SSTable. The store id is not compared, because a checkpoint links the
 /// SSTable into another store.
 pub(crate) fn table_id_mismatch(footer: &Footer, meta: &TableMeta) -> Option<String> {
     let (id, expected) = (footer.id, meta.id);
-    (id != expected).then(|| format!("its file id is {id}, the manifest says {expected}"))
+    (id != expected).then(|| format!("its file id is {id}, the manifest records {expected}"))
 }

@@ -45,7 +45,7 @@ impl Trailer {
         SeqNo(self.0 >> 8)
     }
 
-    /// The kind; `None` if this version of the code does not know it.
+    /// The entry's kind, or `None` if this release does not support the stored kind.
     #[must_use]
     pub fn kind(self) -> Option<ValueKind> {
         ValueKind::from_repr(self.0 as u8)
@@ -87,8 +87,8 @@ pub fn compare(a: (&[u8], Trailer), b: (&[u8], Trailer)) -> Ordering {
     a.0.cmp(b.0).then(b.1.cmp(&a.1))
 }
 
-/// The shortest user key that is greater than `last` and less than `next`, if it is shorter than
-/// `last`.
+/// Returns the shortest user key that is greater than `last` and less than `next`. Returns `None`
+/// if no such key is shorter than `last`.
 #[must_use]
 pub fn separator(last: &[u8], next: &[u8]) -> Option<Vec<u8>> {
     let common = last.iter().zip(next).take_while(|(a, b)| a == b).count();

@@ -11,7 +11,7 @@ use std::str::FromStr;
 
 use super::range_tombstone::after_prefix;
 
-/// The first bytes of every prefix.
+/// The first two bytes of every keyspace prefix.
 const LEAD: [u8; 2] = [0xff; 2];
 
 /// Keyspace numbers from this value on are encoded in four bytes, with the highest bit set. Smaller
@@ -45,7 +45,7 @@ pub const STORE_ORDER: &str = "bytewise in keyspaces";
 pub struct Keyspace(pub(crate) u32);
 
 impl Keyspace {
-    /// The keyspace of plain keys.
+    /// The keyspace of keys that are given without a keyspace.
     pub const DEFAULT: Keyspace = Keyspace(0);
     /// The internal keyspace, which holds the store's own metadata.
     pub(crate) const SYSTEM: Keyspace = Keyspace(1);
@@ -64,7 +64,8 @@ impl Keyspace {
         KeyRef(self, key)
     }
 
-    /// Checks that this is a valid keyspace name; `#7` refers to the keyspace with that number.
+    /// Checks that `name` is a valid keyspace name. A name like `#7` refers to the keyspace with
+    /// that number.
     ///
     /// # Errors
     /// Why the name is invalid.
@@ -73,8 +74,8 @@ impl Keyspace {
             return name.parse::<Keyspace>().map(drop);
         }
         if name.is_empty() || name.len() > NAME_SIZE_MAX || name.contains(char::is_control) {
-            let limits = "1 to 255 bytes, no control characters";
-            return Err(format!("{name:?} cannot name a keyspace: {limits}"));
+            let limits = "1 to 255 bytes and no control characters";
+            return Err(format!("invalid keyspace name {name:?}: a name must have {limits}"));
         }
         Ok(())
     }
@@ -84,7 +85,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
-            Keyspace::NONEXISTENT => Err("the keyspace does not exist: Db::keyspace creates it"),
+            Keyspace::NONEXISTENT => Err("the keyspace does not exist: create it with Db::keyspace"),
             _ => Ok(()),
         }
     }
@@ -111,14 +112,15 @@ impl Keyspace {
         }
     }
 
-    /// The beginning of a stored key, with at most `size` bytes of the user key.
+    /// Shortens a stored key to its keyspace prefix and at most `size` bytes of the user key.
     #[must_use]
     pub fn first_bytes(stored: &[u8], size: usize) -> &[u8] {
         let prefix_size = stored.len() - Keyspace::split(stored).1.len();
         &stored[..prefix_size.saturating_add(size).min(stored.len())]
     }
 
-    /// The end of a deleted range as a user key; `None` if the range extends to the end of its keyspace.
+    /// Converts `to`, the stored end key of a range delete, to a user key. Returns `None` if the
+    /// range extends to the end of its keyspace.
     #[must_use]
     pub fn split_end<'k>(from: &[u8], to: &'k [u8]) -> Option<&'k [u8]> {
         let is_open = to.is_empty() || to >= Keyspace::split(from).0.end().as_slice();
@@ -158,7 +160,7 @@ impl Keyspace {
 /// The name of the default keyspace.
 pub const DEFAULT_NAME: &str = "default";
 
-/// The longest name, in bytes.
+/// The maximum length of a keyspace name, in bytes.
 const NAME_SIZE_MAX: usize = 255;
 
 /// Parses `default`, or `#7` for the keyspace with that number. Other names can only be resolved by
@@ -173,9 +175,9 @@ impl FromStr for Keyspace {
         };
         let keyspace = number.map(Keyspace).filter(|it| *it < Keyspace::NONEXISTENT);
         match keyspace {
-            Some(Keyspace::SYSTEM) => Err(format!("{name} is the store's own")),
+            Some(Keyspace::SYSTEM) => Err(format!("keyspace {name} is reserved for the store's own metadata")),
             Some(keyspace) => Ok(keyspace),
-            None => Err(format!("{name:?} is no number of a keyspace")),
+            None => Err(format!("{name:?} is not a valid keyspace number")),
         }
     }
 }
@@ -306,7 +308,7 @@ impl KeyBounds {
             from => from,
         };
         let end = keyspace.end();
-        // Rule 18: a keyspace ends where the next begins.
+        // Rule 18: clamp the upper bound, so that the range never extends into the next keyspace.
         let is_inside = edge(&to).is_some_and(|(to, _)| to < end.as_slice());
         let to = if is_inside { to } else { Bound::Excluded(end) };
         KeyBounds { from, to, keyspace, is_plain: false }
@@ -316,7 +318,7 @@ impl KeyBounds {
     #[must_use]
     pub fn plain(self) -> KeyBounds {
         if self.keyspace != Keyspace::DEFAULT {
-            // Such a store has no other keyspaces.
+            // Such a store has only the default keyspace, so the range is empty.
             return KeyBounds { to: Bound::Excluded(Vec::new()), is_plain: true, ..self };
         }
         let plain = |bound: Bound<Vec<u8>>| bound.map(|key| Keyspace::split(&key).1.to_vec());
@@ -339,7 +341,8 @@ impl KeyBounds {
         if self.is_plain { 0 } else { stored.len() - Keyspace::split(stored).1.len() }
     }
 
-    /// An inclusive lower and an exclusive upper bound, which may be slightly wider than the range.
+    /// Converts the range to an inclusive lower bound and an exclusive upper bound. The result may
+    /// be slightly wider, because an excluded start key becomes included.
     #[must_use]
     pub fn outer(self) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
         let key = |bound, after: bool| match bound {
@@ -353,8 +356,8 @@ impl KeyBounds {
         (key(self.from, false), key(self.to, true))
     }
 
-    /// Converts a stored key into a seek target for an iterator over this range. Fails if the key
-    /// is in a different keyspace that is not the default.
+    /// Converts a stored key into a seek target for an iterator over this range. Fails unless the
+    /// key is in this range's keyspace or in the default keyspace.
     pub(crate) fn user_key<'k>(&self, stored: &'k [u8]) -> Result<&'k [u8], String> {
         match Keyspace::split(stored) {
             (Keyspace::DEFAULT, key) => Ok(key),
@@ -388,8 +391,8 @@ impl KeyBounds {
         }
     }
 
-    /// Returns a threshold for a fast check: a key whose first byte is below it is not past the
-    /// range's end and has no keyspace prefix.
+    /// Returns a byte for a fast check during scans. If a key's first byte is less than this byte,
+    /// the key has no keyspace prefix and is not past the end of the range.
     #[must_use]
     pub fn plain_below(&self) -> u8 {
         self.to().map_or(0xff, |(to, _)| to.first().copied().unwrap_or_default())
@@ -420,7 +423,8 @@ fn edge(bound: &Bound<Vec<u8>>) -> Option<(&[u8], bool)> {
 mod tests {
     use super::*;
 
-    /// Short keys, mostly edge cases, in keyspaces around each change in how their numbers are encoded.
+    /// Returns short keys made of edge-case bytes, in keyspaces whose numbers cover both the
+    /// one-byte and the four-byte encoding.
     fn all() -> Vec<(Keyspace, Vec<u8>)> {
         let bytes = [0, 1, 0x7f, 0x80, 0xfe, 0xff];
         let mut keys = vec![Vec::new()];

@@ -82,10 +82,11 @@ fn is_past_end(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key
 }
 
-/// Returns the highest sequence number below the given one that a snapshot or a new read can use.
+/// A callback that takes a sequence number, and returns the highest smaller sequence number at
+/// which a snapshot or a new read can read, if there is one.
 pub type ReaderBefore<'a> = &'a dyn Fn(SeqNo) -> Option<SeqNo>;
 
-/// The range tombstones of a memtable, of a tree, or of a store.
+/// A set of range tombstones, such as those of a memtable, of all SSTables, or of the whole store.
 #[derive(Clone, Debug, Default)]
 pub struct RangeTombstones {
     /// The spans by their first key.
@@ -109,7 +110,8 @@ impl Clone for Span {
     }
 }
 
-/// The newest tombstone that covers a key for a reader.
+/// The result of a lookup: the newest range tombstone that covers a key and is visible to the
+/// reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Covered<'a> {
     /// The first key of the covered span.
@@ -118,8 +120,8 @@ pub struct Covered<'a> {
     pub to: &'a [u8],
     /// The tombstone's sequence number. All older versions in the span are deleted.
     pub seqno: SeqNo,
-    /// Whether no key in the span was written after the tombstone. Only meaningful if writes were
-    /// tracked.
+    /// Whether no key in the span was written after the tombstone. Only meaningful if every write
+    /// was reported with `RangeTombstones::wrote`.
     pub is_final: bool,
 }
 
@@ -189,7 +191,8 @@ impl RangeTombstones {
         self.merge_spans_at(from, readers);
     }
 
-    /// Adds a span after the existing ones, or extends the last one.
+    /// Inserts a span. If the preceding span is adjacent and has the same deletes, extends that
+    /// span instead.
     fn push(&mut self, from: Vec<u8>, span: Span) {
         let before = self.spans.range_mut::<[u8], _>(up_to(&from)).next_back();
         match before {
@@ -203,9 +206,9 @@ impl RangeTombstones {
         }
     }
 
-    /// Merges the spans on either side of `key` if no reader could observe the difference. The
-    /// newer delete then covers both spans. They are not merged if the older span may have been
-    /// written to since its delete.
+    /// Merges the last two spans that begin before `key`, if they are adjacent and no reader could
+    /// observe the difference. The newer delete then covers both spans. They are not merged if the
+    /// older span may have been written to since its delete.
     fn merge_spans_at(&mut self, key: &[u8], readers: Option<ReaderBefore<'_>>) {
         let Some(readers) = readers else { return };
         let mut before = self.spans.range_mut::<[u8], _>(up_to(key)).rev();
@@ -262,7 +265,7 @@ impl RangeTombstones {
         span.next_back().filter(|(_, span)| !is_past_end(&span.to, key))
     }
 
-    /// The newest tombstone up to a sequence number that covers `key`.
+    /// Returns the newest tombstone that covers `key` and has a sequence number of at most `upto`.
     #[must_use]
     pub fn over(&self, key: &[u8], upto: SeqNo) -> Option<Covered<'_>> {
         let (from, span) = self.span(key)?;
@@ -272,8 +275,9 @@ impl RangeTombstones {
         Some(Covered { from, to: &span.to, seqno: *seqno, is_final })
     }
 
-    /// Whether the tombstones hide a version from all readers. `readers` holds the sequence numbers
-    /// of current reads in ascending order. All other reads see the latest state.
+    /// Whether the tombstones hide this version of `key` from all readers. `readers` holds the
+    /// sequence numbers of current reads in ascending order. Any read that is not listed sees the
+    /// latest state.
     #[must_use]
     pub fn hide_version(&self, key: &[u8], version: SeqNo, readers: &[SeqNo]) -> bool {
         let reader = readers.get(readers.partition_point(|reader| *reader < version));
@@ -302,7 +306,8 @@ impl RangeTombstones {
         self.newest_within(smallest, largest, SeqNo::MAX) > SeqNo::ZERO
     }
 
-    /// The newest tombstone up to `upto` that covers any keys from `smallest` to `largest`; 0 if there is none.
+    /// Returns the sequence number of the newest tombstone, up to `upto`, that covers any key from
+    /// `smallest` to `largest`. Returns 0 if there is none.
     #[must_use]
     pub fn newest_within(&self, smallest: &[u8], largest: &[u8], upto: SeqNo) -> SeqNo {
         let inner = (Bound::Excluded(smallest), Bound::Included(largest));
@@ -328,9 +333,9 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 /// Drops each delete that is not the newest visible delete for any reader. `deletes` is ordered
 /// newest first.
 ///
-/// Thousands of snapshots may each need their own delete, so a full pass can be expensive. In a
-/// long list, this usually checks the older deletes only up to the first one that is needed. A full
-/// pass runs occasionally, and less often the longer the list is.
+/// Thousands of snapshots may each need their own delete, so a full pass can be expensive. For a
+/// long list, this function usually stops at the first older delete that is still needed. It makes
+/// a full pass only occasionally, and less often the longer the list is.
 fn keep_needed(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
     const FEW: u64 = 64;
     let is_needed = |delete: SeqNo, newer| readers(newer).is_some_and(|reader| reader >= delete);
@@ -402,8 +407,8 @@ mod tests {
     }
 
     proptest! {
-        /// Compares the spans with a plain list of tombstones. Every known reader finds the newest
-        /// delete over each key, or a newer delete if no write in between could change the result.
+        /// Compares the spans with a plain list of tombstones. For every registered reader, both
+        /// must agree on whether each version of each key is deleted.
         #[test]
         fn every_reader_finds_what_deletes_a_key(
             steps in prop::collection::vec((0..12u8, 0..13u8, 0..6u8), 1..60),

@@ -34,18 +34,19 @@ pub struct State {
     pub logs: BTreeMap<FileNumber, LogState>,
     /// Every WAL up to this number has been dropped, so any such file is an orphan.
     pub logs_dropped_upto: FileNumber,
-    /// The newest promise about a WAL: its number and the offset up to which it is synced.
+    /// The newest record of WAL durability (a "promise"): the WAL's number and the offset up to
+    /// which it is synced.
     pub log_synced: Option<(FileNumber, u64)>,
     /// The SSTables. Clones of a state share the tree until one of them applies an edit (copy on
     /// write).
     pub tree: Arc<Tree>,
-    /// The history before this manifest, if it is not the first.
+    /// A summary of the store's history before this manifest. `None` in the store's first manifest.
     pub lineage: Option<Lineage>,
     /// Totals over the store's lifetime.
     pub counters: Counters,
     /// Number of edits in the store's lifetime, including earlier manifests.
     pub edits: u64,
-    /// The write times of the operations in SSTables.
+    /// When the operations that are now in SSTables were written.
     pub timeline: Timeline,
 }
 
@@ -116,13 +117,13 @@ impl State {
     fn advance_numbers(&mut self, edit: &Edit) -> Result<(), String> {
         if let Some(next) = edit.next_file {
             if next < self.next_file {
-                return Err(format!("next file number falls from {} to {next}", self.next_file));
+                return Err(format!("next file number decreases from {} to {next}", self.next_file));
             }
             self.next_file = next;
         }
         if let Some(seqno) = edit.last_seqno {
             if seqno < self.last_seqno {
-                return Err(format!("last seqno falls from {} to {seqno}", self.last_seqno));
+                return Err(format!("last seqno decreases from {} to {seqno}", self.last_seqno));
             }
             self.last_seqno = seqno;
         }
@@ -133,19 +134,19 @@ impl State {
         for meta in &edit.logs_added {
             let log = LogState { meta: *meta, end: None };
             if self.logs.insert(meta.number, log).is_some() {
-                return Err(format!("log {} is added twice", meta.number));
+                return Err(format!("WAL {} is added twice", meta.number));
             }
         }
         for (number, size) in &edit.logs_grown {
-            let log = self.logs.get_mut(number).ok_or(format!("log {number} is not there"))?;
+            let log = self.logs.get_mut(number).ok_or(format!("the edit grows WAL {number}, which is not live"))?;
             log.meta.size = log.meta.size.max(*size);
         }
         for (number, end) in &edit.logs_ended {
-            let log = self.logs.get_mut(number).ok_or(format!("log {number} is not there"))?;
+            let log = self.logs.get_mut(number).ok_or(format!("the edit ends WAL {number}, which is not live"))?;
             log.end = Some(*end);
         }
         for number in &edit.logs_dropped {
-            self.logs.remove(number).ok_or(format!("log {number} is not there"))?;
+            self.logs.remove(number).ok_or(format!("the edit drops WAL {number}, which is not live"))?;
             self.logs_dropped_upto = self.logs_dropped_upto.max(*number);
         }
         if let Some(number) = edit.logs_dropped_upto {

@@ -8,10 +8,12 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use super::coding::{numbers, put_varint};
 use crate::types::{SeqNo, utc};
 
-/// One time mark covers the writes of this many milliseconds.
+/// The duration, in milliseconds, that a time mark covers. A time mark is a timestamp that is
+/// recorded for a sequence number.
 pub const MARK_MS: u64 = 1000;
 
-/// A timeline is thinned to this many runs when it reaches twice as many.
+/// When a timeline reaches twice this many runs, neighbouring runs are merged until at most this
+/// many remain.
 const RUNS_KEPT: usize = 1024;
 
 /// An inclusive time interval, in milliseconds since 1970.
@@ -37,8 +39,8 @@ impl Period {
     }
 }
 
-/// Formats the period to the second. Shows only its start if it is no longer than a time mark's
-/// period, and otherwise both ends.
+/// Formats the period with a precision of one second. A period of at most one second is shown as
+/// its start alone, and a longer period as `start..end`.
 impl std::fmt::Display for Period {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [from, to] = [self.from_ms, self.to_ms].map(utc);
@@ -61,7 +63,7 @@ impl Serialize for Period {
     }
 }
 
-/// Consecutive operations, and when they were written.
+/// A range of consecutive sequence numbers, and the period in which their operations were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimedRun {
     /// The first sequence number of the run.
@@ -98,9 +100,9 @@ impl Timeline {
         found.iter().map(|it| it.period).reduce(Period::with).filter(|_| is_known)
     }
 
-    /// Bounds the last sequence number that was written by `time_ms`. Every operation up to the
-    /// first result was certainly written by then, and every operation after the second result was
-    /// certainly written later. An unknown bound is 0 or [`SeqNo::MAX`].
+    /// Returns a lower and an upper bound for the last sequence number written by `time_ms`. Every
+    /// operation up to the lower bound was certainly written by then, and every operation after the
+    /// upper bound was certainly written later. An unknown bound is 0 or [`SeqNo::MAX`].
     #[must_use]
     pub fn last_at(&self, time_ms: u64) -> (SeqNo, SeqNo) {
         let earlier = self.0.iter().take_while(|it| it.period.to_ms <= time_ms).last();
@@ -122,13 +124,14 @@ impl Timeline {
         self.0.splice(touched, [before, Some(new), after].into_iter().flatten());
     }
 
-    /// Records a time mark. It applies to the operations from `first` up to the next mark.
+    /// Records a time mark: the operations from `first` up to the next mark were written in the
+    /// second that begins at `time_ms`.
     pub fn mark(&mut self, first: SeqNo, time_ms: u64) {
         self.add(&[TimedRun { first, last: SeqNo::MAX, period: Period::of_mark(time_ms) }]);
     }
 
-    /// Records runs. To keep the timeline small, neighbouring runs are merged, and older runs more
-    /// coarsely.
+    /// Adds runs to the timeline. If it grows too large, neighbouring runs are merged. Older runs
+    /// lose more precision than newer runs.
     pub fn add(&mut self, stretches: &[TimedRun]) {
         stretches.iter().for_each(|it| self.set(*it));
         if self.0.len() >= 2 * RUNS_KEPT {
@@ -258,7 +261,8 @@ mod tests {
         }
     }
 
-    /// A write each second for ten days.
+    /// Simulates one write per second for ten days. The uncertainty of each write time must stay
+    /// below 3% of its age, plus one second.
     #[test]
     #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
     fn a_time_is_known_to_a_few_hundredths_of_its_age() {

@@ -2,15 +2,15 @@
 //! and partitions of the Bloom filters and indexes that are not loaded whole.
 //!
 //! Each open SSTable has a slot for each of its blocks, so a lookup needs no hashing or searching.
-//! Readers lock a block's slot until the block has been read a few times. It is then *hot* and is
-//! read without a lock. Lock-free reads are the cheapest, but inserting and removing a hot block
-//! costs more with every thread that has ever read.
+//! Readers lock a block's slot until the block has been read a few times. The block is then *hot*
+//! and is read without a lock. Not all blocks are made hot, because the cost of inserting or
+//! removing a hot block grows with the number of threads that have ever read from the cache.
 //!
 //! Eviction works across all SSTables:
 //! - A new block enters a short queue of young blocks. If it reaches the end of that queue without
 //!   being used again, it is evicted. A long scan therefore evicts only its own blocks.
-//! - A block that was used again moves to the queue of old blocks, where it gets another round for
-//!   each use, up to three.
+//! - A block that was used again moves to the queue of old blocks. There, each use lets it pass
+//!   through the queue once more, up to three times.
 //! - A block that is read again soon after its eviction enters the old queue directly. So do filter
 //!   and index partitions, which serve many keys.
 //!
@@ -41,17 +41,18 @@ const OVERHEAD: u64 = 144;
 /// Memory for a slot, in bytes.
 const SLOT_SIZE: u64 = 20;
 
-/// Young blocks may take a tenth of the capacity.
+/// The queue of young blocks may use 1/N of the cache's capacity.
 const YOUNG_DIVISOR: u64 = 10;
 
-/// The cap on a block's use count, so that a block that is no longer used is evicted after this
-/// many rounds.
+/// The cap on a block's use count. A block that is no longer used is evicted after at most this
+/// many more passes through the old queue.
 const USES_MAX: u8 = 3;
 
 /// A block that was read this often since it entered the cache is read without a lock from then on.
 const HOT_READS: u8 = 8;
 
-/// The number of stale queue entries that is always tolerated.
+/// The number of stale queue entries (left by closed SSTables) that may accumulate without
+/// triggering a cleanup.
 const STALE_MIN: usize = 1024;
 
 /// An item that the cache can hold.
@@ -138,8 +139,9 @@ pub struct BlockCache {
     total: AtomicU64,
     capacity_min: AtomicU64,
     capacity_max: AtomicU64,
-    /// The bytes that open SSTables hold outside the cache. `needed` is the part that they cannot
-    /// work without, and `held_max` is the limit for holding more than that.
+    /// `held`: the bytes that open SSTables pin outside the cache. `needed`: the part of `held`
+    /// that they cannot work without. `held_max`: the limit on `held` for optional memory, such as
+    /// a whole index.
     held: AtomicU64,
     needed: AtomicU64,
     held_max: AtomicU64,
@@ -252,7 +254,7 @@ impl BlockCache {
     ///
     /// `total` is shared by the cache and the memory that open SSTables hold. The cache gets
     /// between `capacity_min` and `capacity_max` bytes of it. Once SSTables hold `held_max` bytes,
-    /// they take only memory that they cannot work without.
+    /// they may allocate only the memory that they cannot work without.
     pub fn set_limits(&self, total: u64, (capacity_min, capacity_max): (u64, u64), held_max: u64) {
         self.total.store(total, Ordering::Relaxed);
         self.capacity_min.store(capacity_min, Ordering::Relaxed);
@@ -307,7 +309,8 @@ impl BlockCache {
         accepted
     }
 
-    /// Releases `bytes` that an SSTable held, of which `needed` bytes were charged as needed.
+    /// Releases `bytes` that an SSTable held outside the cache. `needed` is the part of them that
+    /// was charged with `is_needed` set.
     pub(super) fn release(&self, bytes: u64, needed: u64) {
         self.held.fetch_sub(bytes, Ordering::Relaxed);
         self.needed.fetch_sub(needed, Ordering::Relaxed);
@@ -341,7 +344,7 @@ impl<T: CacheItem> TableBlocks<T> {
         TableBlocks { cache, slots: Arc::new(slots) }
     }
 
-    /// Returns the block at `position` of the SSTable's index, if it is cached.
+    /// Returns the SSTable's block with index `position`, if it is cached.
     #[inline]
     pub(super) fn get(&self, position: usize) -> CacheGuard<T> {
         let Some(hot) = self.slots.hot.get() else { return self.slots.get_locked(position) };
@@ -433,10 +436,11 @@ impl Queues {
     ) {
         let mut slot = slots.blocks[position].lock();
         if slot.is_some() {
-            return; // Two readers missed it at the same time.
+            return; // Another reader inserted the block first.
         }
         let evicted_at = slots.evicted_at[position].load(Ordering::Relaxed);
-        // The stamp wraps around, so all arithmetic on it does too.
+        // The block's age is the number of insertions since its eviction. `evicted_at` is a 32-bit
+        // count that wraps around, so the subtraction must wrap too.
         let age = (self.counts.inserted as u32).wrapping_sub(evicted_at);
         let came_back = evicted_at != 0 && u64::from(age) < self.counts.blocks;
         let is_old = came_back || block.is_shared();

@@ -8,7 +8,7 @@ use super::cache::{BlockGuard, CachedBlock};
 
 /// An entry borrowed from its block, for a value that is used immediately. It must be dropped soon.
 pub struct BlockEntry {
-    /// Never empty.
+    /// The block that holds the entry. The `Option` inside the guard is always `Some`.
     block: BlockGuard,
     value: Range<usize>,
 }
@@ -32,7 +32,7 @@ impl BlockEntry {
     #[must_use]
     #[inline]
     pub fn into_value(self) -> BlockValue {
-        let block = BlockGuard::into_inner(self.block).expect("an entry lies in a block");
+        let block = BlockGuard::into_inner(self.block).expect("the guard of a BlockEntry always holds a block");
         BlockValue { block, range: self.value }
     }
 }

@@ -6,22 +6,22 @@ use crate::format::block::{Block, Builder, PrefixPlace};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, leaves};
 
-/// Index leaves store the common prefix of their keys only once. When leaves are concatenated, the
-/// expanded prefixes may total `JOINED_RATIO` times the index size plus `JOINED_MAX` bytes. No
-/// writer comes near this limit.
+/// Limits the memory needed to join index leaves into one block. Each leaf stores the common prefix
+/// of its keys only once, and joining expands it. The expanded prefixes may total `JOINED_RATIO`
+/// times the index size plus `JOINED_MAX` bytes. No writer comes near this limit.
 const JOINED_RATIO: u64 = 64;
 const JOINED_MAX: u64 = 1 << 20;
 
-/// A block's entries. If the block will be searched often, also a dense array with the first eight
-/// bytes of each key.
+/// A block, with an optional search accelerator for blocks that are searched often: a dense array
+/// of the first eight bytes of each key (its "head").
 ///
 /// A search compares those eight bytes first, eight keys per cache line, and compares whole keys
 /// only on a tie.
 #[derive(Debug)]
 pub(super) struct SearchableBlock {
     pub(super) block: Block,
-    /// The first eight bytes of each key suffix, big-endian and padded with zeros. They never put
-    /// two keys in the wrong order, but may be equal.
+    /// The first eight bytes of each key suffix, big-endian and padded with zeros. Comparing them
+    /// never puts two keys in the wrong order, but different keys may compare equal.
     heads: Option<Heads>,
 }
 
@@ -31,7 +31,7 @@ impl SearchableBlock {
         SearchableBlock { block, heads: None }
     }
 
-    /// Builds the array of heads, which makes searches faster.
+    /// Builds the array of each key's first eight bytes (its "head"), which makes searches faster.
     pub(super) fn with_heads(mut self) -> SearchableBlock {
         let heads = (0..self.block.count()).map(|position| head(self.block.suffix(position)));
         self.heads = Some(Heads::new(heads.collect()));
@@ -49,7 +49,8 @@ impl SearchableBlock {
                     Some(heads) => heads.equal_range(head(suffix)),
                     None => 0..self.block.count(),
                 };
-                // Rule 15: the block found is the one that can hold the key.
+                // Rule 15: compare whole keys among the ties, so that the result is exactly the
+                // block that can hold the key.
                 self.block.search(ties, suffix, trailer)
             }
         }
@@ -84,7 +85,7 @@ impl Index {
         let keys = leaves.iter().map(|(_, leaf)| (leaf.prefix().len() * leaf.count()) as u64);
         if leaves.len() > 1 && keys.sum::<u64>() > JOINED_MAX + JOINED_RATIO * content.len() as u64
         {
-            return Err("its keys are far too long for its size".to_owned());
+            return Err("its keys are implausibly long for a block of this size".to_owned());
         }
         let block = match (leaves.len(), leaves.pop()) {
             (1, Some((_, leaf))) => leaf,
@@ -109,7 +110,7 @@ impl Index {
         for position in 0..block.count() {
             let place = BlockPlace::decode(block.value(position));
             let BlockPlace { handle, .. } =
-                place.ok_or_else(|| format!("entry {position} is not a block's place"))?;
+                place.ok_or_else(|| format!("entry {position} is not a valid block handle"))?;
             handle.check_size().map_err(|reason| format!("entry {position}: {reason}"))?;
             let expected = next.unwrap_or(handle.offset);
             if handle.offset != expected {
@@ -129,7 +130,7 @@ impl Index {
         Ok(Index { keys: SearchableBlock::new(block), offsets })
     }
 
-    /// Builds the array of heads, which makes searches faster.
+    /// Builds the array of each key's first eight bytes (its "head"), which makes searches faster.
     pub(super) fn with_heads(self) -> Index {
         Index { keys: self.keys.with_heads(), ..self }
     }
@@ -140,9 +141,9 @@ impl Index {
         self.keys.block.count()
     }
 
-    /// Returns the position of the only data block that can hold the key, or the block count if
-    /// there is none. The first entry not less than the key is in that block, or is the first entry
-    /// of the next block.
+    /// Returns the index of the only data block that can hold the key, or the block count if there
+    /// is none. The first entry not less than the key is in that block, or is the first entry of
+    /// the next block.
     #[must_use]
     pub fn find(&self, user: &[u8], trailer: Trailer) -> usize {
         self.keys.find(user, trailer)
@@ -202,12 +203,13 @@ fn concatenate(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
     Block::new(content)
 }
 
-/// Number of heads compared at each level: two cache lines, loaded at the same time.
+/// The fanout of the search tree. Sixteen 8-byte values fill two cache lines, which are loaded at
+/// the same time.
 const FANOUT: usize = 16;
 
-/// A static search tree over ascending heads. Each level holds every sixteenth head of the level
-/// below, and the top level is small enough to scan. A search takes few steps and has no
-/// unpredictable branches.
+/// A static search tree over the first eight bytes of each key (its "head"), in ascending order.
+/// Each level holds every sixteenth head of the level below, and the top level is small enough to
+/// scan. A search takes few steps and has no unpredictable branches.
 #[derive(Debug)]
 struct Heads {
     /// The lowest level, with all heads, comes first.
@@ -218,7 +220,8 @@ impl Heads {
     fn new(heads: Vec<u64>) -> Heads {
         let mut levels = vec![heads];
         while let Some(below) = levels.last().filter(|level| level.len() > FANOUT) {
-            // The last head of each group, since a group is skipped if all of it is smaller.
+            // Represent each group by its largest head, because a search skips a group only if all
+            // of its heads are smaller than the target.
             let above = below.chunks_exact(FANOUT).map(|group| group[FANOUT - 1]).collect();
             levels.push(above);
         }
@@ -230,8 +233,9 @@ impl Heads {
     #[inline]
     fn equal_range(&self, head: u64) -> Range<usize> {
         let start = self.lower_bound(head);
-        // If an SSTable has two families of keys, they may have no common prefix. Thousands of keys
-        // then have the same head.
+        // Thousands of keys can have the same head, for example if an SSTable has two groups of
+        // keys with different long prefixes. So scan only a few ties, and use a second search for a
+        // longer run.
         let rest = &self.all()[start..];
         let ties = match rest.iter().take(FANOUT).position(|&other| other != head) {
             Some(ties) => ties,

@@ -12,19 +12,19 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
 
-/// An iterator over an SSTable. It has no position initially and after an error.
+/// An iterator over an SSTable. It is not on an entry initially and after an error.
 #[derive(Debug)]
 pub struct TableIter {
     table: Arc<Table>,
     /// Whether to add the blocks that are read to the block cache.
     fill_cache: bool,
-    /// The current data block, or `None` without a position. `position` is its position in the
-    /// SSTable, and `leaf` is the index leaf that lists it.
+    /// `block`: the current data block, or `None` if the iterator is not on an entry. `position`:
+    /// the index of that block in the SSTable. `leaf`: the index leaf that lists it.
     block: Option<Arc<CachedBlock>>,
     position: usize,
     leaf: Option<Arc<Cached<Leaf>>>,
-    /// The current entry within the block. `user` is its user key, of which only the part after the
-    /// block's prefix is replaced on each step.
+    /// `entry`: the index of the current entry within the block. `user`: its user key. A step
+    /// within a block rewrites only the part of `user` after the block's common prefix.
     entry: usize,
     user: Vec<u8>,
     readahead: ReadAhead,
@@ -64,7 +64,7 @@ impl TableIter {
         self.block.is_some()
     }
 
-    /// User key and trailer of the current entry; meaningless without a position.
+    /// User key and trailer of the current entry. Meaningless unless the iterator is valid.
     #[must_use]
     #[inline]
     pub fn key(&self) -> (&[u8], Trailer) {
@@ -74,7 +74,7 @@ impl TableIter {
         }
     }
 
-    /// Value of the current entry; meaningless without a position.
+    /// Value of the current entry. Meaningless unless the iterator is valid.
     #[must_use]
     #[inline]
     pub fn value(&self) -> &[u8] {
@@ -87,7 +87,7 @@ impl TableIter {
     /// If the iterator is not on an entry.
     #[must_use]
     pub fn value_pinned(&self) -> BlockValue {
-        BlockValue::new(self.block.as_ref().expect("the iterator is at an entry"), self.entry)
+        BlockValue::new(self.block.as_ref().expect("the iterator must be on an entry"), self.entry)
     }
 
     /// Returns the SSTable that the iterator reads.
@@ -99,7 +99,7 @@ impl TableIter {
     /// Moves to the first entry.
     ///
     /// # Errors
-    /// As [`Table::get`]. The iterator then has no position.
+    /// As [`Table::get`]. The iterator is then invalid.
     pub fn first(&mut self) -> Result<()> {
         self.enter(0, |_| 0)
     }
@@ -124,7 +124,7 @@ impl TableIter {
         };
         self.leaf = Some(leaf.into());
         let block = self.load(position)?;
-        // `load` keeps the leaf that was just found.
+        // Always `Some`, because `load` keeps the leaf that was stored above.
         let Some(leaf) = &self.leaf else { return Ok(()) };
         let entry = self.table.find_in(&block, (leaf, position), user, trailer)?;
         if entry == block.count() {
@@ -143,7 +143,7 @@ impl TableIter {
         if self.valid() { self.prev() } else { self.last() }
     }
 
-    /// Moves to the next entry; past the last one, there is no position.
+    /// Moves to the next entry. After the last entry, the iterator becomes invalid.
     ///
     /// # Errors
     /// As [`TableIter::first`].
@@ -172,8 +172,9 @@ impl TableIter {
 
     /// Uses the index to find how far the expired entries extend from the current position.
     ///
-    /// Returns a user key before which all entries from the current one on have expired, and their
-    /// latest expiry time. Returns `None` unless the whole current data block has expired.
+    /// Returns `(end, latest_ms)`. All entries from the current entry up to the user key `end`,
+    /// exclusive, have expired, and `latest_ms` is their latest expiry time. Returns `None` unless
+    /// the whole current data block has expired.
     ///
     /// # Errors
     /// As [`Table::get`].
@@ -198,7 +199,7 @@ impl TableIter {
         Ok(Some((self.table.leaf_of(next - 1, self.fill_cache)?.user_key(next - 1), latest_ms)))
     }
 
-    /// Moves to the previous entry; before the first one, there is no position.
+    /// Moves to the previous entry. Before the first entry, the iterator becomes invalid.
     ///
     /// # Errors
     /// As [`TableIter::first`].
@@ -219,7 +220,7 @@ impl TableIter {
         self.enter(self.position - 1, |block| block.count() - 1)
     }
 
-    /// Returns whether the current block holds a huge value.
+    /// Returns whether the current block is a single entry with a huge value (`HUGE_SIZE` or more).
     #[inline]
     pub(crate) fn holds_huge(&self) -> bool {
         self.block.as_ref().is_some_and(|block| block.is_huge())
@@ -248,8 +249,8 @@ impl TableIter {
     }
 
     /// Loads the data block at `position`. Its keys have been checked to lie between those of its
-    /// neighbours, as in [`Table::data_block`]. Leaves the iterator without a position, whether or
-    /// not the load succeeds.
+    /// neighbours, as in [`Table::data_block`]. Leaves the iterator invalid, whether or not the
+    /// load succeeds.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
         let is_here = !std::mem::take(&mut self.is_released) && self.position == position;
         if let Some(block) = self.block.take().filter(|_| is_here) {

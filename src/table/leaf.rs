@@ -12,7 +12,7 @@ use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, LeafPlace, TableMeta, may_end_with};
 
 /// One partition of the index: the locations of consecutive data blocks, and their block cache
-/// slots. All positions are relative to the whole SSTable.
+/// slots. A "position" is a data block's index in the whole SSTable, not in this leaf.
 #[derive(Debug)]
 pub struct Leaf {
     index: Index,
@@ -25,7 +25,7 @@ pub struct Leaf {
 /// The range of data blocks that a leaf covers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeafSpan {
-    /// The position of the leaf's first data block.
+    /// The index of the leaf's first data block among all data blocks of the SSTable.
     pub(super) first: usize,
     /// Whether this is the SSTable's last leaf.
     pub(super) is_last: bool,
@@ -49,7 +49,7 @@ impl Leaf {
         Leaf { index, place, before, blocks }
     }
 
-    /// Returns the positions of the leaf's data blocks.
+    /// Returns the indexes of the leaf's data blocks among all data blocks of the SSTable.
     #[must_use]
     #[inline]
     pub fn positions(&self) -> Range<usize> {
@@ -83,7 +83,7 @@ impl Leaf {
         BlockPlace::decode(self.index.block().value(self.slot(position)))?.expires_ms
     }
 
-    /// Converts a data block's position in the SSTable to its position in this leaf.
+    /// Converts a data block's index in the SSTable to its index in this leaf.
     #[inline]
     pub(super) fn slot(&self, position: usize) -> usize {
         position - self.place.first
@@ -110,7 +110,7 @@ impl Leaf {
         let is_last = self.place.is_last && slot + 1 == index.count();
         let place = (index, slot);
         if !may_end_with(place, is_last, &block.user_key(last), block.trailer(last)) {
-            return Err("its last key is not the one in the index".to_owned());
+            return Err("its last key does not match its index entry".to_owned());
         }
         let follows = match (slot.checked_sub(1), &self.before) {
             (Some(before), _) => {
@@ -131,7 +131,7 @@ impl Leaf {
 #[derive(Debug)]
 pub(super) struct TableRoot {
     keys: SearchableBlock,
-    /// For each leaf, its offset in the file and the position of its first data block.
+    /// For each leaf: its byte offset in the file, and the index of its first data block.
     starts: Vec<(u64, usize)>,
     /// For each leaf, whether its key order has been verified. When the leaf is read again, its
     /// checksum proves that the keys are unchanged.
@@ -151,7 +151,7 @@ impl TableRoot {
         let (mut offset, mut first) = (meta.index.offset, 0);
         let starts = (0..keys.block.count()).map(|number| {
             let place = LeafPlace::decode(keys.block.value(number)).filter(|it| it.blocks > 0);
-            let place = place.ok_or_else(|| format!("entry {number} is not a leaf's place"))?;
+            let place = place.ok_or_else(|| format!("entry {number} is not a valid index leaf handle"))?;
             let start = (offset, first);
             offset += u64::from(place.size);
             first += place.blocks as usize;
@@ -189,7 +189,7 @@ impl TableRoot {
         self.keys.find(user, trailer)
     }
 
-    /// The number of the leaf with the data block at this position.
+    /// Returns the number of the leaf that lists the data block with index `position`.
     pub(super) fn leaf_of(&self, position: usize) -> usize {
         self.starts.partition_point(|(_, first)| *first <= position) - 1
     }
@@ -234,7 +234,7 @@ impl TableRoot {
         let keys = index.block();
         let follows = |key: &InternalKey| keys.compare(0, &key.user, key.trailer).is_gt();
         if index.count() != blocks as usize || !before.as_ref().is_none_or(follows) {
-            return Err("it is not the one that the root block names".to_owned());
+            return Err("the leaf does not match its entry in the root block".to_owned());
         }
         Ok(Leaf::new(index, LeafSpan { first, is_last }, before, cache.cloned()))
     }

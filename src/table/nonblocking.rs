@@ -1,8 +1,8 @@
 //! Reads that must not block on the disk.
 //!
-//! Such reads use the block cache, and small parts that are in the operating system's page cache.
-//! If a small part is missing, a disk read is started in the background. A caller that tries many
-//! reads before it waits for the first therefore has them all in flight at once.
+//! Such reads use the block cache. They also read small blocks from the operating system's page
+//! cache. If a small block is in neither, a disk read is started in the background. A caller that
+//! tries many reads before it waits therefore has all their disk reads in flight at once.
 
 use std::cell::{Cell, RefCell};
 
@@ -10,8 +10,8 @@ use crate::error::{Error, Result};
 use crate::types::FileId;
 use crate::vfs::File;
 
-/// Reading and decompressing more bytes than this takes longer than handing the work to another
-/// thread.
+/// The largest read, in bytes, that a non-blocking thread performs itself. Reading and
+/// decompressing more takes longer than handing the work to another thread.
 const INLINE_READ_MAX: u64 = 64 << 10;
 
 /// A part of an SSTable that a non-blocking read needed but did not find in memory.
@@ -32,7 +32,7 @@ pub enum TablePart {
     Filter(u64),
     /// The index leaf with this number.
     Leaf(usize),
-    /// The data block at this position.
+    /// The data block with this index.
     Data(usize),
 }
 
@@ -41,8 +41,8 @@ thread_local! {
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
     /// Whether this thread may read blocks from disk if they are too large for the cache.
     static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
-    /// The size of the largest data block that this thread may read, in bytes, and the size of a
-    /// block that was rejected.
+    /// First field: the size limit, in bytes, for data blocks that this thread reads. Second field:
+    /// the size of the last block that exceeded the limit, if any.
     static LARGEST: Cell<(u64, Option<u64>)> = const { Cell::new((u64::MAX, None)) };
 }
 
@@ -109,7 +109,7 @@ pub fn may_hold(size: u64) -> Result<()> {
     Err(Error::NotInMemory)
 }
 
-/// Runs `read` with file reads allowed, within a [`from_memory`] call.
+/// Runs `read` with disk reads allowed again, even inside a [`from_memory`] call.
 pub fn from_disk<T>(read: impl FnOnce() -> T) -> T {
     let _guard = ScopeGuard(MISSING.take(), READS_UNCACHEABLE.get());
     read()

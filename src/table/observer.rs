@@ -17,16 +17,16 @@ pub trait TableObserver {
     #[inline(always)]
     fn filter(&mut self, _exists: bool, _may_contain: bool) {}
 
-    /// The data block at `position` was found in the cache or read from the file.
+    /// Called when the data block at `position` was found in the cache or read from the file.
     #[inline(always)]
     fn block(&mut self, _leaf: &Leaf, _position: usize, _cached: bool) {}
 
-    /// A version was found.
+    /// Called when a visible version of the key was found.
     #[inline(always)]
     fn found(&mut self, _trailer: Trailer, _entry: &BlockEntry) {}
 
-    /// No visible version was found. `false_positive` is set if the key has no version at all, so
-    /// that the Bloom filter could have ruled it out.
+    /// Called when no visible version of the key was found. `false_positive` is set if the key has
+    /// no version at all, so that the Bloom filter could have ruled it out.
     #[inline(always)]
     fn absent(&mut self, _false_positive: bool) {}
 }

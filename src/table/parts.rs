@@ -22,7 +22,7 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
     };
     let size = file.size()?;
     let Some(offset) = size.checked_sub(FOOTER_SIZE as u64) else {
-        return not_ours(format!("it has {size} bytes, less than a footer"));
+        return not_ours(format!("it has {size} bytes, too few for an SSTable footer"));
     };
     let damaged = |reason| Error::corruption(file.path(), offset, reason);
     let mut bytes = [0; FOOTER_SIZE];
@@ -106,10 +106,10 @@ pub(super) fn read_properties(file: &dyn File, id: FileId, handle: Handle) -> Re
     let damaged = damaged(file, BlockKind::Properties, handle);
     let properties = Properties::decode(&content).map_err(&damaged)?;
     if properties.id != id {
-        return Err(damaged(format!("file id is {}, the footer says {id}", properties.id)));
+        return Err(damaged(format!("file id is {}, the footer records {id}", properties.id)));
     }
     if properties.comparator != COMPARATOR {
-        let what = format!("the order of keys \"{}\"", properties.comparator.escape_debug());
+        let what = format!("the comparator \"{}\"", properties.comparator.escape_debug());
         return Err(Error::Unsupported { path: file.path().to_owned(), what });
     }
     Ok(properties)

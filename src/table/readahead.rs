@@ -11,18 +11,20 @@ use super::window::BlockWindow;
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
 
-/// The number of consecutive misses from which a scan reads ahead synchronously.
+/// After this many consecutive cache misses, a scan waits for its readahead instead of only
+/// prefetching.
 const SEQUENTIAL_MISSES_MIN: u32 = 2;
 
-/// Minimum and maximum readahead, in bytes. The size doubles with each read. The minimum costs a
-/// disk hardly more than one block.
+/// `WINDOW_MIN` and `WINDOW_MAX` bound the readahead size, in bytes. The size doubles with each
+/// read. Reading the minimum from disk takes hardly longer than reading one block.
 const WINDOW_MIN: u64 = 8 << 10;
 const WINDOW_MAX: u64 = 256 << 10;
 
 /// The readahead state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The position of the block after the last cache miss. `run` counts the consecutive misses.
+    /// `next`: the index of the block after the last cache miss. `run`: the number of consecutive
+    /// misses.
     next: usize,
     run: u32,
     window: BlockWindow,

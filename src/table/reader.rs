@@ -32,7 +32,8 @@ use crate::vfs::{Access, File, Vfs};
 /// A Bloom filter or index is loaded whole once 1/N of its partitions have been read.
 pub(super) const LOAD_WHOLE_DIVISOR: usize = 8;
 
-/// Index memory per data block besides its index entry: its head, offset and cache slot.
+/// Memory that a loaded index uses per data block, in bytes, besides the index entry: the first
+/// eight key bytes, the offset and the cache slot.
 const BLOCK_OVERHEAD: u64 = 37;
 
 /// An open SSTable.
@@ -52,7 +53,8 @@ pub struct Table {
     /// How many leaves were read so far.
     leaf_reads: AtomicU32,
     cache: Option<Arc<BlockCache>>,
-    /// The position and memory size of each data block that was too large for the cache.
+    /// The data blocks that were too large for the cache: maps each block's index to its memory
+    /// size.
     oversized: Mutex<BTreeMap<usize, u64>>,
     /// Accounts for this SSTable's memory and reads.
     account: TableAccount,
@@ -125,7 +127,7 @@ impl Table {
         if [footer.filter, footer.properties, footer.index]
             != [meta.filter, meta.properties, meta.index]
         {
-            let detail = "footer: blocks are not where the manifest says";
+            let detail = "footer: the block locations do not match the manifest";
             return Err(Error::corruption(path, offset, detail));
         }
         Ok(())
@@ -243,8 +245,9 @@ impl Table {
         Ok(None)
     }
 
-    /// Returns the index leaf and position of the only data block that can hold a key, if any. A
-    /// leaf that is read from the file is cached if `fill_cache` is set.
+    /// Finds the only data block that can hold a key, if any. Returns the index leaf that lists the
+    /// block, and the block's position in the SSTable, counted in blocks. A leaf that is read from
+    /// the file is cached if `fill_cache` is set.
     #[inline(always)]
     pub(super) fn find(
         &self,
@@ -258,7 +261,7 @@ impl Table {
                 number if number == root.count() => return Ok(None),
                 number => self.leaf(root, number, fill_cache, observer)?,
             },
-            (whole, _) => LeafRef::Borrowed(whole.expect("without a root, the index is there")),
+            (whole, _) => LeafRef::Borrowed(whole.expect("an SSTable without a root block has its whole index loaded")),
         };
         let position = leaf.find(user, trailer);
         Ok((position < leaf.positions().end).then_some((leaf, position)))
@@ -270,11 +273,12 @@ impl Table {
             (None, Some(root)) => {
                 self.leaf(root, root.leaf_of(position), fill_cache, &mut NoObserver)
             }
-            (whole, _) => Ok(LeafRef::Borrowed(whole.expect("without a root, the index is there"))),
+            (whole, _) => Ok(LeafRef::Borrowed(whole.expect("an SSTable without a root block has its whole index loaded"))),
         }
     }
 
-    /// The leaf with this number, or the whole index.
+    /// Returns the index leaf with this number. If the miss causes the whole index to be loaded,
+    /// returns that instead, as a single leaf.
     fn leaf(
         &self,
         root: &TableRoot,

@@ -27,8 +27,8 @@ pub struct TableScan {
     /// The index leaf that lists the current block.
     leaf: Option<Arc<Cached<Leaf>>>,
     window: BlockWindow,
-    /// The current block, or `None` if the scan is not on an entry. `next` is the position of the
-    /// next block.
+    /// `block`: the current block, or `None` if the scan is not on an entry. `next`: the index of
+    /// the next block in the SSTable.
     block: Option<Block>,
     next: usize,
     compression: Compression,
@@ -57,7 +57,7 @@ pub struct RawBlock<'a> {
     /// Whether compression was tried and did not help. This is inferred when an uncompressed block
     /// follows a compressed block in the same SSTable.
     pub incompressible: bool,
-    /// The file's id, and the block's offset in it.
+    /// Where the block was read from: the file's id and the block's byte offset.
     pub place: (FileId, u64),
 }
 
@@ -151,7 +151,7 @@ impl TableScan {
         if position == self.table.block_count() {
             return Ok(false);
         }
-        // After an error there is nothing more to read.
+        // Move to the end first, so that the scan cannot continue if one of the reads below fails.
         self.next = self.table.block_count();
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {
             Some(leaf) => leaf,
@@ -159,8 +159,8 @@ impl TableScan {
         };
         let block = self.read(&leaf, position)?;
         if block.size() as u64 > WINDOW_SIZE {
-            // Reserve twice the size, because the block also exists in its on-disk form, or
-            // compressed for the output SSTable.
+            // Reserve twice the size, because a second copy is in memory too: the block's on-disk
+            // bytes, or its compressed form for the output SSTable.
             let cache = self.table.account().cache.as_ref();
             self.reservation = cache.map(|cache| cache.reserve(2 * block.size() as u64));
         }
@@ -189,8 +189,8 @@ impl TableScan {
 
     fn read(&mut self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
-        // Bypass the window for a huge uncompressed block. It would be in memory twice, and sealing
-        // it again is cheap.
+        // Read a huge uncompressed block directly, not through the readahead window, which would
+        // keep a second copy in memory. Encoding such a block again for the output is cheap.
         if handle.size as usize >= HUGE_SIZE && !self.is_compressed(handle)? {
             return self.table.read_data_block(leaf, position);
         }

@@ -29,7 +29,8 @@ pub enum TableCounter {
 
 const COUNTS: usize = TableCounter::BlockBytesRead as usize + 1;
 
-/// Number of stripes: enough that few threads share one.
+/// The number of copies ("stripes") of the counters. It is large enough that few threads share a
+/// copy.
 const STRIPES: usize = 16;
 
 /// Statistics of SSTable reads, and of the memory that open SSTables use. Many SSTables can share
@@ -40,7 +41,8 @@ pub struct TableStats {
     pub(super) open: OpenTables,
 }
 
-/// The counters of some of the threads, on separate cache lines to avoid false sharing.
+/// One copy of all counters, used by a subset of the threads. Each copy has its own cache lines, to
+/// avoid false sharing.
 #[derive(Default)]
 #[repr(align(128))]
 struct Stripe([AtomicU64; COUNTS]);
@@ -107,7 +109,7 @@ pub(super) struct TableAccount {
     pub(super) cache: Option<Arc<BlockCache>>,
     index_bytes: AtomicU64,
     filter_bytes: AtomicU64,
-    /// The held bytes that the SSTable cannot work without, including [`TABLE_OVERHEAD`].
+    /// The bytes of memory that the SSTable cannot work without, including [`TABLE_OVERHEAD`].
     needed: AtomicU64,
 }
 
@@ -142,8 +144,8 @@ impl TableAccount {
         self.move_counts(1);
     }
 
-    /// Charges `bytes` for a part, if there is room or `is_needed` is set. Returns whether the
-    /// charge was accepted.
+    /// Charges `bytes` of index or Bloom filter memory to the cache's budget, if there is room or
+    /// `is_needed` is set. Returns whether the charge was accepted.
     pub(super) fn hold(&self, part: HeldPart, bytes: u64, is_needed: bool) -> bool {
         if self.cache.as_ref().is_some_and(|cache| !cache.hold(bytes, is_needed)) {
             return false;

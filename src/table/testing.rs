@@ -227,7 +227,7 @@ pub(super) struct ForgedTable {
     pub(super) hidden: Option<&'static str>,
     /// The data block after which there are extra bytes.
     pub(super) gap_after: Option<usize>,
-    /// The number of entries in the properties.
+    /// The entry count to record in the properties block.
     pub(super) entries: u64,
     /// The last key of the first data block, according to the index.
     pub(super) first_index_key: Option<&'static str>,

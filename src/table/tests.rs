@@ -441,8 +441,8 @@ fn the_filter_saves_reads() {
     assert_eq!(stats.get(TableCounter::FilterFalsePositive), positive);
 }
 
-/// Uses keys of nearly maximum length that differ only at the end, as a memtable may hold. The
-/// index must stay small relative to the data, for distinct keys and for versions of one key.
+/// Uses keys of nearly maximum length that differ only at the end. The index must stay small
+/// relative to the data, for distinct keys and for versions of one key.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_index_stays_small_beside_long_keys() {

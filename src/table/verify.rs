@@ -28,14 +28,14 @@ impl Table {
                 let user = block.user_key(entry);
                 if !found.may_contain(bloom_filter::hash(&user)) {
                     let key = user.escape_ascii();
-                    return Err(self.damaged(handle, format!("the filter hides \"{key}\"")));
+                    return Err(self.damaged(handle, format!("the Bloom filter wrongly rules out key \"{key}\"")));
                 }
             }
         }
         let blocks = whole.positions().len() as u64;
         if (properties.entries, properties.data_blocks) != (entries, blocks) {
             let detail = format!(
-                "properties block: it says {} entries in {} blocks, there are {entries} in {blocks}",
+                "properties block: it records {} entries in {} blocks, but the SSTable has {entries} in {blocks}",
                 properties.entries, properties.data_blocks
             );
             return Err(Error::corruption(self.path(), self.meta().properties.offset, detail));
@@ -60,7 +60,7 @@ impl Table {
         if Root::build(meta.id, filter, (meta.index.offset, &*index)) == Ok(root) {
             return Ok(());
         }
-        let detail = "root block: it does not fit the filter and the index";
+        let detail = "root block: it does not match the Bloom filter and the index";
         Err(Error::corruption(self.path(), place.offset, detail))
     }
 }

@@ -7,7 +7,7 @@ use crate::format::block::HUGE_SIZE;
 use crate::format::table::Handle;
 use crate::vfs::Advice;
 
-/// From this window size on, in bytes, the next window is prefetched.
+/// A read of at least this many bytes also prefetches the range that follows it.
 const STREAM_MIN: u64 = 256 << 10;
 
 /// A buffer with the bytes of the file from offset `start`.

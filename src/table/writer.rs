@@ -30,7 +30,8 @@ const BLOCK_SIZE_MAX: usize = 16 << 20;
 /// Likewise, a data block should be at least this many times as large as its index key.
 const INDEX_RATIO: u64 = 16;
 
-/// The largest index to which two more blocks can be added.
+/// The largest index size, in bytes, that still leaves room for the entries of two more data
+/// blocks.
 const INDEX_SIZE_MAX: u64 = CONTENT_SIZE_MAX as u64 - 3 * KEY_SIZE_MAX as u64;
 
 /// The data block size doubles each time the index grows by this many bytes. This keeps the index
@@ -121,10 +122,11 @@ pub struct TableWriter {
     buffer: Vec<u8>,
     /// The number of bytes that are synced.
     synced: u64,
-    /// Content of the block being sealed; kept to reuse its memory.
+    /// Content of the block being compressed and checksummed. The buffer is kept to reuse its
+    /// memory.
     content: Vec<u8>,
     smallest: Option<InternalKey>,
-    /// The last key added.
+    /// `user` and `trailer` together are the last internal key added.
     user: Vec<u8>,
     trailer: Trailer,
     ranges: Vec<RangeTombstone>,
@@ -132,7 +134,7 @@ pub struct TableWriter {
     expiry_times: Vec<u64>,
     /// The latest expiry time in the current block, or `None` if one of its entries never expires.
     block_expires_ms: Option<u64>,
-    /// No range tombstone up to this sequence number deletes any of the entries.
+    /// No range tombstone in the store at or below this sequence number deletes any of the entries.
     pub applied_upto: SeqNo,
     /// When the entries were written, as far as that is known.
     pub timeline: Arc<Timeline>,
@@ -194,9 +196,10 @@ impl TableWriter {
     /// an error.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.check()?;
-        assert!(value.len() <= VALUE_SIZE_MAX, "value of {} bytes", value.len());
-        assert!(trailer.kind().is_some(), "kind {}", trailer.0 as u8);
-        // Before the first entry `user` is empty, and the first key may be empty too.
+        assert!(value.len() <= VALUE_SIZE_MAX, "a value of {} bytes exceeds VALUE_SIZE_MAX", value.len());
+        assert!(trailer.kind().is_some(), "unknown entry kind {}", trailer.0 as u8);
+        // `self.user` starts out empty, so an equal key is still new if it is the first entry and
+        // its key is empty.
         let new_key = match self.user.as_slice().cmp(user) {
             Ordering::Less => true,
             Ordering::Equal if self.trailer > trailer => self.smallest.is_none(),
@@ -226,7 +229,8 @@ impl TableWriter {
         if is_huge { self.put_huge(user, value) } else { Ok(()) }
     }
 
-    /// Writes the entry that was just counted as a separate block, in chunks.
+    /// Writes an entry with a huge value as a block of its own, in chunks. The caller has already
+    /// added the entry to the counts.
     #[cold]
     fn put_huge(&mut self, user: &[u8], value: &[u8]) -> Result<()> {
         let offset = self.offset();
@@ -257,7 +261,9 @@ impl TableWriter {
         self.block_expires_ms = self.block_expires_ms.zip(expires_ms).map(|(a, b)| a.max(b));
     }
 
-    /// The target size of the current block, if it ends between the last key added and `next`.
+    /// Returns the target size of the current block if it were to end before the key `next`. The
+    /// target grows with the length of the index key that this would need, and with the size of the
+    /// index.
     #[cold]
     fn block_size_before(&self, next: &[u8]) -> u64 {
         let separator = key::separator(&self.user, next);
@@ -266,7 +272,7 @@ impl TableWriter {
         (size << (self.index.size() / INDEX_STEP)).min(BLOCK_SIZE_MAX as u64)
     }
 
-    /// Called when the entry that was just counted has a new user key.
+    /// Records a new user key, `self.user`, in the Bloom filter and the properties.
     fn begin_key(&mut self) {
         self.properties.distinct_keys += 1;
         if self.options.filter_bits_per_key > 0 {
@@ -303,7 +309,7 @@ impl TableWriter {
     pub fn finish(mut self) -> Result<TableMeta> {
         self.check()?;
         let Some(smallest) = self.smallest.take() else {
-            return Err(Error::InvalidArgument("a table needs at least one entry".to_owned()));
+            return Err(Error::InvalidArgument("an SSTable needs at least one entry".to_owned()));
         };
         self.finish_block()?;
         let tombstones = std::mem::take(&mut self.ranges).into();
@@ -328,7 +334,7 @@ impl TableWriter {
         let index = self.put_block(BlockKind::Index, &content)?;
         let parts = ((filter.offset, &*filter_content), (index.offset, &*content));
         let root = Root::build(properties.id, parts.0, parts.1);
-        self.put_block(BlockKind::Root, &root.expect("the index was just made"))?;
+        self.put_block(BlockKind::Root, &root.expect("a newly built index and Bloom filter are well-formed"))?;
         let footer = Footer {
             id: properties.id,
             filter,
@@ -339,12 +345,12 @@ impl TableWriter {
         let offset = self.offset();
         footer.encode(&mut self.buffer, offset);
         self.write_out()?;
-        // Rule 8: an SSTable is durable before a manifest edit references it.
+        // Rule 8: sync now, so that the SSTable is durable before a manifest edit references it.
         self.sync()?;
         Ok(TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64))
     }
 
-    /// Seals the current data block, if there is one, and adds it to the index.
+    /// Writes the current data block, if there is one, and adds it to the index.
     fn finish_block(&mut self) -> Result<()> {
         let Some(first) = self.block.first_key().map(<[u8]>::to_vec) else { return Ok(()) };
         let mut content = std::mem::take(&mut self.content);
@@ -359,7 +365,7 @@ impl TableWriter {
     fn add_to_index(&mut self, first: &[u8], handle: Handle) -> Result<()> {
         if self.index.size() > INDEX_SIZE_MAX {
             return self.fail(Error::InvalidArgument(format!(
-                "{}: the table is too large for one index; divide its keys among several tables",
+                "{}: the SSTable is too large for one index; divide its keys among several SSTables",
                 self.file.path().display()
             )));
         }
@@ -370,7 +376,7 @@ impl TableWriter {
         self.write_if_full()
     }
 
-    /// Seals `content` as the next block of the file.
+    /// Appends `content` to the file as a block with a checksummed trailer.
     fn put_block(&mut self, kind: BlockKind, content: &[u8]) -> Result<Handle> {
         let offset = self.offset();
         let size = self.sealer.seal(&mut self.buffer, kind, content, offset);

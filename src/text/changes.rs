@@ -11,20 +11,20 @@ use crate::{
 /// The keyspace for a server's own keys.
 pub(crate) const SERVER_KEYSPACE: &str = "beach server";
 
-/// Turns each change into JSON lines: one for each operation, and then a `commit` with the
-/// position.
+/// Turns each change into JSON lines: one for each operation, and then a `commit` line with the
+/// change feed position.
 #[derive(Debug)]
 pub(crate) struct ChangeLines {
     pub(crate) changes: Changes,
     /// The value of the `"t"` field on each line, if any.
     pub(crate) kind: Option<&'static str>,
-    /// The position in the last `commit` that was emitted.
+    /// The change feed position in the last `commit` line that was emitted.
     pub(crate) last_emitted: Option<ChangePosition>,
     /// Whether the last `commit` was marked as partial.
     is_partial: bool,
     names: BTreeMap<Keyspace, String>,
-    /// How far the store's clock is ahead of the system clock. `ahead_as_of` is the last sequence
-    /// number at the time of the initial measurement.
+    /// `ahead_ms`: how far the store's clock is ahead of the system clock. `ahead_as_of`: the
+    /// store's last sequence number when `ahead_ms` was first read.
     ahead_ms: u64,
     ahead_as_of: SeqNo,
 }
@@ -38,8 +38,8 @@ impl ChangeLines {
             Some("now") => db.changes_since(db.position()?)?,
             Some(position) => db.changes_since(position.parse()?)?,
         };
-        // Read the keyspace names after choosing the position, because later names arrive with the
-        // changes.
+        // Choose the start position before reading the keyspace names, so that none is missed:
+        // keyspaces created after that position appear in the feed itself.
         if since == Some("now") {
             db.refresh()?;
         }
@@ -60,7 +60,8 @@ impl ChangeLines {
     /// server are omitted.
     pub(crate) fn add(&mut self, change: &Change, lines: &mut Vec<u8>) {
         let (t, size) = (self.kind, lines.len());
-        // The system clock may be set back while the feed runs.
+        // The system clock may be set back while the feed runs, so take the new clock offset from
+        // any newer batch that records it.
         if change.position.is_some_and(|it| it.seqno() > self.ahead_as_of) {
             self.ahead_ms = Db::ahead_ms_written(&change.batch).unwrap_or(self.ahead_ms);
         }
@@ -101,7 +102,7 @@ impl ChangeLines {
         }
     }
 
-    /// The name of a keyspace in a line; the default keyspace is not named.
+    /// Returns the value of a line's `keyspace` field, or `None` for the default keyspace.
     fn name_of(&self, keyspace: Keyspace) -> Option<String> {
         let name = || self.names.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string());
         (keyspace != Keyspace::DEFAULT).then(name)

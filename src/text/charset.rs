@@ -20,7 +20,7 @@ impl Charset {
     /// Looks up a character set by name.
     pub(crate) fn named(name: &str) -> Result<Charset, String> {
         let known = Encoding::for_label(name.as_bytes()).map(Charset);
-        known.ok_or_else(|| "no known character set; try windows-1252 or utf-16le".to_owned())
+        known.ok_or_else(|| "unknown character set; try windows-1252 or utf-16le".to_owned())
     }
 }
 
@@ -43,7 +43,8 @@ pub(crate) fn utf8(
     let head = input.fill_buf()?;
     let first_end = head.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
     Ok(match first_end.map(|end| &head[end..]).unwrap_or_default() {
-        // Python's csv module writes this on Windows, unless the file was opened with `newline=""`.
+        // Python's csv module ends lines with CR CR LF on Windows, unless the file was opened with
+        // `newline=""`.
         [b'\r', b'\r', b'\n', ..] => Box::new(BufReader::new(WithoutReturns(input))),
         [b'\r', next, ..] if *next != b'\n' => Box::new(BufReader::new(LineFeeds(input))),
         _ => input,
@@ -89,8 +90,9 @@ impl BufRead for Transcoded {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             // Detect a UTF-8 line appended to a UTF-16 file, which would decode to Chinese
-            // characters. Such a line ends in 0x0a, and the only real UTF-16LE characters that end
-            // in this byte are Gurmukhi.
+            // characters. Such a line ends in the byte 0x0a. In real UTF-16LE, only Gurmukhi
+            // characters end in this byte, so the pattern requires that the preceding character is
+            // neither Gurmukhi nor Latin-1.
             if is_last
                 && self.encoding == UTF_16LE
                 && matches!(self.last, [_, 1..=9 | 11.., _, b'\n'])

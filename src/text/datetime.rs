@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &str) -> Result<u64, String> {
     let time_ms = parse_at(text.trim(), now.unwrap_or_default().with_timezone(&Local));
     let time_ms = time_ms.and_then(|ms| u64::try_from(ms).ok());
     let forms = if cfg!(unix) { FORMS } else { ZONED_FORMS };
-    time_ms.ok_or_else(|| format!("a time since 1970 is written as {forms}"))
+    time_ms.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
 }
 
 fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {

@@ -156,9 +156,10 @@ fn hex_digits(byte: u8) -> [u8; 2] {
     [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
 }
 
-/// Whether a character is safe to print: not a control character, nor an invisible one that affects
-/// how a line is read, such as line and paragraph separators, directional marks, zero-width space
-/// and byte order mark. Joiners are allowed, since some scripts and emoji need them.
+/// Whether a character is safe to print. Control characters are not. Neither are invisible
+/// characters that affect how a line is read: line and paragraph separators, directional marks, the
+/// zero-width space and the byte order mark. Joiners are allowed, since some scripts and emoji need
+/// them.
 pub(super) fn is_printable(c: char) -> bool {
     !c.is_control()
         && !matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
@@ -184,7 +185,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             Some(other) => {
                 let shown = escape(&[*other]);
                 return Err(format!(
-                    "bad escape at {at}: \\{shown} is none of \\\\ \\t \\n \\r \\0 \\xNN"
+                    "bad escape at {at}: \\{shown} is not one of \\\\ \\t \\n \\r \\0 \\xNN"
                 ));
             }
             None => return Err(format!("bad escape at {at}: nothing follows the backslash")),
@@ -198,7 +199,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
 /// Decodes the `\xNN` at `at`.
 fn two_digits(text: &[u8], at: usize) -> Result<u8, String> {
     let digits =
-        text.get(at + 2..at + 4).ok_or_else(|| format!("bad escape at {at}: \\x is cut"))?;
+        text.get(at + 2..at + 4).ok_or_else(|| format!("bad escape at {at}: \\x needs two hexadecimal digits, but the text ends"))?;
     let mut byte = [0];
     hex::decode_to_slice(digits, &mut byte)
         .map_err(|_| format!("bad escape at {at}: \\x needs two hexadecimal digits"))?;
@@ -230,7 +231,8 @@ mod tests {
     }
 
     proptest! {
-        /// Arbitrary bytes, and arbitrary text, which has more escapes and invisible characters.
+        /// Round-trips arbitrary bytes through every encoding. Arbitrary strings are tried too,
+        /// because they contain more escapes and invisible characters.
         #[test]
         fn every_encoding_gives_back_what_it_was_given(
             bytes: Vec<u8>, text in any::<String>(),

@@ -4,7 +4,8 @@ use super::decoded::ValueDecoder;
 
 /// Whether all of `text` matches `pattern`.
 ///
-/// Backtracking only to the last star is enough, so the time is at most proportional to the product of the lengths.
+/// On a mismatch, the matcher backtracks only to the last `*`, so the time is at most proportional
+/// to the product of the two lengths.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
     // The position of the last star in the pattern, and the text offset at which its match ends.

@@ -47,7 +47,7 @@ fn value(rest: &mut &[u8], depth: usize) -> Option<Value> {
             let length = usize::try_from(number(rest)?).ok()?;
             Some(list(rest, (b'$', 2), depth)?).filter(|all| all.len() == length)?.into()
         }
-        // An array with holes.
+        // A sparse array, which is stored as pairs of index and value.
         b'a' => number(rest).and_then(|_| list(rest, (b'@', 2), depth)).map(fields)?.into(),
         b';' => list(rest, (b':', 1), depth)?.chunks(2).collect(),
         b'\'' => list(rest, (b',', 1), depth)?.into(),

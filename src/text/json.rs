@@ -17,11 +17,13 @@ use super::Encoding;
 use super::encode::is_printable;
 use crate::types;
 
-/// An object's fields, as an anonymous struct. The kind of the line comes first; `..part` includes all
-/// fields of another value: `fields!("block", number, size: bytes.len(), ..damage)`.
+/// Builds an anonymous struct that serializes as a JSON object. A leading string literal becomes
+/// the `"t"` field, and `..part` includes all fields of another value: `fields!("block", number,
+/// size: bytes.len(), ..damage)`.
 macro_rules! fields {
     ($kind:literal $(, $($rest:tt)*)?) => { fields!(t: $kind, $($($rest)*)?) };
-    // `vis` always matches nothing here; it only records which fields had `..` before them.
+    // `$part` always matches an empty visibility. It exists only so that the expansion can add
+    // `flatten` to the fields that had `..` before them.
     ($($(..$part:vis)? $name:ident $(: $value:expr)?),* $(,)?) => {{
         #[derive(serde::Serialize)]
         struct Fields<$($name),*> {
@@ -151,7 +153,7 @@ pub(crate) const FIELDS_MAX: usize = 1 << 20;
 impl<'a> RawFields<'a> {
     /// Parses an object.
     pub(crate) fn parse(text: &'a [u8]) -> Result<RawFields<'a>, String> {
-        // The parser's own message would quote the whole text.
+        // Check for a non-object here, because serde's error message would quote the whole text.
         match text.trim_ascii_start().starts_with(b"{") {
             true => parse(text),
             false => Err("not a JSON object".to_owned()),
@@ -270,7 +272,8 @@ mod tests {
         String::from_utf8(line).expect("JSON is text")
     }
 
-    /// Tries a field without a value first, in the middle, last, alone, and in a nested object.
+    /// A `None` field is omitted wherever it is: in the middle, first, last, alone, or in a nested
+    /// object.
     #[test]
     fn a_field_without_a_value_is_left_out() {
         let none: Option<u64> = None;

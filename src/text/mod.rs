@@ -22,7 +22,7 @@ pub(crate) use json::{ByteString, fields};
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     const UNITS: [(&str, f64); 6] =
         [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("min", 60.0), ("h", 3600.0), ("d", 86_400.0)];
-    // An `e` belongs to a number like 1e3.
+    // `e` is not a unit letter, because it is the exponent in a number like 1e3.
     let is_unit = |c: char| c.is_ascii_alphabetic() && !matches!(c, 'e' | 'E');
     let with_units = || {
         let (mut rest, mut seconds) = (text, None);
@@ -48,24 +48,24 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     if unit.starts_with('.') {
-        return Err("it must be a whole number, like 1536M".to_owned());
+        return Err("the size must be a whole number, like 1536M".to_owned());
     }
     let shift = match unit.to_ascii_lowercase().as_str() {
         "" | "b" => 0,
         "k" | "kib" => 10,
         "m" | "mib" => 20,
         "g" | "gib" => 30,
-        _ => return Err("the unit is none of KiB, MiB, GiB".to_owned()),
+        _ => return Err("unknown unit: use KiB, MiB or GiB".to_owned()),
     };
     let number: u64 = number.parse().map_err(|_| "not a number of bytes".to_owned())?;
-    number.checked_mul(1 << shift).ok_or_else(|| "too many bytes".to_owned())
+    number.checked_mul(1 << shift).ok_or_else(|| "the size is too large".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each unit in its long and short form, and invalid sizes.
+    /// Parses sizes with long and short unit names, and rejects invalid sizes.
     #[test]
     fn sizes_have_units() {
         for (text, bytes) in [

@@ -3,8 +3,8 @@
 //! It passes every call on to another file system, unless a [`Fault`] matches it. It counts calls
 //! by kind, so that a test can first count the calls of a run and then fail each of them in turn.
 //!
-//! Injected failures: a failed call changes nothing, except for a short write or allocation, which
-//! does the first half; a failed sync makes nothing durable.
+//! An injected failure changes nothing on disk, and a failed sync makes nothing durable. The
+//! exception is a short write or allocation, which completes its first half.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -113,11 +113,12 @@ pub struct Fault {
     pub op: OpKind,
     /// A substring of the path; empty matches every path. For a rename or a link, either path may match.
     pub path_contains: String,
-    /// The number of matching calls, from [`FaultVfs::add`] on, that succeed first.
+    /// The number of matching calls that succeed before the first failure, counted from
+    /// [`FaultVfs::add`].
     pub after: u64,
     /// Whether the calls after the first failed one fail too.
     pub times: Times,
-    /// How they fail.
+    /// The error that the failing calls return.
     pub error: FaultError,
 }
 
@@ -130,7 +131,8 @@ type CallWatcher = dyn Fn(OpKind, &Path, usize) -> Result<()> + Send + Sync;
 pub struct FaultVfs {
     inner: Arc<dyn Vfs>,
     watcher: Option<Arc<CallWatcher>>,
-    /// The underlying simulated disk, if it is one: a failed sync drops its dirty pages.
+    /// The underlying file system, if it is a simulated disk. Kept so that a failed sync can drop
+    /// the file's dirty pages.
     sim: Option<SimVfs>,
     rules: Arc<Mutex<Rules>>,
 }
@@ -454,7 +456,8 @@ mod tests {
         }
     }
 
-    /// Calls that have no `OpKind` of their own count as the kind that the documentation gives.
+    /// `create_dir_all`, `exists` and `size` have no `OpKind` of their own. They fail under rules
+    /// for `Create`, `Open` and `Read`.
     #[test]
     fn lookups_and_directories_fail_too() {
         let (_, vfs, file) = faulty();
@@ -517,7 +520,8 @@ mod tests {
         Ok(())
     }
 
-    /// On a file system that is not simulated, a failed sync is simply not passed on.
+    /// With `FaultVfs::new`, a failed sync is simply not forwarded to the inner file system, so a
+    /// later sync still makes the data durable.
     #[test]
     fn a_failed_sync_is_not_passed_on() -> Result<()> {
         let (sim, _, _) = faulty();

@@ -13,7 +13,8 @@ use crate::vfs::{Access, File, Fill, Lock, Vfs};
 
 #[link(wasm_import_module = "host")]
 unsafe extern "C" {
-    /// The number of the file or directory at this path; negative if there is none.
+    /// Returns the handle (`number`) of the file or directory at this path, or a negative value if
+    /// there is none.
     fn find(path: *const u8, size: usize) -> i32;
     safe fn is_dir(number: i32) -> bool;
     /// Returns the size of the content. A directory's content is the names of its entries, each
@@ -25,8 +26,8 @@ unsafe extern "C" {
 }
 
 /// The message for a failed read. Browsers give no details, so it states the usual cause.
-const CHANGED: &str = "it has changed or gone since it was chosen; close the program that uses it, or copy its folder, \
-    and choose it again";
+const CHANGED: &str = "the file was changed or removed after it was selected; close the program that uses it, or copy its folder, \
+    and select it again";
 
 /// The files that the user has given to the page.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +64,7 @@ impl HostFile {
 }
 
 fn refused<T>(path: &Path) -> Result<T> {
-    let error = io::Error::new(ErrorKind::ReadOnlyFilesystem, "a browser only reads the files");
+    let error = io::Error::new(ErrorKind::ReadOnlyFilesystem, "files are read-only in the browser");
     Err(Error::io("write", path, error))
 }
 

@@ -38,8 +38,8 @@ pub enum Access {
 pub enum Fill {
     /// Only reserves space, so that later writes cannot run out of it. Cheap.
     Reserve,
-    /// Writes actual zeros (in 4 KiB writes), so that a later overwrite and sync changes no
-    /// metadata: slower at first, but halves the cost of each sync.
+    /// Writes actual zeros (in 4 KiB writes), so that overwriting them later changes no file
+    /// metadata. The allocation is slower, but each later sync costs half as much.
     Zeros,
 }
 
@@ -146,10 +146,10 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// directory is renamed. Other paths work as before.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>>;
 
-    /// Returns this file system with limited permissions. New files are no more accessible than
-    /// `file`. [`Vfs::create_dir_all`] makes its directory, even an existing one, no more
-    /// accessible than the directory of `file`. If a limit is already set, that limit stays in
-    /// force.
+    /// Returns a view of this file system that limits the permissions of what it creates. New files
+    /// are no more accessible than `file`. [`Vfs::create_dir_all`] makes its directory, even an
+    /// existing one, no more accessible than the directory of `file`. If a limit is already set,
+    /// that limit stays in force.
     ///
     /// Returns `None` if the file system has no permissions.
     fn with_permissions_of(&self, _file: &Path) -> Option<Arc<dyn Vfs>> {
@@ -183,8 +183,8 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// Removes a file.
     fn remove(&self, path: &Path) -> Result<()>;
 
-    /// Removes a large file, and returns it still open if freeing it all at once would block other I/O:
-    /// see [`File::shrink_removed`].
+    /// Removes a large file. If freeing its space all at once would block other I/O, returns an
+    /// open handle, so that the caller can free it in steps with [`File::shrink_removed`].
     fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> {
         self.remove(path).map(|()| None)
     }
@@ -192,7 +192,7 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// Creates a directory and its missing parents; returns `true` if it did not exist.
     fn create_dir_all(&self, path: &Path) -> Result<bool>;
 
-    /// Makes the directory's names durable.
+    /// Makes the directory's entries durable (fsync on the directory).
     fn sync_dir(&self, path: &Path) -> Result<()>;
 
     /// Returns the name of the directory's file system, if it is a network file system or another

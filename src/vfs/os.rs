@@ -43,11 +43,10 @@ use permissions::Template;
 /// Not larger: that would leave large folios in the page cache, which slow down later small writes.
 const ZEROS_SIZE: u64 = 4096;
 
-/// Reported in place of a network file system's name for a file system that cannot sync
-/// directories.
-const CANNOT_SYNC: &str = "without syncs of directories";
+/// The name that `network_name` returns for a file system that cannot sync directories.
+const CANNOT_SYNC: &str = "no directory fsync";
 
-/// The operating system's file system, with the held directories.
+/// The operating system's file system, with any directories that `Vfs::hold_dir` keeps open.
 #[derive(Clone, Debug, Default)]
 pub struct OsVfs {
     held: Option<Arc<HeldDir>>,
@@ -179,7 +178,7 @@ impl OsVfs {
             let entry = entry?;
             match entry.file_name().to_str() {
                 Ok("." | "..") | Err(_) => {}
-                // A socket of a running server; it has no contents.
+                // Skip the Unix socket of a running server, which has no contents.
                 Ok(_) if entry.file_type() == FileType::Socket => {}
                 Ok(name) => names.push(name.to_owned()),
             }
@@ -277,7 +276,7 @@ impl Vfs for OsVfs {
 
     #[cfg(target_os = "linux")]
     fn remove_open(&self, path: &Path) -> Result<Option<Arc<dyn File>>> {
-        // If this fails, the space is freed all at once.
+        // If the file cannot be opened, removing it frees its space all at once.
         let file = self.open(path, Access::ReadWrite).ok();
         self.remove(path).map(|()| file)
     }
@@ -305,8 +304,8 @@ impl Vfs for OsVfs {
     fn sync_dir(&self, path: &Path) -> Result<()> {
         let failed = |error| Error::io("sync", path, error);
         match sync_dir_fd(&self.open_dir(path).map_err(failed)?) {
-            // Some file systems cannot sync directories. They are reported like network file
-            // systems.
+            // Some file systems cannot sync directories. That is not an error, but `network_name`
+            // reports it, so that the user gets the same warning as for a network file system.
             Err(Errno::INVAL | Errno::BADF) => {
                 self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
                 Ok(())
@@ -366,8 +365,8 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
                 done += size as u64;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // A network file system may accept these bytes while it reports that earlier bytes were
-            // lost.
+            // Treat the write as partial on a network file system too. There, the error may be
+            // about earlier bytes that were lost, while these bytes were accepted.
             Err(error) if done > 0 || network(file).is_some() => {
                 return Err(partial_write_error(error));
             }
@@ -483,7 +482,8 @@ impl File for OsFile {
 
     fn allocate(&self, size: u64, fill: Fill) -> Result<()> {
         self.process.check().map_err(self.failed("extend"))?;
-        // After a failure the file is truncated to its old size.
+        // Block writes through the memory mapping, because a failure below truncates the file to
+        // its old size.
         #[cfg(target_os = "linux")]
         let _held = self.mapped.hold();
         let old = self.size()?;
@@ -518,7 +518,7 @@ impl File for OsFile {
         self.process
             .check()
             .and_then(|()| shrink::shrink(&self.file, size))
-            .map_err(self.failed("cut"))
+            .map_err(self.failed("truncate"))
     }
 
     #[cfg(target_os = "linux")]
@@ -539,7 +539,7 @@ impl File for OsFile {
             Advice::Next { offset, size } => (offset, size, Kind::WillNeed),
             Advice::Done => (0, 0, Kind::DontNeed),
         };
-        // A file system that does not support it reads as usual.
+        // Ignore errors: a file system that does not support the advice reads as usual.
         let _ = fadvise(&self.file, offset, NonZeroU64::new(size), kind);
     }
 

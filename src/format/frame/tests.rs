@@ -29,7 +29,7 @@ fn sealed(magic: [u8; 2], kind: u8, reserved: u8, size: u32) -> Vec<u8> {
 }
 
 /// The expected bytes are derived from the format's description. The checksums come from python3's
-/// `zlib.crc32`, XORed with the mix 0x88888888 ^ 0x40.
+/// `zlib.crc32`, XORed with `mix(ID, OFFSET)`, which is 0x88888888 ^ 0x40.
 #[test]
 fn a_frame_has_these_bytes() {
     let golden = [
@@ -37,8 +37,8 @@ fn a_frame_has_these_bytes() {
         "01 00",             // batch, reserved
         "03000000",          // three bytes of payload
         "40000000 00000000", // the file is synced up to 64
-        "0ac9acbd",          // crc32 of the payload, mixed
-        "9f996ae3",          // crc32 of the 20 bytes so far, mixed
+        "0ac9acbd",          // crc32 of the payload, XOR mix
+        "9f996ae3",          // crc32 of the 20 bytes so far, XOR mix
         "616263",            // payload: abc
         "b7b7b7b7b7",        // terminator
     ]
@@ -140,9 +140,9 @@ fn a_zeroed_tail_never_looks_like_a_flipped_bit() {
     }
 }
 
-/// Simulates a frame whose last sector was not written and holds garbage. That sector holds at
-/// least eight bytes of the frame, so the test repeatedly randomizes exactly the last eight bytes.
-/// (With a single random byte, one case in 32 would look like a flipped bit.)
+/// Simulates a frame whose last sector was not written and holds garbage. Frames are aligned, so
+/// that sector holds at least eight bytes of the frame. The test repeatedly randomizes exactly the
+/// last eight bytes. (If only one byte were random, one case in 32 would look like a flipped bit.)
 #[test]
 fn garbage_in_a_last_sector_never_looks_like_a_flipped_bit() {
     let mut random = 1u64;

@@ -1,4 +1,5 @@
-//! The live SSTables of a manifest, indexed by level and position and by file number.
+//! The live SSTables of a manifest, with two indexes: by sort order within each level, and by file
+//! number.
 //!
 //! The cost of applying an edit depends on the size of the edit, not on the total number of
 //! SSTables.
@@ -18,20 +19,21 @@ pub struct Tree {
     by_number: HashMap<FileNumber, (Level, Arc<TableMeta>)>,
 }
 
-/// The position of an SSTable in its level. L0 is ordered newest first, and every other level is in
-/// key order.
+/// The sort key of an SSTable within its level. L0 is ordered newest first, and every other level
+/// is in key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TablePosition<K> {
     /// Orders L0 by highest sequence number, then lowest sequence number, then file number, all
-    /// descending. The SSTables of one ingest share a sequence number. If one of them was compacted
-    /// with older SSTables, it has versions that the others shadow, so it must come after them.
+    /// descending. The lowest sequence number matters because the SSTables of one ingest share
+    /// their highest. If one of them was compacted with older SSTables, the output holds older
+    /// versions, so it must sort after the rest of the ingest.
     Age(Reverse<(SeqNo, SeqNo, FileNumber)>),
-    /// The first user key, which is unique below L0.
+    /// Orders the levels below L0 by first user key, which is unique within such a level.
     Key(K),
 }
 
 impl<'a> TablePosition<&'a [u8]> {
-    /// The position that an SSTable has, or would have, in a level.
+    /// Returns the sort key of `table` in `level`. The SSTable need not be in that level.
     #[must_use]
     pub fn of(level: Level, table: &'a TableMeta) -> TablePosition<&'a [u8]> {
         match level {
@@ -122,16 +124,16 @@ impl Tree {
             check_level(*level)?;
             match self.by_number.get(number) {
                 Some((is_in, _)) if is_in == level => self.remove(*number),
-                _ => return Err(format!("table {number} is not in {level}")),
+                _ => return Err(format!("SSTable {number} is not in {level}")),
             }
         }
         for (level, table) in &edit.tables_added {
             if self.by_number.contains_key(&table.number) {
-                return Err(format!("table {} is added twice", table.number));
+                return Err(format!("SSTable {} is added twice", table.number));
             }
             check_level(*level)?;
             if *level != Level(0) && self.overlapping(*level, table).next().is_some() {
-                return Err(format!("table {} overlaps another in {level}", table.number));
+                return Err(format!("SSTable {} overlaps another in {level}", table.number));
             }
             self.insert(*level, Arc::new(table.clone()));
         }

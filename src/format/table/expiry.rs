@@ -44,7 +44,7 @@ impl TableExpiry {
         let Some(bytes) = fields.optional(tag) else { return Ok(TableExpiry::default()) };
         match numbers(bytes).as_deref() {
             Some(&[first_ms, half_ms]) => Ok(TableExpiry { first_ms, half_ms }),
-            _ => Err(format!("malformed deadlines (field {tag})")),
+            _ => Err(format!("malformed expiry times (field {tag})")),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Typed values in tagged fields, as properties and [`TableMeta`](super::TableMeta) use them.
+//! Encodes and decodes the tagged fields in which SSTable properties and
+//! [`TableMeta`](super::TableMeta) are stored.
 
 use crate::format::coding::{self, ByteReader, numbers};
 use crate::format::key::{InternalKey, KEY_SIZE_MAX, Trailer};
@@ -34,7 +35,7 @@ impl<'a> TaggedFields<'a> {
         let mut fields: Vec<(u8, &[u8])> = Vec::new();
         while !cursor.is_empty() {
             let position = cursor.position();
-            let field = cursor.field().ok_or_else(|| format!("broken field at byte {position}"))?;
+            let field = cursor.field().ok_or_else(|| format!("malformed field at byte {position}"))?;
             if fields.iter().any(|(tag, _)| *tag == field.0) {
                 return Err(format!("field {} occurs twice", field.0));
             }
@@ -50,7 +51,7 @@ impl<'a> TaggedFields<'a> {
 
     /// The bytes of a required field.
     pub(super) fn bytes(&self, tag: u8, name: &str) -> Result<&'a [u8], String> {
-        self.optional(tag).ok_or_else(|| format!("no {name} (field {tag})"))
+        self.optional(tag).ok_or_else(|| format!("missing {name} (field {tag})"))
     }
 
     fn typed<T>(

@@ -58,7 +58,7 @@ impl Handle {
         if sizes.contains(&self.size) {
             return Ok(());
         }
-        Err(format!("a block at {:#x} of {} bytes", self.offset, self.size))
+        Err(format!("the block at {:#x} has an invalid size of {} bytes", self.offset, self.size))
     }
 }
 
@@ -67,18 +67,20 @@ impl Handle {
 pub struct Footer {
     /// The file's id, mixed into each checksum.
     pub id: FileId,
-    /// The filter block; the data blocks are before it.
+    /// The location of the Bloom filter block, which directly follows the data blocks.
     pub filter: Handle,
     /// The properties block.
     pub properties: Handle,
     /// The index block.
     pub index: Handle,
-    /// The format version. [`Footer::decode`] accepts later ones; the caller must reject them.
+    /// The format version. [`Footer::decode`] accepts versions newer than this release supports, so
+    /// the caller must reject them.
     pub version: u16,
 }
 
 impl Footer {
-    /// Appends the encoded footer for `offset` in its file.
+    /// Appends the encoded footer. `offset` is where the footer will begin in the file, and is
+    /// mixed into its checksum.
     pub fn encode(&self, out: &mut Vec<u8>, offset: u64) {
         let start = out.len();
         out.extend_from_slice(&self.id.0.to_le_bytes());
@@ -123,7 +125,7 @@ impl Footer {
             ));
         }
         if footer.version == 0 {
-            return Err("footer: format version 0".to_owned());
+            return Err("footer: invalid format version 0".to_owned());
         }
         if footer.version <= TABLE_VERSION && reserved != [0; 6] {
             return Err("footer: reserved bytes are not zero".to_owned());
@@ -152,8 +154,8 @@ impl Footer {
         Footer::decode(&repaired, offset).is_ok()
     }
 
-    /// Checks that filter, properties, index, root and footer fill a file of `file_size` bytes from the
-    /// filter to its end, without a gap.
+    /// Checks that the filter, properties, index and root blocks and the footer follow each other
+    /// without gaps, and end exactly at `file_size`.
     ///
     /// # Errors
     /// The message names the block that does not end where the next part begins.
@@ -169,7 +171,8 @@ impl Footer {
         }
     }
 
-    /// The root block of a file of `file_size` bytes, or `None` in version 1.
+    /// The location of the root block in a file of `file_size` bytes. `None` in format version 1,
+    /// which has no root block.
     #[must_use]
     pub fn root(&self, file_size: u64) -> Option<Handle> {
         root_between(self.index, file_size).filter(|_| self.version > 1)

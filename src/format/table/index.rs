@@ -9,9 +9,9 @@ use crate::format::block::{Block, Builder};
 use crate::format::key::{self, InternalKey, Trailer};
 use crate::types::ValueKind;
 
-/// A leaf is complete once it has at least this many bytes and this many entries. It is then small
-/// enough to be read for a single lookup, and large enough that the root stays much smaller than
-/// the index, however long the keys are.
+/// An index leaf is complete once it has at least `LEAF_SIZE` bytes and `LEAF_ENTRIES` entries. It
+/// is then small enough to be read for a single lookup, and large enough that the root stays much
+/// smaller than the index, however long the keys are.
 const LEAF_SIZE: u64 = 2048;
 const LEAF_ENTRIES: usize = 16;
 
@@ -78,12 +78,13 @@ pub struct IndexBuilder {
 /// The forms that an index can have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IndexForm {
-    /// Several leaves, as since version 2.
+    /// The index is partitioned into leaves. Used since format version 2.
     #[default]
     Leaves,
     /// A single leaf, as in version 1.
     Single,
-    /// A single leaf with the whole last key of each block, as before 0.1.0.
+    /// A single leaf that stores each block's whole last key instead of a short separator. Written
+    /// before release 0.1.0.
     WholeKeys,
 }
 
@@ -136,7 +137,8 @@ impl IndexBuilder {
         }
     }
 
-    /// Memory used, in bytes, without the last block: an upper bound for the size of the content.
+    /// The memory used, in bytes. This is an upper bound for the encoded size of the index,
+    /// excluding the most recently added block.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.leaves.len() as u64 + self.entries.raw_size()
@@ -172,9 +174,9 @@ pub fn leaves(content: &[u8]) -> Result<Vec<(usize, Block)>, String> {
 /// Whether a data block's last key is consistent with the block's index entry. `is_last` is whether
 /// this is the SSTable's last block.
 ///
-/// The index stores a block's last key or a separator derived from it, so this check is strict. It
-/// detects a block that lost its last entries, unless the remaining last key yields the same
-/// separator.
+/// The index key is either the block's last key or a separator derived from it, so few keys pass
+/// this check. It detects a block that lost its last entries, unless the remaining last key yields
+/// the same separator.
 #[must_use]
 pub fn may_end_with(
     (index, position): (&Block, usize),

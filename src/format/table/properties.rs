@@ -51,7 +51,7 @@ pub struct Properties {
     pub writer: String,
     /// Why the SSTable was written.
     pub origin: Origin,
-    /// The job that wrote the SSTable, as in the manifest.
+    /// The id of the job that wrote the SSTable, as recorded in the manifest.
     pub job: u64,
     /// The level that the SSTable was written for.
     pub level: Level,
@@ -84,8 +84,8 @@ pub struct Properties {
     pub data_bytes: u64,
     /// The order of the keys: [`COMPARATOR`].
     pub comparator: String,
-    /// The range tombstones in this SSTable, and a watermark: no range tombstone in the store at or
-    /// below that sequence number deletes an entry of this SSTable.
+    /// The range tombstones stored in this SSTable. Also holds `applied_upto`, the sequence number
+    /// up to which no range tombstone in the store deletes an entry of this SSTable.
     #[serde(skip)]
     pub ranges: TableRanges,
     /// A summary of the expiry times of the SSTable's values.
@@ -183,11 +183,11 @@ pub(super) fn check_bounds(
         return Err(format!("smallest key {} is after the largest {}", keys.0, keys.1));
     }
     if seqnos.0 > seqnos.1 || seqnos.1 > SeqNo::MAX {
-        return Err(format!("sequence numbers from {} to {}", seqnos.0, seqnos.1));
+        return Err(format!("invalid sequence number range: {} to {}", seqnos.0, seqnos.1));
     }
     Ok(())
 }
 
 fn narrow<T: TryFrom<u64>>(value: u64, name: &str) -> Result<T, String> {
-    T::try_from(value).map_err(|_| format!("{name} is {value}"))
+    T::try_from(value).map_err(|_| format!("{name} {value} is out of range"))
 }

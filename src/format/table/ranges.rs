@@ -9,12 +9,13 @@ use crate::format::key::KEY_SIZE_MAX;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::types::SeqNo;
 
-/// An SSTable's own range tombstones, and how far the store's range tombstones were applied to it.
+/// The range tombstone metadata of one SSTable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRanges {
     /// The range tombstones among the SSTable's entries, in internal key order.
     pub tombstones: Arc<[RangeTombstone]>,
-    /// No range tombstone up to this sequence number deletes any entry in the SSTable.
+    /// No range tombstone in the store at or below this sequence number deletes any entry of this
+    /// SSTable.
     pub applied_upto: SeqNo,
 }
 

@@ -8,8 +8,7 @@ use crate::format::bloom_filter::{HEADER_SIZE, LINE_SIZE};
 use crate::format::coding::{ByteReader, crc32, mix};
 use crate::types::FileId;
 
-/// Number of cache lines in each Bloom filter partition except the last. Such a partition has 4
-/// KiB.
+/// Number of cache lines in a Bloom filter partition (4 KiB). The last partition may be smaller.
 pub const PIECE_LINES: usize = 64;
 
 /// A decoded root block.
@@ -24,7 +23,7 @@ pub struct Root {
 /// The partitions of a Bloom filter.
 #[derive(Debug)]
 pub struct FilterPieces {
-    /// Probes for each key, as in the header of the filter.
+    /// The number of hash probes per key, copied from the Bloom filter's header.
     pub probes: u8,
     /// Number of cache lines in the whole filter.
     pub lines: u32,
@@ -57,8 +56,8 @@ impl LeafPlace {
 }
 
 impl Root {
-    /// Builds the content of the root block of the SSTable `id` from the offset and content of its
-    /// filter and index blocks.
+    /// Builds the content of the root block for the SSTable `id`. The Bloom filter block and the
+    /// index block are each given as file offset and content.
     ///
     /// # Errors
     /// If the filter or the index is malformed.
@@ -67,7 +66,7 @@ impl Root {
         (filter_offset, filter): (u64, &[u8]),
         (index_offset, index): (u64, &[u8]),
     ) -> Result<Vec<u8>, String> {
-        let (header, lines) = filter.split_at_checked(HEADER_SIZE).ok_or("no filter")?;
+        let (header, lines) = filter.split_at_checked(HEADER_SIZE).ok_or("the Bloom filter is shorter than its header")?;
         let mut out = header.to_vec();
         for (number, piece) in lines.chunks(PIECE_LINES * LINE_SIZE).enumerate() {
             let offset = filter_offset + partition_offset(number);
@@ -78,7 +77,7 @@ impl Root {
             let mut expires_ms = Some(0);
             for entry in 0..leaf.count() {
                 let place = BlockPlace::decode(leaf.value(entry));
-                let place = place.ok_or_else(|| format!("entry {entry} is not a block's place"))?;
+                let place = place.ok_or_else(|| format!("entry {entry} is not a valid block handle"))?;
                 expires_ms = expires_ms.zip(place.expires_ms).map(|(a, b)| a.max(b));
             }
             let checksum = crc32(&[leaf.content()]) ^ mix(id, index_offset + start as u64);
@@ -101,12 +100,12 @@ impl Root {
     pub fn decode(content: &[u8]) -> Result<Root, String> {
         let mut cursor = ByteReader::new(content);
         let header = (|| Some((cursor.u8()?, cursor.array::<3>()?, cursor.u32()?)))();
-        let (probes, reserved, lines) = header.ok_or("less than the header of a filter")?;
+        let (probes, reserved, lines) = header.ok_or("too short for the Bloom filter's header")?;
         if reserved != [0; 3] {
             return Err("reserved bytes of the header are not zero".to_owned());
         }
         let count = (lines as usize).div_ceil(PIECE_LINES);
-        let sums = cursor.take(4 * count).ok_or("less than the checksums of the filter")?;
+        let sums = cursor.take(4 * count).ok_or("too short for the Bloom filter's checksums")?;
         let sums = sums.chunks_exact(4).map(|sum| ByteReader::new(sum).u32().unwrap_or_default());
         let leaves = Block::new(content[HEADER_SIZE + 4 * count..].to_vec())?;
         leaves.verify_order()?;

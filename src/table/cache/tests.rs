@@ -50,7 +50,7 @@ fn check(cache: &BlockCache, tables: &[&TableBlocks]) {
     assert!(size <= cache.capacity());
 }
 
-/// The same position in two SSTables refers to two different blocks.
+/// The same block index in two SSTables refers to two different blocks.
 #[test]
 fn blocks_are_keyed_by_table_and_position() {
     let cache = cache_of(100);

@@ -39,8 +39,9 @@ fn model_of(sizes: impl IntoIterator<Item = usize>) -> Model {
     (0..).zip(sizes).map(entry).collect()
 }
 
-/// Scans an SSTable that spans several windows and has a block larger than a window. Every entry
-/// must be returned with few reads, and the blocks must be counted in the statistics.
+/// Scans an SSTable that is several times `WINDOW_SIZE`, and has one block larger than
+/// `WINDOW_SIZE`. Every entry must be returned with few reads, and the blocks must be counted in
+/// the statistics.
 #[test]
 fn a_scan_reads_many_blocks_at_once() {
     for compression in [Compression::None, Compression::Lz4] {
@@ -107,8 +108,8 @@ proptest! {
     }
 }
 
-/// Mixes copied blocks with single entries. Only blocks at the edges of a copied run are joined,
-/// and every block but the last is between half and twice the target size.
+/// Mixes copied blocks with single entries. Most blocks must be copied verbatim, and every block
+/// but the last must be between half and twice the target size.
 #[test]
 fn copied_blocks_stay_near_their_target_size() {
     let model = model_of([90; 2_000]);

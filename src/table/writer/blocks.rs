@@ -12,9 +12,9 @@ impl TableWriter {
     /// greater than the last key added. Returns whether the block was copied verbatim.
     ///
     /// A block is copied if this SSTable would have stored it with the same compression and its
-    /// size is near the target. The current block is finished first. If the current block is too
-    /// small to finish, the entries are appended to it instead, so that the next block can be
-    /// copied.
+    /// size is near the target. The block being built is finished first. If that block is still too
+    /// small, the entries are appended to it instead and it is finished, so that the next source
+    /// block can be copied.
     ///
     /// # Errors
     /// As [`TableWriter::add`].
@@ -53,8 +53,8 @@ impl TableWriter {
         self.add_to_index(&stored.block.user_key(0), Handle { offset, size })
     }
 
-    /// Appends the entries to the current block, which may then exceed its target size, and ends
-    /// it.
+    /// Appends the entries to the block being built, and then finishes that block, even if it
+    /// exceeds its target size.
     fn join_block(&mut self, block: &Block) -> Result<()> {
         let mut user = Vec::new();
         for entry in 0..block.count() {

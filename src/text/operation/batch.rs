@@ -13,10 +13,11 @@ use crate::format::coding::{ByteReader, put_sized, put_varint};
 use crate::inspect::versions::KeyRange;
 use crate::text::{ByteString, excerpt, fields};
 
-/// Operations that do not depend on an open store yet, so the store can stay unlocked while they are read.
+/// A batch of parsed operations. Building it needs no open store, so the store can stay unlocked
+/// while the input is read.
 ///
-/// Each operation is stored as the words that [`execute`](super::execute) takes. The encoding is
-/// compact, because a batch may have millions of operations.
+/// Each operation is stored as the name and arguments that [`execute`](super::execute) takes. The
+/// encoding is compact, because a batch may have millions of operations.
 #[derive(Debug)]
 pub(crate) struct PendingBatch {
     encoded: Vec<u8>,
@@ -45,8 +46,8 @@ impl PendingBatch {
     /// Starts a batch whose operations use this keyspace unless they name another.
     pub(crate) fn new(keyspace: &str) -> PendingBatch {
         let (encoded, keyspaces) = (Vec::new(), vec![keyspace.to_owned()]);
-        // A number like `#7` selects a keyspace as the batch's default, but not inside an operation
-        // (see `stored_name`).
+        // Do not index a default like `#7` by its name. As the default it means keyspace number 7,
+        // but inside an operation it means the keyspace `lost 7` (see `stored_name`).
         let named = keyspaces.iter().filter(|name| !name.starts_with('#'));
         let indexes = named.map(|name| (name.clone(), 0)).collect();
         PendingBatch { encoded, keyspaces, indexes, count: 0, size: 0, last_line: 0 }
@@ -57,7 +58,7 @@ impl PendingBatch {
         std::mem::replace(self, PendingBatch::new(&self.keyspaces[0]))
     }
 
-    /// Adds the operation in a line of the input, or returns why it cannot be added.
+    /// Adds the operation from input line number `line`, or returns why it cannot be added.
     pub(crate) fn push(&mut self, line: u64, operation: Operation) -> Result<(), String> {
         match operation {
             Operation::Put(record, ttl) => self.push_value(line, execute::PUT, record, ttl),
@@ -84,7 +85,8 @@ impl PendingBatch {
                     let last = last.to_string();
                     self.push_words(line, keyspace, &[execute::RESERVE, &prefix, last.as_bytes()])?;
                 }
-                // The counters are bookkeeping, which users do not count as operations.
+                // Return without incrementing `count`: append counters are bookkeeping, not user
+                // operations.
                 return Ok(());
             }
         }?;
@@ -186,11 +188,11 @@ impl PendingBatch {
     }
 }
 
-/// Returns the name of the keyspace in which to store records that specify `name`, or why the name
-/// is invalid.
+/// Maps the keyspace name in an input record to the name under which the record is stored. Returns
+/// an error message if the name is invalid.
 ///
-/// A keyspace that has lost its name is printed as a number, like `#7`. A number is valid only in its own store, so it
-/// becomes the name `lost 7`.
+/// A keyspace that has lost its name is printed as a number, like `#7`. That number is meaningless
+/// in another store, so it is mapped to the name `lost 7`.
 pub(crate) fn stored_name(name: &str) -> Result<String, String> {
     if name.len() > 1000 {
         return Err(format!("the keyspace name \"{}\" is too long", excerpt(name)));
@@ -234,7 +236,7 @@ impl Conditions {
 /// The result of committing a batch.
 #[derive(Debug)]
 pub(crate) enum BatchEnd {
-    /// The batch was written, and these operations have a result.
+    /// The batch was written. Holds the results of its `append` and `incr` operations.
     Written(Vec<OperationResult>),
     /// Nothing was written, because the condition in this line does not hold.
     Unmet(u64),

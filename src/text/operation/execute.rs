@@ -85,7 +85,9 @@ pub(crate) fn execute<T: BatchTransaction>(
         (DEL, [key]) => tx.delete(key)?,
         (DEL_RANGE, [from]) => tx.delete_range(from, None)?,
         (DEL_RANGE, [from, to]) if from < to => tx.delete_range(from, Some(to))?,
-        // This range is empty. An unset variable in `"to":"$end"` must not delete the rest of the keyspace.
+        // `from` is not less than `to`, so the range is empty. In particular, an empty `to` does
+        // not mean unbounded: an unset shell variable in `"to":"$end"` must not delete the rest of
+        // the keyspace.
         (DEL_RANGE, [_, _]) => {}
         (RESERVE, [prefix, last]) => tx.raise_append_counter(prefix, number(last)?)?,
         _ => return Err(syntax_error().into()),

@@ -33,7 +33,8 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("to", &["end", "stop", "until", "upto"]),
 ];
 
-/// More synonyms. These words are so common that they are rejected only in the named operation.
+/// Synonyms that apply to one operation only, as (operation, field, synonyms). These words are too
+/// common to reject in every operation.
 #[rustfmt::skip]
 const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
     ("incr", "by", &["amount", "delta", "increment", "step"]),
@@ -45,8 +46,8 @@ const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
 /// Longer names, in bytes, are ignored, because no known field name is nearly this long.
 const NAME_SIZE_MAX: usize = 32;
 
-/// Checks the names of all fields. A line with a string in `t` was printed by BeachDB and may have
-/// any field.
+/// Checks the names of all fields. A line whose `"t"` field is a string is BeachDB's own output,
+/// and may have any field.
 pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), String> {
     let Some((_, accepted)) = FIELDS.iter().find(|(name, _)| *name == operation) else {
         return Ok(());
@@ -59,7 +60,7 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
         let plain = name.strip_suffix("_b64").filter(|it| BYTE_STRINGS.contains(it));
         let is_accepted =
             accepted.contains(&plain.unwrap_or(name)) || name == "op" || name == "keyspace";
-        // The parser of `incr` has a more specific message.
+        // For a TTL on `incr`, `parse_operation` reports a more specific error.
         let is_left_to_parser = operation == "incr" && matches!(&**name, "ttl" | "expires_ms");
         if is_accepted || is_left_to_parser || value.get() == "null" || name.len() > NAME_SIZE_MAX {
             continue;
@@ -70,7 +71,7 @@ pub(super) fn check(operation: &str, fields: &RawFields<'_>) -> Result<(), Strin
                 format!("did you mean \"{meant}\"?")
             }
             "absent" | "value" if matches!(operation, "put" | "del") => {
-                "put a condition into an \"expect\" operation before it".to_owned()
+                "for a conditional write, add an \"expect\" operation before it".to_owned()
             }
             _ => format!("its fields are {}, keyspace", accepted.join(", ")),
         };

@@ -16,7 +16,8 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::sync::{Once, OnceLock};
 
-/// The number of forks between the process that installed the fork handler and this process.
+/// The number of `fork` calls that separate this process from the ancestor that installed the fork
+/// handler.
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 /// The head of the list of descriptors that a child closes; the list grows as needed.
@@ -55,7 +56,7 @@ impl Process {
 
 #[cold]
 fn forked_error() -> io::Error {
-    io::Error::other("it was opened before this process was forked; open the store again here")
+    io::Error::other("the store was opened before this process was forked; reopen it in the child process")
 }
 
 /// Runs in a child before anything else. Uses only loads, stores and `close`, since the parent's other threads may
@@ -73,7 +74,8 @@ extern "C" fn in_child() {
     }
 }
 
-/// A node of a list that only grows, so that it can be traversed at any time.
+/// A node in the list of descriptors that a forked child closes. The list only grows, so it can be
+/// traversed at any time.
 pub(super) struct HeldDescriptor {
     descriptor: AtomicI32,
     next: OnceLock<Box<HeldDescriptor>>,

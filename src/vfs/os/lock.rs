@@ -1,8 +1,8 @@
 //! The lock of a store. It consists of a lock on the directory itself and a lock on the file `LOCK`
 //! in it.
 //!
-//! The directory lock cannot be removed while it is held. The file lock is lost with the file:
-//! after `LOCK` is removed, another process could create and lock a new file. But on a network file
+//! The directory lock is needed because the file lock is lost if `LOCK` is removed: another process
+//! could then create and lock a new file. The file lock is needed because, on a network file
 //! system, other machines see only file locks. The file system needs to support only one of the
 //! two.
 //!
@@ -54,7 +54,7 @@ fn open_lock_file(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
     let open = || vfs.open_at(path, OFlags::RDWR);
     match open() {
         Err(error) if error.kind() == ErrorKind::NotFound => match vfs.create_at(path) {
-            // Another process was faster.
+            // Another process created the file first.
             Err(error) if error.kind() == ErrorKind::AlreadyExists => open(),
             created => created,
         },
@@ -67,7 +67,8 @@ fn open_lock_file(vfs: &OsVfs, path: &Path) -> io::Result<OwnedFd> {
 fn write_lock_file(text: &FileLock, content: &[u8]) -> io::Result<()> {
     let Some(text) = &text.file else { return Ok(()) };
     match rustix::io::pwrite(text, content, 0) {
-        // The pid is a convenience, and a full disk must not keep anyone from deleting keys.
+        // Ignore a full disk. The pid is only informational, and the store must still open so that
+        // keys can be deleted.
         Err(Errno::NOSPC | Errno::DQUOT) => return Ok(()),
         written => written?,
     };
@@ -99,7 +100,8 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
             let words: Vec<&str> = lock.split_whitespace().collect();
             let [_, "FLOCK", _, _, pid, locked, ..] = words[..] else { return None };
             let pid: u32 = pid.parse().ok()?;
-            // Btrfs shows another device here.
+            // On Btrfs, `/proc/locks` shows a different device number than `stat`, so also accept a
+            // match on inode and pid.
             let is_same_inode = locked.rsplit(':').next() == file_id.rsplit(':').next();
             (locked == file_id || is_same_inode && pid == written).then_some(pid)
         })
@@ -109,7 +111,7 @@ fn holder(vfs: &OsVfs, path: &Path) -> Option<u32> {
     (0..3).find_map(|_| find(&fs::read_to_string("/proc/locks").ok()?))
 }
 
-/// Released when dropped, or by the end of the process.
+/// The lock of a store. It is released when dropped, or when the process ends.
 struct OsLock {
     _text: FileLock,
     /// Released last, so that a process that gets the directory lock also finds the file unlocked.

@@ -7,14 +7,13 @@
 //! Invariants:
 //! - A mapping is used only within the file's size, and only for allocated blocks on a file system
 //!   that overwrites them in place. A full disk therefore shows up in `fallocate`, never as a
-//!   signal in the middle of a copy. File systems with shared blocks (reflinks) are excluded: after
-//!   the file is copied, which `cp` may do by sharing, the next store into each page needs a new
-//!   block.
+//!   signal in the middle of a copy. File systems with shared blocks (reflinks) are excluded: once
+//!   `cp` has shared the file's blocks, the next write to each page needs a new block.
 //! - The file is never truncated while a range past its new end is mapped. Both happen under the
 //!   lock in this module.
 //! - On any failure, the caller falls back to `pwrite`, which reports the error.
 //!
-//! `fdatasync` covers mapped pages just like written pages. Since Linux 2.6.19, the first store to
+//! `fdatasync` covers mapped pages just like written pages. Since Linux 2.6.19, the first write to
 //! a clean page of a shared mapping faults and marks the page dirty in the page cache (see
 //! `page_mkwrite` in the kernel's `Documentation/filesystems/locking.rst`). Writeback
 //! write-protects the page again. A writeback error is recorded on the file, however the page
@@ -57,8 +56,9 @@ const IN_PLACE: [u64; 2] = [0xef53, 0x0102_1994];
 /// The magic number of XFS, which overwrites blocks in place if it was created without `reflink`.
 const XFS: u64 = 0x5846_5342;
 
-/// From Linux's `xfs_fs.h`: the ioctl that returns the geometry of an XFS file system, the index of
-/// the flags in its result, and the flag for reflink support.
+/// Constants from Linux's `xfs_fs.h`. `XFS_GEOMETRY` is the ioctl that returns the geometry of an
+/// XFS file system. `XFS_FLAGS` is the index of the flags in its result, and `XFS_REFLINK` is the
+/// flag for reflink support.
 const XFS_GEOMETRY: Opcode = opcode::read::<XfsGeometry>(b'X', 126);
 const XFS_FLAGS: usize = 23;
 const XFS_REFLINK: u32 = 1 << 20;
@@ -76,7 +76,7 @@ struct MapState {
     window: Option<MappedRange>,
     /// Small writes since the last sync.
     writes: u32,
-    /// Mapping failed or is not safe here, and is not retried.
+    /// Whether mapping has failed or is unsafe for this file. If so, it is not tried again.
     is_disabled: bool,
 }
 
@@ -99,8 +99,9 @@ impl Mapped {
         }
     }
 
-    /// Called before a sync. With frequent syncs nothing is mapped: each sync would write-protect
-    /// the pages, and each write would fault again.
+    /// Called before a sync. Unmaps the file if there were few writes since the last sync. With
+    /// frequent syncs a mapping is slow: each sync write-protects the pages, and the next write
+    /// faults again.
     pub(super) fn before_sync(&self) {
         let mut state = self.state.lock();
         if state.writes <= STREAM_WRITES {
@@ -176,7 +177,8 @@ impl MappedRange {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let size = end - start;
-        // Costs nothing if the blocks are already allocated, which they are unless the file is a sparse copy.
+        // Allocate the window's blocks, so that a full disk cannot raise a signal later. This is
+        // free unless the file is a sparse copy, because the blocks are already allocated.
         retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, start, size))?;
         let size = usize::try_from(size).map_err(|_| io::ErrorKind::Unsupported)?;
         let protection = ProtFlags::READ | ProtFlags::WRITE;
@@ -187,8 +189,8 @@ impl MappedRange {
         let prefaulted =
             usize::try_from(offset - start).unwrap_or(0) / PREFAULT_SIZE * PREFAULT_SIZE;
         let window = MappedRange { base, size, offset: start, prefaulted };
-        // Readahead would create large folios, and a write fault on one page of a folio walks over
-        // the whole folio.
+        // Disable readahead. It would create large folios, and a write fault on one page of a folio
+        // walks over the whole folio.
         // SAFETY: the advice concerns only the window's own mapping, and changes no data.
         unsafe { madvise(window.base.as_ptr().cast(), size, Advice::Random)? };
         Ok(Some(window))
@@ -214,8 +216,8 @@ impl MappedRange {
         Ok(true)
     }
 
-    /// Prefaults pages up to `end` and some more: this costs half as much as separate faults, and
-    /// returns an error rather than raising a signal.
+    /// Prefaults the pages up to `end`, rounded up to `PREFAULT_SIZE`. This costs half as much as
+    /// separate faults, and a failure returns an error rather than raising a signal.
     fn prefault(&mut self, end: usize) -> io::Result<()> {
         let upto = end.next_multiple_of(PREFAULT_SIZE).min(self.size);
         // SAFETY: the range is within the mapping, and prefaulting changes no data.

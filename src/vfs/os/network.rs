@@ -1,4 +1,4 @@
-//! Recognises network file systems, on which locks and syncs may not hold.
+//! Detects network file systems, on which locks and fsync may be unreliable.
 
 use std::os::fd::AsFd;
 
@@ -31,7 +31,7 @@ pub(super) fn network(file: impl AsFd) -> Option<&'static str> {
 #[cfg(target_vendor = "apple")]
 pub(super) fn network(file: impl AsFd) -> Option<&'static str> {
     let is_local = rustix::fs::fstatfs(file).ok()?.f_flags & libc::MNT_LOCAL as u32 != 0;
-    (!is_local).then_some("mounted from elsewhere")
+    (!is_local).then_some("remote mount")
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]

@@ -9,7 +9,7 @@ use rustix::fs::{AtFlags, Gid, Mode, Stat, fchmod, fchown, fstat, statat};
 
 use super::OsVfs;
 
-/// A file whose permissions, with those of its directory, limit the permissions of new files.
+/// A reference file. New files get no wider permissions than this file and its directory have.
 #[derive(Debug)]
 pub(super) struct Template {
     pub(super) vfs: OsVfs,
@@ -40,7 +40,7 @@ impl Template {
         Some(Allowed { mode: mode | Mode::RUSR | Mode::WUSR, group })
     }
 
-    /// Returns the widest permissions for the directory of a copy.
+    /// Returns the widest permissions for a new directory that holds a copy of the store.
     pub(super) fn for_dir(&self) -> Option<Allowed> {
         let dir = self.dir()?;
         let special = Mode::SUID | Mode::SGID | Mode::SVTX;
@@ -68,7 +68,8 @@ impl Allowed {
     pub(super) fn impose_on(self, file: &OwnedFd) {
         let Ok(found) = fstat(file) else { return };
         let mut mode = mode_of(&found) & self.mode;
-        // The group's extra rights are meant for the store's own group only.
+        // If the group has more rights than other users, the file must belong to the store's group.
+        // Change its group, or else remove those rights.
         let favours_group = mode.bits() >> 3 & 0o7 & !mode.bits() != 0;
         let is_other_group = Gid::from_raw(found.st_gid) != self.group;
         if favours_group && is_other_group && fchown(file, None, Some(self.group)).is_err() {

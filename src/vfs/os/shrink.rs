@@ -1,15 +1,15 @@
 //! Frees the space of a large file in small steps.
 //!
-//! The last close of a removed file frees all of its blocks at once. If the file system reports freed blocks to
-//! the disk (the `discard` mount option, common on cloud machines), that takes tens of milliseconds for a log of
-//! 64 MiB, and blocks every sync.
+//! The last close of a removed file frees all of its blocks at once. If the file system reports
+//! freed blocks to the disk (the `discard` mount option, common on cloud machines), that takes tens
+//! of milliseconds for a WAL of 64 MiB, and blocks every sync.
 #![expect(unsafe_code, reason = "rustix does not know leases")]
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 
-/// From Linux's `fcntl.h`; `libc` has it for few targets.
+/// From Linux's `fcntl.h`. The `libc` crate defines this constant for only a few targets.
 const F_SETSIG: libc::c_int = 10;
 
 /// Truncates a removed file by up to `size` bytes, and returns its new size.

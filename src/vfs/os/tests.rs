@@ -186,7 +186,8 @@ fn a_reader_changes_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Whether the byte at `offset` is in the page cache. A read could not answer that, because it starts readahead.
+/// Whether the byte at `offset` is in the page cache. Uses `mincore`, because a test read would
+/// itself start readahead.
 #[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "mincore has no safe wrapper")]
 fn is_cached(path: &Path, offset: u64) -> bool {
@@ -221,7 +222,7 @@ fn advice_decides_what_is_fetched() -> Result<()> {
         fadvise(&file, 0, None, Kind::DontNeed).expect("advice");
         (0..1 << 20).step_by(4096).all(|offset| !is_cached(&path, offset))
     };
-    // A file system in memory fetches nothing.
+    // Skip the test on an in-memory file system, whose pages cannot be dropped from the page cache.
     if !require(Need::FileSystem, forget()) {
         return Ok(());
     }
@@ -351,8 +352,8 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
         refused => panic!("{refused:?}"),
     }
     drop(other);
-    // A child process that another test is spawning holds copies of all descriptors until it calls
-    // `exec`.
+    // Retry until the lock is free, because a child process that another test is spawning holds
+    // copies of all descriptors until it calls `exec`.
     let soon = |is_free: &mut dyn FnMut() -> bool| {
         let mut tries = 0;
         while !is_free() && tries < 2_000 {
@@ -387,8 +388,8 @@ fn a_pid_of_another_container_is_not_believed() -> Result<()> {
     Ok(())
 }
 
-/// The second handle is in the same process, which is the harder case. It fails with the pid that
-/// the first handle wrote and leaves the file unchanged. It succeeds once the first handle is
+/// A second handle in the same process cannot take the lock. Its attempt fails with the pid that
+/// the first handle wrote, and leaves the file unchanged. It succeeds once the first handle is
 /// dropped.
 #[test]
 fn a_lock_excludes_another_handle_of_this_process() -> Result<()> {

@@ -19,7 +19,8 @@ pub(super) struct FileContent {
 #[derive(Clone, Debug)]
 struct Page {
     bytes: [u8; PAGE_SIZE],
-    /// Computed once for all images that share the page.
+    /// The hash of the bytes, cached so that all disk images that share the page compute it only
+    /// once.
     hash: OnceLock<u64>,
 }
 

@@ -1,4 +1,5 @@
-//! Power losses: the plans, and the disk image that each leaves.
+//! Simulates power loss: a crash plan describes which unsynced changes survive, and this module
+//! builds the resulting disk image.
 //!
 //! A real disk could legally leave each of these images, so every guarantee of the store must hold
 //! on them. Synced bytes and names survive, and the plan decides the outcome of all later changes.
@@ -51,7 +52,8 @@ impl DataPlan {
     pub const ALL: &[DataPlan] = <DataPlan as strum::VariantArray>::VARIANTS;
 }
 
-/// What happens to the names created, renamed and removed since each directory's last sync.
+/// What happens to the directory entries created, renamed and removed since each directory's last
+/// sync.
 ///
 /// A rename is atomic, except under [`DirPlan::RenameBoth`], and replaces its target entirely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, Serialize, Deserialize)]
@@ -80,7 +82,7 @@ impl DirPlan {
 pub struct CrashPlan {
     /// What happens to unsynced writes.
     pub data: DataPlan,
-    /// What happens to unsynced names.
+    /// What happens to unsynced directory entries.
     #[serde(rename = "names")]
     pub dir: DirPlan,
     /// Determines every choice that the plans leave open.
@@ -138,7 +140,7 @@ fn is_named(image: &Disk, path: &str) -> bool {
     image.dirs.get(parent).is_some_and(|dir| dir.live.get(name) == Some(&DirEntry::Dir))
 }
 
-/// Which changes of names survive.
+/// Decides which unsynced changes of directory entries survive.
 struct NamePlan {
     plan: DirPlan,
     /// The sequence numbers of the surviving operations, for the plans that choose among them.
@@ -187,8 +189,8 @@ enum WriteOutcome {
     /// Only this many leading bytes of the write are kept.
     Torn(usize),
     SizeOnly,
-    /// The write is garbage from the sector that contains this byte on. The second field seeds the
-    /// garbage.
+    /// The first field is a byte index in the write. From the sector that contains that byte on,
+    /// the write is garbage. The second field seeds the garbage.
     Garbage(usize, u64),
 }
 
@@ -285,8 +287,8 @@ fn torn(ops: &[PendingWrite<'_>], unit: u64, rng: &mut CrashRng) -> BTreeMap<u64
     let index = if rng.coin() { last } else { writes[rng.index(writes.len())] };
     let mut outcomes = lost_from(ops, index);
     if let (seq, _, DataOp::Write { offset, bytes }) = ops[index] {
-        // Picks any place in the write, then goes back to the previous boundary; if that is before
-        // the write, none of it is kept.
+        // Pick a random byte of the write, and round down to a multiple of `unit`. If that is
+        // before the start of the write, none of the write is kept.
         let end = offset + rng.index(bytes.len() + 1) as u64;
         let cut = (end / unit * unit).saturating_sub(*offset);
         outcomes.insert(seq, WriteOutcome::Torn(cut as usize));
@@ -317,7 +319,7 @@ fn apply_outcome(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileConte
             Arc::make_mut(content).set_size(size);
         }
         (WriteOutcome::Garbage(from, seed), DataOp::Write { offset, bytes }) => {
-            // Whole sectors are garbage: go back to the previous boundary.
+            // Garbage fills whole sectors, so round down to a sector boundary.
             let from = ((offset + from as u64) / 512 * 512).saturating_sub(*offset) as usize;
             let mut bytes = bytes.to_vec();
             CrashRng::new(seed, 0).fill(&mut bytes[from..]);
@@ -327,8 +329,9 @@ fn apply_outcome(outcome: WriteOutcome, op: &DataOp, content: &mut Arc<FileConte
     }
 }
 
-/// Returns the file's content when each `unit` of it keeps a random prefix of the writes to it. The
-/// file either ends at the last surviving byte or has its full size.
+/// Returns the file's content after a crash in which each sector of `unit` bytes keeps only a
+/// random prefix of the writes to it. The file either ends at the last surviving byte or has its
+/// full size.
 fn subset_image(file: &FileState, unit: u64, mut rng: CrashRng) -> FileContent {
     let writes = || file.pending.iter().flat_map(|change| split_by_unit(&change.op, unit));
     let mut left: BTreeMap<u64, usize> = BTreeMap::new();

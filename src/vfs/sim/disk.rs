@@ -77,7 +77,8 @@ pub(super) struct FileState {
     pub(super) live: Arc<FileContent>,
     pub(super) durable: Arc<FileContent>,
     pub(super) pending: Vec<DataChange>,
-    /// A failed sync dropped writes: `live` includes data that will never be durable.
+    /// Whether a failed sync has dropped writes. If so, `live` includes data that will never be
+    /// durable.
     pub(super) lost: bool,
 }
 
@@ -146,7 +147,8 @@ impl Default for Disk {
 }
 
 impl Disk {
-    /// A disk with the same counters but no contents, not even a root.
+    /// Returns an empty disk, without even a root directory, that continues this disk's inode and
+    /// sequence counters.
     pub(super) fn blank(&self) -> Disk {
         Disk { dirs: BTreeMap::new(), files: BTreeMap::new(), ..*self }
     }
@@ -164,7 +166,7 @@ impl Disk {
         self.find(path)?.inode().ok_or(Errno::ISDIR.into())
     }
 
-    /// A file that a handle or a directory refers to.
+    /// Returns the state of the file with this inode.
     pub(super) fn file(&self, inode: Inode) -> io::Result<&FileState> {
         self.files.get(&inode).map(Arc::as_ref).ok_or(Errno::NOENT.into())
     }
@@ -284,7 +286,7 @@ impl Disk {
         while let Some((dir, name)) = split(path) {
             let dir = self.dir_mut(&dir)?;
             dir.durable.insert(name, entry);
-            // Directories created just now for this file are durable already.
+            // Drop the pending entries that this call created, because they were just made durable.
             dir.pending.retain(|change| change.seq < first_seq);
             entry = DirEntry::Dir;
             path = path.parent().unwrap_or(Path::new(""));
@@ -313,7 +315,8 @@ impl Disk {
         })
     }
 
-    /// Number of changes, of names and content, that a power loss may undo.
+    /// The number of unsynced changes to directory entries and file contents, which a power loss
+    /// may undo.
     pub(super) fn pending_count(&self) -> usize {
         let names: usize = self.dirs.values().map(|dir| dir.pending.len()).sum();
         names + self.files.values().map(|file| file.pending.len()).sum::<usize>()

@@ -1,11 +1,12 @@
 //! A simulated disk in memory that tracks what is durable.
 //!
-//! A write is visible at once and durable after [`File::sync`]; a name is durable after
-//! [`Vfs::sync_dir`] on its directory, whether or not the file's content is. At any time,
-//! [`SimVfs::crash`] returns the disk that a power loss would leave, according to a [`CrashPlan`],
-//! and [`SimVfs::kill`] the one that a killed process would leave. Neither changes the original, so
-//! the same state can be crashed in many ways. An observer ([`SimVfs::set_observer`]) is called at
-//! every operation, so that a test can crash at each.
+//! A write is visible at once and durable after [`File::sync`]. A directory entry is durable after
+//! [`Vfs::sync_dir`] on its directory, whether or not the file's content is.
+//!
+//! At any time, [`SimVfs::crash`] returns the disk that a power loss would leave, according to a
+//! [`CrashPlan`]. [`SimVfs::kill`] returns the disk that a killed process would leave. Neither
+//! changes the original, so the same state can be crashed in many ways. An observer
+//! ([`SimVfs::set_observer`]) is called at every operation, so that a test can crash at each.
 //!
 //! Fully deterministic: no clock, no randomness. Images share their pages, so taking one is cheap.
 //!
@@ -117,14 +118,14 @@ impl SimVfs {
         self.shared.state.lock().sync_count
     }
 
-    /// Number of changes of content and names that are not durable yet.
+    /// The number of changes to file contents and directory entries that are not durable yet.
     #[must_use]
     pub fn pending_count(&self) -> usize {
         self.shared.state.lock().disk.pending_count()
     }
 
-    /// Sets an observer, which is called after every operation that changes the disk, with the number
-    /// of operations so far, and also before each sync takes effect (with the number before it).
+    /// Sets an observer. It is called after every operation that changes the disk, and also just
+    /// before each sync takes effect. Its argument is the number of operations completed so far.
     ///
     /// The observer may crash, kill and read this disk. Its own changes are not observed. Other
     /// threads that change the disk wait for the observer, so it must not wait for them. It must
@@ -211,7 +212,8 @@ impl SimVfs {
         read(&self.shared.state.lock().disk).map_err(|error| Error::io(action, path, error))
     }
 
-    /// Changes the disk: one operation, observed if it succeeds.
+    /// Applies `change` to the disk. If it succeeds, counts it as one operation and calls the
+    /// observer.
     fn change<T>(
         &self,
         action: &'static str,
@@ -239,7 +241,7 @@ impl SimVfs {
 
     fn observe(&self, op_count: u64) {
         let observer = self.shared.observer.lock();
-        // If it is already borrowed, this operation is the observer's own.
+        // If the observer is already borrowed, it made this change itself and is not called again.
         if let Ok(mut observer) = observer.try_borrow_mut()
             && let Some(observer) = observer.as_mut()
         {
@@ -264,7 +266,8 @@ impl fmt::Debug for SimVfs {
 }
 
 impl Vfs for SimVfs {
-    /// Paths are always relative to the root here, so there is nothing to hold.
+    /// The simulated disk resolves all paths from its root, so this only checks that the directory
+    /// exists.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
         self.with_state("open", dir, |disk| disk.list(dir))?;
         Ok(Arc::new(self.clone()))
@@ -371,7 +374,7 @@ impl File for SimFile {
         self.change("write", |disk| disk.write(self.inode, bytes, offset))
     }
 
-    /// Both fills do the same here: they change the size.
+    /// On the simulated disk, `Fill::Reserve` and `Fill::Zeros` both just change the file's size.
     fn allocate(&self, size: u64, _fill: Fill) -> Result<()> {
         if size <= self.size()? {
             return Ok(());

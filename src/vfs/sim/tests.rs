@@ -1,5 +1,5 @@
-//! Short histories whose legal outcomes are all known, and one long random history that checks the
-//! general rule: synced data is never lost under any plan.
+//! Tests of the simulated disk. Most run a few operations and list every legal outcome of a crash.
+//! One long random test checks the general rule: synced data is never lost under any crash plan.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,7 +23,8 @@ fn file_with(sim: &SimVfs, name: &str, bytes: &[u8]) -> Arc<dyn File> {
     sim.open(&path, Access::ReadWrite).expect("the installed file")
 }
 
-/// The distinct contents of `/db/f` over many seeds; none where the file is absent.
+/// Returns the distinct contents of `/db/f` after a crash, over many seeds. `None` means that the
+/// file is absent.
 fn outcomes(sim: &SimVfs, data: DataPlan) -> BTreeSet<Option<Vec<u8>>> {
     let plan = |seed| CrashPlan { data, dir: DirPlan::KeepAll, seed };
     SEEDS.map(|seed| sim.crash(&plan(seed)).read_file("/db/f").ok()).collect()
@@ -44,7 +45,8 @@ fn listing_set<const N: usize>(names: [&str; N]) -> BTreeSet<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Follows the engine's order: first the content is synced, then the name.
+/// A file's content and its directory entry become durable independently. The test first syncs the
+/// content and then the directory, as the engine does.
 #[test]
 fn content_and_name_become_durable_apart() -> Result<()> {
     let sim = sim();
@@ -256,9 +258,8 @@ fn a_rename_is_atomic() -> Result<()> {
     Ok(())
 }
 
-/// A hard link is durable only after its directory is synced, like a created file under every plan.
-/// It shows the writes made through the first name, and keeps the content when the first name is
-/// removed.
+/// Like a created file, a hard link is durable only after its directory is synced. It shows the
+/// writes made through the first name, and keeps the content when the first name is removed.
 #[test]
 fn a_hard_link_has_its_own_durability_and_shares_the_content() -> Result<()> {
     let sim = sim();
@@ -335,8 +336,8 @@ fn an_image_and_its_original_are_independent() -> Result<()> {
     Ok(())
 }
 
-/// The second lock is refused with the first's pid and changes nothing; a kill frees the lock,
-/// as does dropping it.
+/// A second attempt to lock fails with the holder's pid and changes nothing. Killing the process or
+/// dropping the lock releases it.
 #[test]
 fn a_lock_excludes_and_dies_with_its_holder() -> Result<()> {
     let sim = sim();
@@ -570,7 +571,7 @@ fn synced_data_survives_every_plan() -> Result<()> {
     Ok(())
 }
 
-/// Numbers below a bound, from a seed.
+/// Returns a seeded generator. Each call returns a pseudo-random number below its argument.
 fn random_below(seed: u64) -> impl FnMut(usize) -> usize {
     let mut count = 0;
     move |bound| {

@@ -145,7 +145,7 @@ fn the_time_for_an_edit_does_not_grow_with_the_tree() {
         };
         (0..7).map(run).min().unwrap_or_default()
     };
-    // In an order that is neither that of the keys nor its reverse.
+    // Generates `count` SSTables in a scattered key order, neither ascending nor descending.
     let scattered = |count: u64| {
         (0..count).map(move |n| (n * 7919) % count).map(|n| (6, table(n + 1, 10 * n, 10 * n + 9)))
     };
