@@ -112,7 +112,7 @@ pub(crate) struct StoreArgs {
         global = true,
         env = "BEACH_DB",
         value_name = "DIR",
-        // Accepts an empty variable, so that `dir` can report it.
+        // Accept an empty `BEACH_DB` here, so that `dir` can report it as a missing store.
         value_parser = OsStringValueParser::new().map(PathBuf::from)
     )]
     db: Option<PathBuf>,

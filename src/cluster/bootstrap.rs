@@ -42,8 +42,8 @@ pub struct NodeOptions {
     pub number: Option<u64>,
     /// The address on which the server listens for its peers.
     pub listen: SocketAddr,
-    /// The host name that peers use for this server, if any. Certificates may contain only that
-    /// name.
+    /// The host name that peers use for this server, if any. It is needed when the server's
+    /// certificate contains only that name and no IP address.
     pub name: Option<String>,
     /// Whether the server bootstraps, joins or restarts.
     pub start: NodeStart,
@@ -106,7 +106,7 @@ fn check_not_copied(me: &NodeIdentity, db: &Db, dir: &Path, recorded: Option<u64
         return Ok(());
     }
     Err(invalid_argument(format!(
-        "{} was put back or copied, and may lack writes that server {} has acknowledged: remove that server (beach cluster remove {}) and let a new one join; if all servers were copied, see: beach cluster recover --help",
+        "{} was restored or copied, and may lack writes that server {} has acknowledged: remove that server (beach cluster remove {}) and let a new server join; if all servers were copied, see: beach cluster recover --help",
         dir.display(),
         me.node,
         me.node
@@ -118,7 +118,7 @@ fn existing_log<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<
     match log {
         Err(Error::NoStore { .. }) if options.start == NodeStart::Again => {
             Err(invalid_argument(format!(
-                "{} belongs to no cluster yet; start a cluster with --bootstrap, or join one with --join",
+                "{} does not belong to a cluster yet; start a cluster with --bootstrap, or join one with --join",
                 dir.display()
             )))
         }
@@ -138,11 +138,11 @@ fn check_start_options(
     let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
     match known {
         Some(known) if options.number.is_some_and(|it| it != known.node) => Err(invalid_argument(
-            format!("{} is number {} of its cluster", dir.display(), known.node),
+            format!("--node does not match: {} is node {} of its cluster", dir.display(), known.node),
         )),
         Some(known) if options.start == NodeStart::Bootstrap && has_joined => {
             Err(invalid_argument(format!(
-                "{} is number {} of a cluster already; start it without --bootstrap",
+                "{} is already node {} of a cluster; start it without --bootstrap",
                 dir.display(),
                 known.node
             )))
@@ -152,14 +152,14 @@ fn check_start_options(
         }
         _ if has_joined => Ok(()),
         _ if options.start == NodeStart::Again => {
-            Err(invalid_argument("it has not joined yet; start it with --join again"))
+            Err(invalid_argument("this server has not joined its cluster yet; start it with --join again"))
         }
         _ if options.start != NodeStart::Bootstrap
             && let Some(pair) = db.and_then(|db| db.everything().next()) =>
         {
             pair?;
             Err(invalid_argument(format!(
-                "{} has keys of its own, which would be lost; join with a new store",
+                "{} already contains keys, which joining would discard; join with a new store",
                 dir.display()
             )))
         }
@@ -187,7 +187,8 @@ pub(super) fn open_raft_log(
     };
     let log = existing_log(open(false), dir, options)?;
     let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
-    // Check first: creating the Raft log would mark this store as part of a cluster.
+    // Check the options before creating the Raft log, because its existence marks this store as
+    // part of a cluster.
     check_start_options(known.as_ref(), Some(db), dir, options)?;
     remove(&incoming_dir(dir))?;
     let mut log = log.map_or_else(|| open(true), Ok)?;
@@ -238,7 +239,7 @@ async fn check_same_cluster(
     let handshake = transport.handshake(&me.cluster, me.node, None, ConnectionPurpose::Raft);
     match PeerConnection::connect(other, transport, &handshake).await {
         Ok(Err(PeerRejection::Refused(why))) => Err(invalid_argument(format!(
-            "{} belongs to a cluster, and {other} says: {why}; to join another one, use a new store",
+            "{} already belongs to a cluster, and {other} rejected the connection: {why}; to join another cluster, use a new store",
             dir.display()
         ))),
         _ => Ok(()),
@@ -261,12 +262,12 @@ async fn join(
             Ok(Err(PeerRejection::Refused(why))) => return Err(invalid_argument(why)),
             Ok(Err(PeerRejection::Elsewhere(leader))) => {
                 address = leader.unwrap_or_else(|| other.to_owned());
-                "it has no leader".to_owned()
+                "the cluster has no leader".to_owned()
             }
             // The servers do not trust each other's certificates, or use different protocols.
             Err(error) if error.kind() == ErrorKind::InvalidData => {
                 return Err(invalid_argument(format!(
-                    "cannot join the cluster at {address}: {error}; each server's --peer-ca has to vouch for the other's --tls-cert"
+                    "cannot join the cluster at {address}: {error}; each server's --peer-ca must trust the other server's --tls-cert"
                 )));
             }
             Err(error) => {
@@ -275,7 +276,7 @@ async fn join(
             }
         };
         if last_logged != why {
-            tracing::warn!(%why, %address, "cannot join yet");
+            tracing::warn!(%why, %address, "cannot join the cluster yet");
             last_logged.clone_from(&why);
         }
         if began.elapsed() > JOIN_MAX {
@@ -295,7 +296,7 @@ pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
     let log_path = log_dir(dir);
     let log = match RaftLog::open(&log_path, Options::new().create(false)) {
         Err(Error::NoStore { .. }) => {
-            return Err(invalid_argument(format!("{} belongs to no cluster", dir.display())));
+            return Err(invalid_argument(format!("{} does not belong to a cluster", dir.display())));
         }
         opened => opened?,
     };

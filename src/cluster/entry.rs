@@ -38,8 +38,8 @@ const ENTRY_VERSION: u8 = 1;
 pub struct ClusterNode {
     /// The address on which the server listens for its peers.
     pub address: String,
-    /// A random incarnation id, chosen when the server's store was created. It keeps a server that
-    /// has lost its disk from rejoining as its former self.
+    /// A random incarnation id, chosen when the server's store was created. It prevents a server
+    /// that has lost its disk from rejoining under its old identity.
     pub life: u64,
 }
 
@@ -150,7 +150,8 @@ impl Members {
         Members { since: since.map(StoredLogId::of), voters, nodes, ..Members::default() }
     }
 
-    /// Records in `former` the servers that had left in `before` or have left since.
+    /// Fills in `former` from the previous membership, `before`: its former servers, and its
+    /// members that are missing from this membership.
     pub(super) fn with_former(mut self, before: Members) -> Self {
         self.former = before.former;
         self.former.extend(before.nodes.into_keys().filter(|it| !self.nodes.contains_key(it)));
@@ -215,30 +216,30 @@ pub(super) fn decode_entry(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftT
     let mut reader = ByteReader::new(bytes);
     match reader.u8() {
         Some(ENTRY_VERSION) => {}
-        Some(other) => return Err(wrong(&format!("has version {other}, which is not known"))),
+        Some(other) => return Err(wrong(&format!("has unknown version {other}"))),
         None => return Err(wrong("is empty")),
     }
     let head = (reader.varint(), reader.varint(), reader.u8());
-    let (Some(term), Some(leader), Some(kind)) = head else { return Err(wrong("is cut short")) };
+    let (Some(term), Some(leader), Some(kind)) = head else { return Err(wrong("is truncated")) };
     let log_id = StoredLogId { term, leader, index }.id();
     let payload = match kind {
         0 => EntryPayload::Blank,
         1 => {
-            let after = reader.varint().ok_or_else(|| wrong("is cut short"))?.checked_sub(1);
+            let after = reader.varint().ok_or_else(|| wrong("is truncated"))?.checked_sub(1);
             let batch = WriteBatch::from_bytes(&bytes[reader.position()..]);
-            let batch = Arc::new(batch.map_err(|why| wrong(&format!("has no batch: {why}")))?);
+            let batch = Arc::new(batch.map_err(|why| wrong(&format!("has an invalid write batch: {why}")))?);
             EntryPayload::Normal(Proposal { after, batch })
         }
         2 => {
             let members: Members = from_json(&bytes[reader.position()..])?;
             EntryPayload::Membership(members.membership()?)
         }
-        other => return Err(wrong(&format!("is of kind {other}, which is not known"))),
+        other => return Err(wrong(&format!("has unknown kind {other}"))),
     };
     Ok(openraft::Entry { log_id, payload })
 }
 
-/// A Raft log entry as tools show it.
+/// A decoded Raft log entry, for display in command-line tools.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownEntry {
     /// The entry's index in the log.

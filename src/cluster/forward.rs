@@ -22,7 +22,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The error that a client gets if there is still no leader after [`LEADERLESS_MAX`].
 pub const NO_LEADER_ERROR: &str =
-    "CLUSTERDOWN there is no leader: a majority of the servers has to be reachable";
+    "CLUSTERDOWN there is no leader: a majority of the servers must be reachable";
 
 /// A client to be forwarded to the leader.
 #[derive(Debug)]
@@ -44,7 +44,8 @@ pub(super) async fn forward_to_leader(node: Arc<NodeShared>, client: ForwardedCl
 }
 
 async fn proxy(node: &NodeShared, client: ForwardedClient) -> io::Result<()> {
-    // The socket may be TCP, but reads and writes work the same on every kind of stream socket.
+    // Wrap the socket as a Unix stream even if it is TCP: reads and writes work the same on every
+    // kind of stream socket.
     let mut socket = UnixStream::from_std(StdStream::from(client.socket))?;
     socket.write_all(&client.output).await?;
     let (leader_id, connection) = match find_leader(node, &client.introduction).await {

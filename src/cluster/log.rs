@@ -3,7 +3,7 @@
 //!
 //! Raft's writes are submitted to the store in order, and only a vote waits for its fsync. For
 //! entries, Raft continues at once and gets a callback when they are durable. After a failed write
-//! nothing else is written, so the log has no holes.
+//! nothing else is written, so the log has no gaps in its indexes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -83,8 +83,9 @@ struct SharedLog {
     applied: Arc<AtomicU64>,
 }
 
-/// The number of the last write that ran, and the store's last sequence number after it. If either
-/// is not as expected when the next write runs, an earlier write failed.
+/// The state after the last write that ran: that write's ordinal number and the store's last
+/// sequence number. The next write compares both with the values that it expects. A mismatch means
+/// that an earlier write failed.
 #[derive(Default)]
 struct LastWrite {
     number: u64,
@@ -106,7 +107,7 @@ struct LogEnds {
     /// The number of truncations so far. An append that was submitted before a truncation must not
     /// advance `written` when it completes.
     truncations: u64,
-    /// A write failed, so nothing else is written.
+    /// Whether a write has failed. Nothing else is written after that.
     has_failed: bool,
 }
 
@@ -151,7 +152,7 @@ impl RaftLog {
         if let Some(pair) = db.range(key(0)..=key(u64::MAX)).next_back() {
             let (name, entry) = pair?;
             let index = str::from_utf8(&name).ok().and_then(|name| name.parse().ok());
-            let index = index.ok_or_else(|| no_log(io_error("its keys are no indexes")))?;
+            let index = index.ok_or_else(|| no_log(io_error("not a Raft log: its keys are not entry indexes")))?;
             ends.last = ends.last.max(Some(decode_entry(index, &entry).map_err(no_log)?.log_id));
         }
         ends.written = ends.last.map_or(0, |last| last.index + 1);
@@ -213,7 +214,7 @@ impl RaftLog {
         let work = move |tx: &mut Transaction| -> Result<()> {
             let mut last = shared.last_write.lock();
             if (last.number, last.seqno) != (before, tx.last_seqno()) {
-                let why = "an earlier write failed: the log has to be opened again";
+                let why = "an earlier write failed: the Raft log must be reopened";
                 return Err(Error::Poisoned(why.to_owned()));
             }
             write(tx);
@@ -269,8 +270,9 @@ impl RaftLog {
         Arc::clone(&self.shared.applied)
     }
 
-    /// Discards the log if the store is ahead of it. If the power failed after a snapshot was
-    /// installed, the log may still hold the entries that the snapshot replaced.
+    /// Discards the log if it neither contains nor has purged `applied`, the last entry applied to
+    /// the data store. If the power failed after a snapshot was installed, the log may still hold
+    /// the entries that the snapshot replaced.
     pub(super) fn reconcile_with_applied(&self, applied: LogIdOf<RaftTypes>) -> io::Result<()> {
         let has_purged = self.shared.ends.lock().purged >= Some(applied);
         let is_same = |it: &EntryOf<RaftTypes>| it.log_id == applied;
@@ -377,7 +379,7 @@ fn read_older(
     for (index, pair) in (from..).zip(snapshot.range(key(from)..key(to))) {
         let (name, bytes) = pair.map_err(io_error)?;
         if name != key(index).as_bytes() {
-            return Err(io_error(format!("the Raft log lacks entry {index}")));
+            return Err(io_error(format!("entry {index} is missing from the Raft log")));
         }
         size += bytes.len();
         entries.push(decode_entry(index, &bytes)?);
@@ -506,7 +508,7 @@ impl RaftLogStorage<RaftTypes> for RaftLog {
     async fn truncate_after(&mut self, last: Option<LogIdOf<RaftTypes>>) -> io::Result<()> {
         if last.map_or(0, |last| last.index) < self.shared.applied.load(Ordering::Acquire) {
             return Err(io_error(
-                "the others have replaced writes that this server's store has: let a new server take its place (beach cluster remove)",
+                "the other servers have replaced writes that this server has already applied: replace this server with a new one (beach cluster remove)",
             ));
         }
         self.delete_after(last)

@@ -18,7 +18,7 @@ use super::shared::{ClusterEvent, NodeShared, RaftHandle};
 use super::state_machine::StoreSnapshot;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
-/// How often to check which servers have caught up, and how long the log is.
+/// How often to check which learners have caught up, and whether the Raft log needs to be purged.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A server that is at most this many entries behind has caught up.
@@ -76,11 +76,11 @@ pub struct MemberStatus {
 /// A change to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Make this server a voter now.
+    /// Make the server with this node number a voter now.
     Promote(u64),
-    /// Remove this server.
+    /// Remove the server with this node number.
     Remove(u64),
-    /// Make this server the leader.
+    /// Make the server with this node number the leader.
     Transfer(u64),
 }
 
@@ -174,14 +174,14 @@ impl NodeShared {
         let is_other = members.get(&number).is_some_and(|known| known.life != peer.life);
         if is_other || former.contains(&number) {
             return Err(PeerRejection::Refused(format!(
-                "number {number} belongs or belonged to another server: choose one that was never used. If that server has lost its disk, remove it: beach cluster remove {number}"
+                "node number {number} belongs or belonged to another server: choose a number that was never used. If that server has lost its disk, remove it: beach cluster remove {number}"
             )));
         }
         if let Some(known) = members.get(&number).filter(|known| known.address != peer.address)
             && let Ok(Ok(_)) = self.connect_to(number, known, ConnectionPurpose::Raft).await
         {
             return Err(PeerRejection::Refused(format!(
-                "number {number} is running at {}: this store is a copy of that server's",
+                "node {number} is already running at {}: this store is a copy of that server's store",
                 known.address
             )));
         }
@@ -201,7 +201,7 @@ impl NodeShared {
         if self.leader().is_none() {
             return Err("there is no leader: a majority cannot be reached".to_owned());
         }
-        let metrics = self.metrics().ok_or("it is not ready")?;
+        let metrics = self.metrics().ok_or("Raft has not started yet on this server")?;
         let (MemberChange::Promote(node)
         | MemberChange::Remove(node)
         | MemberChange::Transfer(node)) = change;
@@ -216,7 +216,7 @@ impl NodeShared {
         };
         let changes = match change {
             MemberChange::Promote(_) if !is_reachable(&&node) => {
-                return Err(format!("number {node} cannot be reached"));
+                return Err(format!("node {node} cannot be reached"));
             }
             MemberChange::Promote(_) => (ChangeMembers::AddVoterIds(one), true),
             MemberChange::Remove(_) if !voters.remove(&node) => {
@@ -224,24 +224,24 @@ impl NodeShared {
             }
             MemberChange::Remove(_) => {
                 if voters.is_empty() {
-                    return Err("it is the last server with a vote".to_owned());
+                    return Err("cannot remove the last voter of the cluster".to_owned());
                 }
                 let reachable = voters.iter().filter(is_reachable).count();
                 if reachable <= voters.len() / 2 {
                     return Err(format!(
-                        "without it {reachable} of {} servers could be reached, which is not a majority",
+                        "without that server, {reachable} of {} voters would be reachable, which is not a majority",
                         voters.len()
                     ));
                 }
                 (ChangeMembers::RemoveVoters(one), false)
             }
             MemberChange::Transfer(_) if !voters.contains(&node) => {
-                return Err(format!("number {node} has no vote yet"));
+                return Err(format!("node {node} is not a voter yet"));
             }
             MemberChange::Transfer(_) => return transfer_leadership_to(raft, node).await,
         };
         let changed = timeout(CHANGE_MAX, raft.change_membership(changes.0, changes.1)).await;
-        let late = "it is unknown whether it will be done: a majority does not answer";
+        let late = "the membership change timed out and may still take effect: a majority of the servers does not respond";
         changed.map_err(|_| late)?.map(drop).map_err(error_text)
     }
 
@@ -265,7 +265,7 @@ impl NodeShared {
             };
             let last = metrics.last_log_index.unwrap_or(0);
             if self.applied_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
-                let why = "this server was removed from it; see: beach cluster recover --help";
+                let why = "this server was removed from the cluster; see: beach cluster recover --help";
                 return (self.on_event)(ClusterEvent::Ended(why.to_owned()));
             }
             let own_node = self.changed_address();
@@ -281,9 +281,10 @@ impl NodeShared {
                     let is_near = matched.is_some_and(|matched| matched.index + CAUGHT_UP >= last);
                     is_near && !voters.contains(node)
                 });
-                // If it fails, the next round tries again.
+                // Ignore errors from the membership changes below: the next round tries again.
                 if metrics.membership_config.membership().get_joint_config().len() > 1 {
-                    // An earlier change was left unfinished: until it is done, a majority of both sets is needed.
+                    // An earlier change left a joint configuration, which needs a majority of both
+                    // voter sets. An empty change completes it.
                     let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
                     let _ = timeout(CHANGE_MAX, raft.change_membership(nothing, false)).await;
                 } else if let Some((node, _)) = ready {
@@ -374,5 +375,5 @@ async fn transfer_leadership_to(raft: &RaftHandle, target: u64) -> Result<(), St
             }
         }
     };
-    timeout(HANDOVER_MAX, done).await.map_err(|_| format!("number {target} has not taken over"))
+    timeout(HANDOVER_MAX, done).await.map_err(|_| format!("the leadership transfer timed out: node {target} has not become the leader"))
 }

@@ -54,7 +54,8 @@ pub struct Replica {
     shared: Arc<NodeShared>,
     runtime: Option<Runtime>,
     clock: ThreadRuntime,
-    /// The time of the replicated store minus the time of the monotonic clock.
+    /// The largest offset seen so far between the replicated store's time and the monotonic clock,
+    /// in milliseconds. It keeps `now_ms` from going backwards.
     behind_ms: AtomicU64,
 }
 
@@ -81,12 +82,12 @@ impl NodeShared {
             let previous_term = self.term.swap(term, Ordering::AcqRel);
             if previous_term != term || *self.leader.borrow() != leader {
                 match &leader {
-                    Some((number, _)) if term > 0 => tracing::info!(term, number, "leads"),
-                    // This server starts to act as leader once it has applied the entries that
-                    // earlier leaders committed.
+                    Some((number, _)) if term > 0 => tracing::info!(term, number, "this server is now the leader"),
+                    // Log nothing yet: this server was elected, but acts as leader only after it
+                    // has applied the entries that earlier leaders committed.
                     Some((number, _)) if *number == self.me.node => {}
-                    Some((number, _)) => tracing::info!(leader = number, "follows"),
-                    None => tracing::info!("nobody leads"),
+                    Some((number, _)) => tracing::info!(leader = number, "this server is now a follower"),
+                    None => tracing::info!("the cluster has no leader"),
                 }
                 self.leader.send_replace(leader);
                 (self.on_event)(ClusterEvent::Leader);
@@ -129,7 +130,7 @@ impl Replica {
     ) -> Result<Replica> {
         let io = |error| Error::io("join", "the cluster", error);
         let mut threads = Builder::new_multi_thread();
-        // Waking another thread takes longer than most of the work here.
+        // Use few threads, because waking another thread takes longer than most of Raft's tasks.
         threads.worker_threads(processors().div_ceil(4)).thread_name("beach raft").enable_all();
         let runtime = threads.build().map_err(io)?;
         let listen = |error| Error::io("listen on", options.listen.to_string(), error);
@@ -205,7 +206,7 @@ impl Replica {
     ) {
         let shared = Arc::clone(&self.shared);
         let commit = async move {
-            let Ok(raft) = shared.raft() else { return Err(not_written("it is not ready")) };
+            let Ok(raft) = shared.raft() else { return Err(not_written("Raft has not started yet on this server")) };
             match proposal {
                 Some(proposal) => commit(&shared, raft, term, proposal).await.map(Some),
                 None => confirm_read(raft, term).await.map(|()| None),
@@ -220,7 +221,7 @@ impl Replica {
     }
 
     fn runtime(&self) -> &Runtime {
-        self.runtime.as_ref().expect("it is there until the end")
+        self.runtime.as_ref().expect("the runtime is only taken when the replica is dropped")
     }
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
@@ -280,7 +281,7 @@ async fn commit(
         Err(_) => {
             // If this server's own disk is the bottleneck, another server is a better leader.
             shared.transfer_leadership().await;
-            Err(CommitFailure::Unknown("it was not committed for too long".to_owned()))
+            Err(CommitFailure::Unknown("timed out waiting for the cluster to commit the write".to_owned()))
         }
     }
 }
@@ -299,9 +300,9 @@ pub(super) async fn propose(
     proposed.map_err(|error| unknown(error.to_string()))?;
     match receiver.await {
         Ok(Ok(end)) if end.data == ProposalEnd::Applied => Ok(end.log_id.index),
-        Ok(Ok(_)) => Err(not_written("another server has led in the meantime")),
+        Ok(Ok(_)) => Err(not_written("another server has been the leader in the meantime")),
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => {
-            Err(not_written("this server no longer leads"))
+            Err(not_written("this server is no longer the leader"))
         }
         Ok(Err(other)) => Err(unknown(other.to_string())),
         Err(_) => Err(unknown("this server has stopped".to_owned())),
@@ -315,8 +316,8 @@ pub(super) async fn confirm_read(
 ) -> std::result::Result<(), CommitFailure> {
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
         Ok(upto) if upto.read_log_id().committed_leader_id().term == term => Ok(()),
-        Ok(_) => Err(not_written("another server has led in the meantime")),
-        Err(_) => Err(not_written("a majority of the servers does not answer, or another leads")),
+        Ok(_) => Err(not_written("another server has been the leader in the meantime")),
+        Err(_) => Err(not_written("a majority of the servers does not respond, or another server is the leader")),
     }
 }
 
@@ -327,7 +328,7 @@ async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
     let machine = StateMachine::recover(Arc::clone(&shared.db), &log)?;
     let raft = Raft::new(shared.me.node, config, peers, log, machine).await.map_err(io_error)?;
     if raft.voter_ids().eq([shared.me.node]) {
-        // The only voter needs no other votes.
+        // This server is the only voter, so start an election at once: it needs no other votes.
         raft.trigger().elect(false).await.map_err(io_error)?;
     }
     Ok(raft)
@@ -345,8 +346,8 @@ pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
         replication_lag_threshold: u64::MAX,
         backoff: "50ms".parse().map_err(io_error)?,
         enable_pre_vote: Some(true),
-        // A power loss may undo applied entries. A leader that resumed without an election would
-        // not notice.
+        // Require a new election after a restart. A power loss may undo applied entries, and a
+        // leader that simply resumed would not detect that.
         enable_leader_restore: Some(false),
         // Followers write entries in parallel with the leader.
         broadcast_submitted_on_append: Some(true),

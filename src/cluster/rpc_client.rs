@@ -28,7 +28,8 @@ use super::transport::{
 };
 use crate::{StoredKey, WriteBatch};
 
-/// How long an append may take: a slow disk is no reason to send the entries again.
+/// The timeout for an append RPC. It is long, so that entries are not sent again just because the
+/// peer's disk is slow.
 const APPEND_MAX: Duration = Duration::from_secs(10);
 
 /// How long sending one chunk of a snapshot may take.
@@ -37,8 +38,8 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the receiver may take to install a complete snapshot.
 const INSTALL_MAX: Duration = Duration::from_secs(3600);
 
-/// Bytes of a snapshot per message. After each message, the sender pauses `PAUSE` times as long as
-/// the message took, to leave resources for clients.
+/// A snapshot is sent in messages of about `CHUNK_SIZE` bytes. After each message, the sender
+/// pauses `PAUSE` times as long as the message took, to leave resources for clients.
 const CHUNK_SIZE: usize = 1 << 20;
 const PAUSE: u32 = 2;
 
@@ -77,7 +78,7 @@ impl PeerClient {
         match self.node.connect_to(self.number, &peer, ConnectionPurpose::Raft).await? {
             Ok(connection) => Ok(connection),
             Err(PeerRejection::Refused(why)) => Err(io_error(why)),
-            Err(PeerRejection::Elsewhere(_)) => Err(io_error("it is not ready")),
+            Err(PeerRejection::Elsewhere(_)) => Err(io_error("the peer is not ready")),
         }
     }
 
@@ -119,7 +120,8 @@ impl PeerClient {
         snapshot: SnapshotOf<RaftTypes, StoreSnapshot>,
     ) -> io::Result<SnapshotResponse<RaftTypes>> {
         let mut connection = self.connect().await?;
-        // The other server will need the log after the snapshot.
+        // Keep the log entries that follow the snapshot from being purged, because the other server
+        // needs them next.
         let _kept = self.node.pin_log_from(snapshot.meta.last_log_id.map_or(0, |last| last.index));
         connection.send(&PeerRequest::Snapshot(vote, snapshot.meta), &[]).await?;
         let mut pairs = snapshot.snapshot.0.everything();
@@ -139,7 +141,8 @@ impl PeerClient {
             if chunk.is_empty() {
                 break;
             }
-            // Clients need CPU and disk too, and the other server may share them.
+            // Pause to leave CPU and disk time for clients. The other server may even run on the
+            // same machine.
             sleep(began.elapsed() * PAUSE).await;
         }
         let (reply, _) = timeout(INSTALL_MAX, connection.receive::<Result<_, String>>()).await??;

@@ -47,7 +47,7 @@ async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: Socket
     let accepting = async {
         let accepted = PeerConnection::accept(stream, &node.transport).await;
         let log_rejection =
-            |why: &io::Error| tracing::warn!(%why, %from, "another server was not let in");
+            |why: &io::Error| tracing::warn!(%why, %from, "rejected a connection from another server");
         let mut connection = accepted.inspect_err(log_rejection)?;
         let (handshake, _) = connection.receive_handshake::<Handshake>().await?;
         Ok::<_, io::Error>((connection, handshake))
@@ -80,7 +80,7 @@ async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: Socket
     }
 }
 
-/// Passes a client that a peer has forwarded to the local server.
+/// Takes a client connection that a peer has forwarded, and passes it to the local server.
 async fn accept_forwarded_client(
     node: &NodeShared,
     stream: PeerStream,
@@ -125,7 +125,7 @@ async fn serve_rpcs(node: &NodeShared, mut connection: PeerConnection) -> io::Re
             PeerRequest::Snapshot(vote, meta) => {
                 connection = receive_snapshot(node, connection, vote, meta).await?
             }
-            PeerRequest::Pairs => return Err(io_error("pairs of no snapshot")),
+            PeerRequest::Pairs => return Err(io_error("received snapshot data outside a snapshot transfer")),
         }
     }
 }
@@ -157,7 +157,7 @@ async fn receive_snapshot(
         loop {
             let (request, bytes) = handle.block_on(connection.receive::<PeerRequest>())?;
             if !matches!(request, PeerRequest::Pairs) {
-                return Err(io_error("a snapshot without an end"));
+                return Err(io_error("received another request before the end of the snapshot"));
             }
             let pairs = WriteBatch::from_bytes(&bytes).map_err(io_error)?;
             if pairs.is_empty() {
@@ -191,11 +191,11 @@ impl NodeShared {
         self.transport.check(handshake)?;
         let is_new = matches!(handshake.errand, ConnectionPurpose::Join(_));
         if !is_new && handshake.cluster != self.me.cluster {
-            return Err("this is a server of another cluster".to_owned());
+            return Err("the two servers belong to different clusters".to_owned());
         }
         match handshake.to {
             Some(target) if target != (self.me.node, self.me.life) => {
-                Err(format!("this server is not number {}", target.0))
+                Err(format!("the server at this address is not node {}", target.0))
             }
             _ => self.check_acknowledged(handshake.acknowledged),
         }

@@ -74,7 +74,7 @@ impl NodeShared {
     }
 
     pub(super) fn raft(&self) -> io::Result<&RaftHandle> {
-        self.raft.get().ok_or_else(|| io_error("it is not ready"))
+        self.raft.get().ok_or_else(|| io_error("Raft has not started yet on this server"))
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -137,10 +137,11 @@ impl NodeShared {
             return Ok(());
         }
         let why = format!(
-            "it lacks writes that it had acknowledged, as if its directory was put back: remove server {} (beach cluster remove {}) and let a new one join",
+            "the server lacks writes that it had acknowledged, as if its directory was restored from a copy: remove server {} (beach cluster remove {}) and let a new server join",
             self.me.node, self.me.node
         );
-        // If this write fails, the peers' handshakes trigger the same check after a restart.
+        // A creation time of 0 marks the log as unusable. If this write fails, the peers'
+        // handshakes trigger the same check after a restart.
         let _ = block_in_place(|| self.log.set_birth(0));
         (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(why)
@@ -158,13 +159,13 @@ impl NodeShared {
         let theirs = request.entries.iter().map(|entry| entry.log_id);
         let mut theirs = request.prev_log_id.into_iter().chain(theirs);
         let differs = theirs.any(|it| it.index <= own.index && it > own);
-        // A former leader may have entries that were never committed.
+        // Ignore a request from a former leader, which may have entries that were never committed.
         let is_current = || Some(request.vote) >= self.log.last_vote();
         if !(differs && is_current()) {
             return Ok(());
         }
         let why = format!(
-            "its store has writes that the others have lost, as if the directory of one of them was put back: save what is needed from it, remove server {} (beach cluster remove {}) and let a new one join",
+            "this server's store has writes that the other servers have lost, as if one of them was restored from a copy: save the data that you need from this store, remove server {} (beach cluster remove {}) and let a new server join",
             self.me.node, self.me.node
         );
         (self.on_event)(ClusterEvent::Ended(why.clone()));

@@ -40,7 +40,7 @@ const NODES: u64 = 3;
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 3;
 
-/// How long clients send requests, and how long the servers may then take to converge.
+/// Clients send requests for `WORKLOAD_TIME`. The servers then have `CONVERGE_TIME` to converge.
 const WORKLOAD_TIME: Duration = Duration::from_secs(12);
 const CONVERGE_TIME: Duration = Duration::from_secs(5);
 
@@ -62,8 +62,8 @@ struct World {
     incarnations: Mutex<u64>,
     /// Broken links: no message gets from the first server to the second.
     broken_links: Mutex<BTreeSet<(u64, u64)>>,
-    /// The pairs of incarnation and term in which a server is the leader and has applied all
-    /// earlier committed entries.
+    /// The (incarnation, term) pairs of the leaders that have applied all entries committed before
+    /// their term.
     ready_leaders: Mutex<BTreeSet<(u64, u64)>>,
     histories: Mutex<BTreeMap<String, Vec<ClientAction>>>,
 }
@@ -307,7 +307,7 @@ async fn act(
     };
     let (done, proposal) = node.db.transact_with(Durability::Buffered, evaluate).ok()?;
     if world.below(20) == 0 {
-        // The server is busy.
+        // Simulate a busy server, which pauses between evaluating the request and proposing it.
         SimRuntime::sleep(ms(world.below(5000))).await;
     }
     let end = match proposal.batch.is_empty() {
@@ -320,7 +320,7 @@ async fn act(
             }
         }
     };
-    // A server that has lost its power has acknowledged nothing.
+    // If the server has crashed meanwhile, the client gets no acknowledgement.
     let is_alive = world.node(number).is_some_and(|now| now.incarnation == node.incarnation);
     match end {
         Ok(()) if is_alive => Some((true, done)),

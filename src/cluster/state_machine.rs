@@ -32,7 +32,7 @@ use crate::{
 const APPLIED: &str = "raft applied";
 const MEMBERS: &str = "raft members";
 
-/// How much of the log a store has applied.
+/// How far the Raft log has been applied to a store.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct AppliedUpto {
     #[serde(flatten)]
@@ -163,7 +163,7 @@ impl StateMachine {
             for (index, entry) in (next..).zip(entries) {
                 if entry.log_id.index != index {
                     return Err(io_error(format!(
-                        "neither the store nor its log has entry {index}"
+                        "entry {index} is in neither the store nor its Raft log"
                     )));
                 }
                 self.apply_entry(entry)?;

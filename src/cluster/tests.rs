@@ -45,7 +45,7 @@ fn openrafts_own_suite_passes() {
     tested.expect("everything as it should be");
 }
 
-/// A disk and threads that a test controls.
+/// A simulated disk and a deterministic runtime, both controlled by the test.
 pub(super) struct TestEnv {
     pub(super) disk: SimVfs,
     pub(super) runtime: InlineRuntime,

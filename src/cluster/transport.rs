@@ -160,12 +160,12 @@ impl PeerTransport {
     /// not.
     pub(super) fn check(&self, handshake: &Handshake) -> Result<(), String> {
         let why = match (handshake.protocol == PROTOCOL, handshake.asks_who, self.requires_auth) {
-            (false, ..) => "it runs another version of beach: all servers need the same",
+            (false, ..) => "the servers run different versions of beach: all servers need the same version",
             (_, false, true) => {
-                "its clients need no password, and others do: all servers need the same users"
+                "the connecting server requires no password from clients, but the other does: all servers need the same users"
             }
             (_, true, false) => {
-                "its clients need a password, and others do not: all servers need the same users"
+                "the connecting server requires a password from clients, but the other does not: all servers need the same users"
             }
             _ => return Ok(()),
         };
@@ -186,7 +186,7 @@ impl PeerTransport {
 /// The idle time after which TCP keepalive probes start.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(300);
 
-/// Plain TCP on one machine, TLS otherwise.
+/// A stream between two servers: plain TCP if they are on the same machine, and TLS otherwise.
 pub(super) type PeerStream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// A connection between two servers.
@@ -284,7 +284,7 @@ impl PeerConnection {
         if size > size_max {
             return Err(io::Error::new(
                 ErrorKind::InvalidData,
-                "this is not the protocol of a cluster; if it needs certificates: --tls-cert, --tls-key, --peer-ca",
+                "the peer does not use the cluster protocol; if it requires TLS, give --tls-cert, --tls-key and --peer-ca",
             ));
         }
         // Grow the buffer as bytes arrive, instead of trusting the announced size.
@@ -320,7 +320,7 @@ pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8
 pub(super) fn read_entries(index: u64, bytes: &[u8]) -> io::Result<Vec<EntryOf<RaftTypes>>> {
     let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
     while !reader.is_empty() {
-        let entry = reader.sized(bytes.len()).ok_or_else(|| io_error("an entry is cut short"))?;
+        let entry = reader.sized(bytes.len()).ok_or_else(|| io_error("a Raft log entry from the peer is truncated"))?;
         entries.push(decode_entry(index + entries.len() as u64, entry)?);
     }
     Ok(entries)

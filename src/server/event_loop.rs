@@ -2,9 +2,9 @@
 //! the replies.
 //!
 //! Read-only requests are answered at once. Writes run one after another in a single transaction
-//! and share its sync, while the next requests arrive. If a request needs the disk, the loop starts
-//! a prefetch and serves other clients. If the data is not in memory by the next iteration, the
-//! client moves to a worker thread, which blocks on the read.
+//! and share one fsync, while the next requests arrive. If a request needs data from disk, the loop
+//! starts a prefetch and serves other clients. If the data is not in memory by the next iteration,
+//! the client moves to a worker thread, which blocks on the read.
 //!
 //! Invariants:
 //! - Only this loop writes keys, so a read outside a transaction sees the latest state.
@@ -48,8 +48,8 @@ const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
 const LOCAL_LISTENER: Token = Token(usize::MAX - 2);
 
-/// The commit size for buffered writes. With no sync to share, small commits are faster, because
-/// their data stays in the CPU cache.
+/// With buffered writes, a commit starts as soon as this many bytes of requests are waiting. There
+/// is no fsync to share, so small commits are faster: their data stays in the CPU cache.
 const WARM_COMMIT_SIZE: usize = 64 << 10;
 
 /// A commit group whose requests are expected to take this long runs on another thread.
@@ -92,34 +92,37 @@ pub(crate) struct EventLoop {
     clients_on_workers: usize,
     last_id: u64,
     spare: SpareMemory,
-    /// The memory of all clients' buffers, excluding claims for large values.
+    /// The bytes in all clients' buffers, excluding the memory claimed from the pools for large
+    /// values.
     clients_memory: usize,
-    /// The amount of client memory that the store was last asked to leave free.
+    /// The bytes of the store's memory budget that were last reserved for clients.
     reserved_memory: usize,
     ticked_ms: u64,
     /// The total command count at the last tick.
     commands_at_tick: u64,
-    /// Whether a commit is in progress. `committing` is the number of clients in the latest commit,
-    /// and `waiting` holds the clients for the next one.
+    /// Whether a commit is in progress. Below, `committing` is the number of clients in the latest
+    /// commit, and `waiting` holds the clients for the next commit.
     is_committing: bool,
     committing: usize,
     waiting: CommitGroup,
-    /// In a cluster: the clients whose reads await confirmation. `is_confirming` is set while an
-    /// earlier group is being confirmed.
+    /// In a cluster, `reading` holds the clients whose read replies wait until this server has
+    /// confirmed that it is still the leader. `is_confirming` is whether such a confirmation is
+    /// already in progress for earlier clients.
     reading: CommitGroup,
     is_confirming: bool,
-    /// How many clients wanted to write when the last commit was done.
+    /// The number of clients that were in the last commit, or waiting for the next, when that
+    /// commit finished.
     writers: usize,
     began_us: u64,
     /// A moving average of the time to run one client's requests in a commit, in nanoseconds.
     run_ns: u64,
-    /// Whether there are unsynced writes. `has_buffered_commits` is set if replies may depend on
-    /// such writes.
+    /// `is_dirty` is whether there are writes that still need an fsync. `has_buffered_commits` is
+    /// whether replies may depend on such writes.
     is_dirty: bool,
     has_buffered_commits: bool,
     /// Bytes of requests since the last check for free disk space.
     written_size: usize,
-    /// The server is stopping: nothing more is read.
+    /// Whether the server is stopping, and therefore reads no more requests.
     is_closing: bool,
     /// When the store last rejected a write. Cleared once writes succeed again.
     refused_ms: Option<u64>,
@@ -249,8 +252,8 @@ impl EventLoop {
                 }
             }
         }
-        // Handle these last: they may close a connection that has a pending event, and reuse its
-        // index.
+        // Handle loop events and new connections last. Doing so can close a connection and reuse
+        // its index, which a socket event in `events` may still refer to.
         if is_woken {
             self.handle_loop_events();
         }
@@ -291,7 +294,8 @@ impl EventLoop {
             let Some(connection) = &mut self.connections[index] else { continue };
             connection.is_scheduled = false;
             if !self.is_closing {
-                // Some clients send everything before they read the first reply.
+                // Some clients send all their requests before they read the first reply, so read
+                // more input from a client whose output is blocked.
                 let is_late = connection.block_reason == BlockReason::Output;
                 read += connection.read(&mut self.spare, if is_late { 8 * room } else { room });
             }
@@ -322,7 +326,7 @@ impl EventLoop {
     ///
     /// A small commit runs inline, because switching threads would take longer. A large or slow
     /// commit goes to the store's own thread, so that the loop can serve other clients meanwhile.
-    /// Their writes form the next commit.
+    /// The writes of those other clients form the next commit.
     fn commit(&mut self) {
         if self.is_committing || self.waiting.is_empty() {
             return;
@@ -360,7 +364,7 @@ impl EventLoop {
         }
     }
 
-    /// Checks for free disk space, but not for every small commit.
+    /// Counts `written` bytes, and checks the free disk space once per `DISK_CHECK_SIZE` bytes.
     fn check_disk_space(&mut self, written: usize) {
         self.written_size += written;
         if self.written_size > DISK_CHECK_SIZE {
@@ -402,7 +406,8 @@ impl EventLoop {
         count(&self.state.stats.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
-        // Clients that got no turn because the commit was full come first next time.
+        // Handle first the clients that did not run because the commit was full, so that they come
+        // first in the next commit.
         group.sort_by_key(|(_, client, reason)| {
             *reason != BlockReason::Yield || !client.unconfirmed.is_empty()
         });
@@ -436,7 +441,8 @@ impl EventLoop {
     }
 
     /// Returns the error message for the clients of a failed commit. If the outcome is unknown,
-    /// also arranges to reopen the store, which reveals its real contents.
+    /// also arranges to reopen the store, because only recovery can determine whether the write is
+    /// on disk.
     fn handle_commit_error(&mut self, why: CommitError) -> String {
         let error = match why {
             CommitError::Store(error) => error,
@@ -450,7 +456,7 @@ impl EventLoop {
         if let Err(Error::Poisoned(why)) = self.state.db.sync() {
             if self.reopening.is_needed() {
                 return format!(
-                    "MISCONF nothing was written: an earlier write failed ({why}), and the store has yet to be opened again"
+                    "MISCONF nothing was written: an earlier write failed ({why}), and the store has not been reopened yet"
                 );
             }
             let text = format!("ERR the outcome is unknown: {error}");
@@ -538,9 +544,9 @@ impl EventLoop {
                 LoopEvent::LeaderChanged => self.wake_leaderless(),
                 LoopEvent::RaftStopped(why) => {
                     let why = io::Error::other(why);
-                    self.failure = Some(Error::io("go on with", "the cluster", why));
+                    self.failure = Some(Error::io("stay in", "the cluster", why));
                 }
-                // A client that cannot be served sees its connection close.
+                // On an error, the socket is dropped, which closes the client's connection.
                 LoopEvent::Forwarded(socket, forwarded) => {
                     let addresses = (forwarded.address.clone(), self.state.address.to_string());
                     let _ =

@@ -13,7 +13,8 @@ use super::state::{DATABASES, ServerState};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ForwardedSession {
     pub(crate) address: String,
-    /// `None` for a client with all permissions. Empty for a client that has not authenticated.
+    /// The user's name. It is `None` for a client with all permissions, and empty for a client that
+    /// has not authenticated.
     user: Option<String>,
     name: String,
     database: usize,
@@ -63,7 +64,8 @@ impl ForwardedSession {
         }
     }
 
-    /// Restores the rest of the session for a client that has just arrived.
+    /// Applies the user, client name, protocol version and reply mode to the session of a newly
+    /// forwarded client.
     pub(crate) fn apply(self, session: &mut ClientSession, server: &ServerState) {
         session.user = match &self.user {
             None => Some(Arc::clone(&OWNER)),

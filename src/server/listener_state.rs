@@ -17,8 +17,8 @@ use super::worker_pool::{LoopEvent, LoopNotifier};
 /// A client that is silent for this long has to reconnect.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// File descriptors budgeted per client: its socket and the socket pair to the event loop, and as
-/// many again for other uses.
+/// File descriptors budgeted per client: three for its socket and its socket pair to the event
+/// loop, and three more for other uses.
 const FDS_PER_CLIENT: usize = 6;
 
 /// Size classes for values and bodies, as (maximum size, divisor of the memory limit). Each class

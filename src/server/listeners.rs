@@ -135,7 +135,7 @@ async fn handle_connection(
     match &state.keys {
         None => serve(state, socket, peer, has_slot).await,
         Some(keys) => {
-            // A client that does not speak TLS sees its connection close.
+            // If the TLS handshake fails or times out, just close the connection.
             if let Ok(Ok(socket)) = timeout(HANDSHAKE_TIMEOUT, keys.acceptor().accept(socket)).await
             {
                 serve(state, socket, peer, has_slot).await;
@@ -168,7 +168,8 @@ async fn serve(
     has_slot: bool,
 ) {
     let mut socket = TimeoutStream::new(socket);
-    // Unread replies take memory. A client that does not read them is also treated as idle.
+    // Unread replies take memory, so apply the idle timeout also to a client that does not read its
+    // replies.
     let idle_s = state.server.with(|server| server.parameters.timeout_s()).filter(|it| *it > 0);
     socket.set_write_timeout(Some(
         idle_s.map_or(IDLE_TIMEOUT, Duration::from_secs).min(IDLE_TIMEOUT),
@@ -190,13 +191,14 @@ async fn serve(
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)
         .half_close(true)
-        // Otherwise hyper copies a value before writing it, and its memory permit is released too early.
+        // Without vectored writes, hyper would copy a value before writing it, which would release
+        // the value's memory permit too early.
         .writev(true)
         .serve_connection(TokioIo::new(socket), service);
     let mut connection = std::pin::pin!(connection);
     let mut end = state.is_stopping.subscribe();
     tokio::select! {
-        // An error ends only its connection.
+        // Ignore an error: it affects only this connection.
         _ = connection.as_mut() => return,
         _ = end.changed() => connection.as_mut().graceful_shutdown(),
     }
@@ -215,7 +217,8 @@ async fn proxy(socket: impl AsyncRead + AsyncWrite, upstream: UnixStream) {
     };
     let replies = async {
         let copied = copy(&mut from_loop, &mut to_client).await;
-        // A shutdown would hit the same timeout again if the client does not read.
+        // Skip the shutdown after a write timeout: the client is not reading, so the shutdown would
+        // time out too.
         if !copied.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
             let _ = to_client.shutdown().await;
         }

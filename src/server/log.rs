@@ -8,7 +8,7 @@ use super::client::Client;
 /// The maximum number of lines per second, for each kind.
 const LINES_MAX: u64 = 10;
 
-/// The number of characters logged of an unverified user name.
+/// The maximum number of characters of a user name that are logged for a rejected login.
 const NAME_SHOWN: usize = 100;
 
 /// The number of lines of one kind in the current second, including suppressed ones.
@@ -59,10 +59,10 @@ impl ClientLog {
     /// Ends the current second, and logs how many lines were suppressed.
     pub(crate) fn tick(&self) {
         if let count @ 1.. = self.refused_logins.restart() {
-            tracing::warn!(count, "refused more logins, not logged one by one");
+            tracing::warn!(count, "more logins were refused; their log lines were suppressed");
         }
         if let count @ 1.. = self.slow_commands.restart() {
-            tracing::warn!(count, "more commands were slow, not logged one by one");
+            tracing::warn!(count, "more commands were slow; their log lines were suppressed");
         }
     }
 }
@@ -83,7 +83,7 @@ pub(crate) enum Wait {
     Log,
     /// Writing to the WAL and the memtable, with a sync.
     Sync,
-    /// Waiting for other clients that came first.
+    /// Waiting while the server handles other clients.
     Others,
 }
 
@@ -92,7 +92,7 @@ pub(crate) enum Wait {
 pub(crate) struct Waits([u64; Wait::Others as usize]);
 
 impl Waits {
-    /// Adds to a cause other than [`Wait::Others`].
+    /// Adds `us` microseconds to the time spent on `wait`, which must not be [`Wait::Others`].
     pub(crate) fn add(&mut self, wait: Wait, us: u64) {
         self.0[wait as usize] += us;
     }

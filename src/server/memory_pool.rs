@@ -38,8 +38,9 @@ impl MemoryClaim {
         self.held
     }
 
-    /// Grows the claim to the needed size, and at least to `size`. Returns whether there was room.
-    /// A claim stays in its pool while it holds any memory.
+    /// Grows the claim to `needed` bytes or to `size`, whichever is larger. Returns whether the
+    /// pool had room. A claim that already holds memory stays in its current pool, and `pool` is
+    /// ignored.
     pub(crate) fn grow(&mut self, pool: &Arc<MemoryPool>, size: usize) -> bool {
         self.needed = self.needed.max(size);
         if self.held == 0 {
@@ -95,8 +96,9 @@ pub(crate) struct LargeValues {
     pub(crate) lookups: Arc<MemoryPool>,
     /// The pool for large requests while they arrive.
     requests: Arc<MemoryPool>,
-    /// Room for one more request of any size. A request's size becomes known only argument by
-    /// argument, so without this pool all requests could get stuck half-way.
+    /// A pool that admits one more request at a time, of any size. A request's size becomes known
+    /// only argument by argument, so without this pool all requests could be stuck half-received,
+    /// each waiting for memory.
     overflow: Arc<MemoryPool>,
 }
 

@@ -9,7 +9,8 @@ use crate::cluster::{ClusterStatus, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 
-/// Upper bounds of the histogram buckets: times in microseconds, and numbers of requests.
+/// Upper bounds of the histogram buckets. `TIMES_US` is for durations in microseconds, and `SIZES`
+/// is for the number of requests per commit.
 const TIMES_US: &[u64] = &[
     100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000,

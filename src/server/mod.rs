@@ -100,7 +100,7 @@ pub struct ServerOptions {
     pub listen: SocketAddr,
     /// Where `BACKUP` makes backups; an absolute path.
     pub backup_dir: Option<String>,
-    /// `always`, `everysec` or `no`: when writes become durable.
+    /// When writes are fsynced, as in Redis: `always`, `everysec` or `no`.
     pub appendfsync: &'static str,
     /// The password that clients must send.
     pub password: Option<String>,
@@ -164,7 +164,7 @@ impl Server {
     /// Opens the sockets for a store in `dir`.
     ///
     /// # Errors
-    /// [`Error::Io`] when the address is taken; as [`Db::get`].
+    /// [`Error::Io`] if the address is in use. Otherwise the same errors as [`Db::get`].
     pub fn bind(db: Db, dir: &Path, options: &ServerOptions) -> Result<Server> {
         // Canonicalize the path: it may later resolve differently, or end with a slash.
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());

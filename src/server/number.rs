@@ -77,7 +77,7 @@ impl Add for LongDouble {
     }
 }
 
-/// At most 17 decimals, without trailing zeros.
+/// Formats the number with at most 17 decimal places and no trailing zeros.
 impl std::fmt::Display for LongDouble {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let bits = self.0.to_bits();
@@ -115,7 +115,7 @@ fn rounded_shift(number: u128, shift: u32) -> u128 {
     kept + u128::from(rest > half || rest == half && kept % 2 == 1)
 }
 
-/// The decimal digits of a number shifted left.
+/// Returns `number * 2^shift` in decimal, even if it does not fit in a `u128`.
 fn shifted(number: u128, mut shift: u32) -> String {
     const LIMB: u64 = 1_000_000_000;
     let (mut limbs, mut left) = (Vec::new(), number);

@@ -17,7 +17,8 @@ enum Setting {
     Number(i64, i64),
     Choice(&'static [&'static str]),
     Text,
-    /// Pairs of numbers, accepted but ignored, because no data is lost between checkpoints.
+    /// The value of `save`: pairs of numbers. They are accepted but ignored, because no data is
+    /// lost between checkpoints.
     Saves,
 }
 
@@ -49,7 +50,7 @@ const PARAMETERS: &[(&str, &str, Setting)] = &[
 #[derive(Debug)]
 pub(crate) struct Parameters {
     values: RwLock<BTreeMap<&'static str, String>>,
-    // A copy of `appendfsync` for frequent reads.
+    // These atomics cache frequently read parameters. `is_synced` is derived from `appendfsync`.
     is_synced: AtomicBool,
     slower_than_us: AtomicI64,
     clients_max: AtomicU64,
@@ -84,7 +85,7 @@ impl Parameters {
         self
     }
 
-    /// The value of a parameter that exists.
+    /// Returns a parameter's value, or an empty string if there is no such parameter.
     pub(crate) fn get(&self, name: &str) -> String {
         self.values.read().get(name).cloned().unwrap_or_default()
     }

@@ -18,8 +18,8 @@ const PREFETCH_KEYS: usize = 16;
 /// The maximum number of bytes of a client's input that are scanned for keys.
 const LOOKAHEAD_SIZE: usize = 64 << 10;
 
-/// Visits up to `most` keys that the client's next request and the following ones read. Returns the
-/// number of requests covered, which is at least one.
+/// Calls `visit` for up to `most` keys that the client's pending requests will read. Returns the
+/// number of requests examined, which is at least one.
 fn each_key(client: &Client, most: usize, mut visit: impl FnMut(&[u8])) -> usize {
     let (input, mut left, mut requests) = (&client.input, most, 0);
     let Ok(first) = commands::find(input.request(), &mut client.session.last_command.clone())
@@ -46,8 +46,8 @@ fn has_single_key(client: &Client) -> bool {
     client.input.is_last() && client.input.request().count() <= 2
 }
 
-/// Prefetches the data for the next lookups into the CPU cache. Returns the number of requests
-/// covered.
+/// Prefetches the data for the client's next lookups into the CPU cache. Returns the number of
+/// pending requests that the prefetch covers.
 pub(crate) fn prefetch_keys(client: &Client, data: &Dataset<'_>) -> usize {
     let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !has_single_key(client))
     else {

@@ -1,5 +1,5 @@
-//! Reopens the store after a write whose outcome is unknown. Only reopening reveals what is really
-//! on the disk.
+//! Reopens the store after a write whose outcome is unknown. Only recovery can determine whether
+//! that write is on disk.
 //!
 //! Until the disk works again, the old handle serves reads and rejects writes. Then all threads
 //! briefly release the server's state, the store is replaced, and every client continues where it
@@ -65,8 +65,8 @@ impl StateSlot {
 pub(crate) struct Reopening {
     /// The options to reopen the store with. With `None`, the server stops instead.
     pub(crate) options: Option<Options>,
-    /// The time of the next attempt on the monotonic clock, if a reopen is needed. `pause_ms` is
-    /// the last backoff.
+    /// `due_ms` is the time of the next attempt on the monotonic clock, or `None` if no reopen is
+    /// needed. `pause_ms` is the last backoff delay.
     due_ms: Option<u64>,
     pause_ms: u64,
 }
@@ -85,7 +85,7 @@ impl Reopening {
     /// immediate, unless the store was just reopened.
     pub(crate) fn request(&mut self, why: &Error, state: &ServerState) {
         if self.due_ms.is_none() {
-            tracing::error!(error = %why, "the outcome of a write is unknown; the store has to be opened again");
+            tracing::error!(error = %why, "the outcome of a write is unknown; the store must be reopened");
             self.due_ms = Some(state.ticks_ms() + self.pause_ms);
         }
     }
@@ -111,7 +111,7 @@ impl Reopening {
         tracing::warn!(
             why,
             again_ms,
-            "the store cannot be opened again yet: keys can only be read"
+            "cannot reopen the store yet: keys can only be read"
         );
     }
 
@@ -167,14 +167,14 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
     let old = loop {
         match Arc::try_unwrap(shared) {
             Ok(state) => break state,
-            // The last transaction is just being dropped.
+            // A finished transaction still holds a reference, but is about to drop it.
             Err(again) => shared = again,
         }
         std::thread::yield_now();
     };
     // Drop the old handle first: this ends its running jobs, and releases the lock that the new
     // handle needs.
-    let why = "the store is being opened again".to_owned();
+    let why = "the store is being reopened".to_owned();
     old.feed.event(&Event::JobFailed { error: why });
     drop(old.db);
     let began_ms = old.runtime.monotonic_us() / 1000;
@@ -185,7 +185,7 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
             Err(error @ (Error::Io { .. } | Error::Locked { .. }))
                 if old.runtime.monotonic_us() / 1000 < began_ms + OPENING_MS_MAX =>
             {
-                tracing::warn!(%error, "could not open the store again; trying on");
+                tracing::warn!(%error, "could not reopen the store; retrying");
                 old.service_manager.alive();
                 old.runtime.sleep_us(pause_us);
                 pause_us *= 2;
@@ -195,7 +195,8 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
     };
     db.begin_compactions();
     let databases = old.databases.read().replaced_by(&Databases::load(&db)?);
-    // The writes with an unknown outcome may have been applied, including swaps of databases.
+    // The writes with an unknown outcome may have been applied, so assume that every watched key
+    // has changed and that databases were swapped.
     old.watches.touch_all();
     count(&old.swaps, 1);
     old.metrics.lock().reopened += 1;

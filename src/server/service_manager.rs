@@ -74,7 +74,8 @@ fn connect() -> io::Result<Option<(Arc<UnixDatagram>, SocketAddr)>> {
         _ => SocketAddr::from_pathname(&name_or_path)?,
     };
     let socket = UnixDatagram::unbound()?;
-    // If a notification cannot be sent at once, it is lost: clients come first.
+    // Drop a notification that cannot be sent at once, instead of blocking the thread that serves
+    // clients.
     socket.set_nonblocking(true)?;
     Ok(Some((Arc::new(socket), address)))
 }

@@ -44,7 +44,8 @@ const LATENCIES_MAX: usize = 160;
 /// Their names exist only in memory.
 pub(super) const UNUSED_MAX: usize = 10_000;
 
-/// Key for the names of the databases' keyspaces, one per line, once databases were swapped.
+/// The key that stores the keyspace name of each numbered database, one per line. It exists only
+/// after a `SWAPDB`.
 const DATABASES_KEY: &str = "databases";
 /// Key for the last time that a test write succeeded.
 const PROBE_KEY: &str = "mark";
@@ -52,7 +53,7 @@ const PROBE_KEY: &str = "mark";
 /// The keyspace of each database. After the numbered databases come keyspaces that have only a name.
 #[derive(Clone, Debug)]
 pub(crate) struct Databases {
-    /// The names of their keyspaces.
+    /// The name of each database's keyspace.
     pub(crate) names: Arc<Vec<String>>,
     /// Each database's keyspace, or `None` if it does not exist in the store yet.
     pub(crate) known: Arc<Vec<Option<Keyspace>>>,
@@ -114,7 +115,7 @@ impl Databases {
     ) -> std::result::Result<usize, String> {
         Keyspace::check_name(name)?;
         if name == OWN_KEYSPACE {
-            return Err(format!("{name:?} is the server's own keyspace"));
+            return Err(format!("keyspace {name:?} is reserved for the server"));
         }
         let same = |other: &String| other == name;
         if let Some(index) = self.names.iter().position(same) {
@@ -129,7 +130,7 @@ impl Databases {
         }
         if self.known.iter().filter(|known| known.is_none()).count() >= UNUSED_MAX {
             return Err(format!(
-                "{UNUSED_MAX} keyspaces were chosen that never had a key: write to them, or restart the server"
+                "{UNUSED_MAX} keyspaces were selected that never had a key, which is the limit: write to them, or restart the server"
             ));
         }
         Arc::make_mut(&mut self.names).push(name.to_owned());
@@ -152,7 +153,7 @@ impl Databases {
     }
 }
 
-/// Writes the time to one of the server's own keys.
+/// Makes a test write: stores the current time under a key in the server's reserved keyspace.
 pub(crate) fn write_probe(tx: &mut Transaction, now_ms: u64) -> Result<()> {
     let own = tx.keyspace(OWN_KEYSPACE)?;
     tx.put(own.key(PROBE_KEY), now_ms.to_string());
@@ -174,7 +175,7 @@ pub(crate) struct ServerStats {
     pub(crate) errors: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
     pub(crate) written_bytes: AtomicU64,
-    /// Commits, and the requests in them.
+    /// `commits` counts the commits, and `committed_commands` counts the requests in them.
     pub(crate) commits: AtomicU64,
     pub(crate) committed_commands: AtomicU64,
     /// Requests that had to wait for the disk.
@@ -192,8 +193,8 @@ pub(crate) struct ClientInfo {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) local_address: String,
-    /// The client connected through the Unix socket in the store's directory, which only the
-    /// store's owner can reach.
+    /// Whether the client connected through the Unix socket in the store's directory, which only
+    /// the store's owner can reach.
     pub(crate) is_owner: bool,
     pub(crate) name: String,
     pub(crate) driver: String,
@@ -212,9 +213,9 @@ pub(crate) struct ClientInfo {
     /// The user, once it is known.
     pub(crate) user: Option<Arc<User>>,
     pub(crate) is_monitor: bool,
-    /// The client is marked for disconnection.
+    /// Whether the client is marked for disconnection.
     pub(crate) is_killed: bool,
-    /// The client has closed its side of the connection.
+    /// Whether the client has closed its side of the connection.
     pub(crate) is_read_closed: bool,
 }
 
@@ -255,7 +256,7 @@ pub(crate) struct ServerState {
     pub(crate) cursors: Mutex<ScanCursors>,
     pub(crate) large_values: LargeValues,
     pub(crate) clients: Mutex<BTreeMap<u64, Arc<Mutex<ClientInfo>>>>,
-    /// Some client in `clients` is marked for disconnection.
+    /// Whether any client in `clients` is marked for disconnection.
     pub(crate) has_killed_clients: AtomicBool,
     pub(crate) stats: ServerStats,
     pub(crate) metrics: Mutex<ServerMetrics>,
@@ -272,12 +273,12 @@ pub(crate) struct ServerState {
     pub(crate) saved_s: AtomicI64,
     pub(crate) is_saving: AtomicBool,
     pub(crate) wants_save: AtomicBool,
-    /// A client waits for `COMPACT`.
+    /// Whether a client is waiting for `COMPACT` to finish.
     pub(crate) is_compacting: AtomicBool,
-    /// Enough was deleted that its space should be freed soon.
+    /// Whether a memtable flush was requested, for example so that deletes free disk space soon.
     pub(crate) wants_flush: AtomicBool,
     pub(crate) save_failure: Mutex<Option<String>>,
-    /// The remaining disk space is reserved for deletes.
+    /// Whether the disk is so full that only reads and deletes are accepted.
     pub(crate) is_disk_full: AtomicBool,
     /// How many times databases were swapped. After a swap, a client's database number may refer to
     /// another keyspace.
@@ -288,18 +289,20 @@ pub(crate) struct ServerState {
     pub(crate) wrote_ms: AtomicU64,
     /// The memory limit for clients' buffers.
     pub(crate) memory_max: usize,
-    /// The server was asked to stop.
+    /// Whether the server was asked to stop.
     pub(crate) is_stopping: Arc<AtomicBool>,
-    /// The server sends no more replies, so scans can stop.
+    /// Whether the server has sent its last replies during shutdown, so that running scans can
+    /// stop.
     pub(crate) is_drained: Arc<AtomicBool>,
     pub(crate) runtime: ThreadRuntime,
-    /// When the server started, by [`ticks_ms`](ServerState::ticks_ms) and since 1970.
+    /// When the server started. `started_ms` is on the clock of
+    /// [`ticks_ms`](ServerState::ticks_ms), and `started_at_ms` is in milliseconds since 1970.
     pub(crate) started_ms: u64,
     pub(crate) started_at_ms: u64,
     pub(crate) run_id: String,
     /// Whether any of the server's addresses is reachable from other machines.
     pub(crate) is_public: bool,
-    /// The address for clients, and the store's directory.
+    /// The address on which the server listens for clients.
     pub(crate) address: std::net::SocketAddr,
     pub(crate) dir: std::path::PathBuf,
 }
@@ -409,7 +412,7 @@ impl ServerState {
         self.node.get().is_none() || self.term.load(Ordering::Acquire) > 0
     }
 
-    /// The current time on the expiry clock, in milliseconds since 1970.
+    /// The current time that is used to expire keys, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.node.get().map_or_else(|| self.db.now_ms(), Replica::now_ms)
     }
@@ -419,7 +422,8 @@ impl ServerState {
         self.runtime.monotonic_us() / 1000
     }
 
-    /// A read that may block on the disk, reported to observers.
+    /// Reads a key, and reports a trace of the read to the event feed if it is the slowest recent
+    /// read. May block on the disk.
     ///
     /// # Errors
     /// As [`Db::get`].
@@ -448,7 +452,7 @@ impl ServerState {
             (false, true) => {
                 tracing::error!("the disk is nearly full: keys can only be read and deleted")
             }
-            (true, false) => tracing::info!("the disk has room again"),
+            (true, false) => tracing::info!("the disk has enough free space again"),
             _ => {}
         }
     }

@@ -47,12 +47,13 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
     assert!(forwarded.database(&full_leader).unwrap_err().contains("never had a key"));
 }
 
-/// The writes acknowledged so far. 0 means none.
+/// The latest acknowledged writes, each identified by its round or counter value. 0 means that none
+/// was acknowledged.
 #[derive(Clone, Debug, Default)]
 struct Acknowledged {
     keys: [u64; 3],
     counter: u64,
-    /// The last race for a key whose result every client has received.
+    /// The last round in which the clients' race to `SET ... NX` the same key was acknowledged.
     race: u64,
 }
 
@@ -121,7 +122,8 @@ fn answers_survive_a_loss_of_power() {
                     process_blocking(&mut client, &state, reason);
                 }
                 if reason != BlockReason::Input {
-                    // On a slow machine it takes several turns in any case.
+                    // The client has not finished. On a slow machine, its requests always take
+                    // several turns.
                     next.push(waits((at, client)));
                     continue;
                 }
@@ -137,7 +139,8 @@ fn answers_survive_a_loss_of_power() {
                 (answered.counter, answered.race) = (answered.counter.max(counter), round);
             }
         }
-        // A client that had another turn comes last.
+        // Restore the order of the clients, because a client that needed an extra turn was pushed
+        // last.
         clients.sort_by_key(|client| client.session.id);
         counters.sort_unstable();
         races.sort_unstable();

@@ -1,4 +1,4 @@
-//! The worker pool for blocking work: disk reads, syncs and checkpoints.
+//! The thread pool for blocking work: disk reads, fsyncs and checkpoints.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use crate::{Error, Result};
 /// A task for a worker thread.
 #[derive(Debug)]
 pub(crate) enum BlockingTask {
-    /// The next request of the client on this connection needs the disk, or is slow.
+    /// Run a client's next request, which needs the disk or is slow. Holds the connection's index,
+    /// the client, and the reason why the client is blocked.
     Client(usize, Box<Client>, BlockReason),
     /// Sync writes that were only buffered.
     Sync,
@@ -40,9 +41,10 @@ pub(crate) enum LoopEvent {
     Confirmed(CommitGroup, std::result::Result<Option<u64>, CommitFailure>),
     /// The cluster's leader has changed.
     LeaderChanged,
-    /// Raft has stopped, and why.
+    /// Raft has stopped for the given reason.
     RaftStopped(String),
-    /// A client forwarded by another server. The socket may be of any kind.
+    /// A client forwarded by another server. Despite its type, the socket may be any kind of stream
+    /// socket.
     Forwarded(UnixStream, ForwardedSession),
     Client(usize, Box<Client>, BlockReason),
     /// A client from the HTTP or TLS listener, and its address.
@@ -97,7 +99,7 @@ impl LoopNotifier {
 
     /// Sends an event to the loop and wakes it.
     pub(crate) fn send(&self, event: LoopEvent) {
-        // The loop is gone only when all work is done.
+        // Ignore an error: the loop drops its receiver only after all work is done.
         let _ = self.sender.send(event);
         if !self.is_woken.swap(true, Ordering::AcqRel) {
             let _ = self.waker.wake();
@@ -105,7 +107,8 @@ impl LoopNotifier {
     }
 }
 
-/// As many concurrent reads as a disk handles well.
+/// The number of threads for short tasks, chosen as the number of concurrent reads that a disk
+/// handles well.
 const THREADS: usize = 16;
 
 /// Separate threads for slow commands, so that no simple read waits for them.

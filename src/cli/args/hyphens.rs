@@ -17,9 +17,10 @@ const TAKE_ANY_VALUE: [&str; 5] = ["--from", "--to", "--prefix", "--match", "--i
 
 /// Parses `put KEY --json`, where the value looks like an existing option. Returns `None` for any other command line.
 ///
-/// A script that stores arbitrary input must not get a help page and status 0 because the value was `-h`. So when a command
-/// line does not parse, each word with a hyphen is tried as the value: it is replaced by a placeholder that no argument can
-/// equal.
+/// A script that stores arbitrary input must not get a help page and status 0 because the value was
+/// `-h`. So when a command line does not parse, each word that starts with a hyphen is tried as the
+/// value: the line is parsed again with that word replaced by a NUL placeholder, which no real
+/// argument can equal.
 pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
     (1..words.len()).filter(|index| has_hyphen(&words[*index])).find_map(|index| {
         let (word, mut tried) = (&words[index], words.to_vec());
@@ -37,7 +38,7 @@ pub(super) fn parse_put_value(words: &[OsString]) -> Option<ClapResult<Args>> {
                 "put has no value: {word} is one of its options. Is a variable empty? To store that text, write: put KEY -- {word}"
             ))));
         }
-        args.warning = Some(format!("took {} as the value", word.display()));
+        args.warning = Some(format!("treating {} as the value, not as an option", word.display()));
         Some(Ok(args))
     })
 }

@@ -443,7 +443,7 @@ pub(crate) struct StatsArgs {
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
     let step = Some(parse_duration(text)?).filter(|step| step.as_millis() >= 10);
-    step.ok_or_else(|| "a step takes at least 0.01 seconds".to_owned())
+    step.ok_or_else(|| "the interval must be at least 0.01 seconds".to_owned())
 }
 
 /// `du`.

@@ -1,8 +1,8 @@
 //! The cluster-specific parts of the event loop. Writes are proposed to Raft before they reach the
 //! store. Read results are sent only after this server has confirmed that it is still the leader.
 //!
-//! Reads run first and are confirmed afterwards, so that one round trip to the other servers covers
-//! all reads so far.
+//! Reads run first, and leadership is confirmed afterwards, so that one round trip to the other
+//! servers covers all reads so far.
 
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::cluster::{
 };
 
 /// The error for clients that have read from a former leader.
-const LEADER_CHANGED: &str = "TRYAGAIN another server leads now";
+const LEADER_CHANGED: &str = "TRYAGAIN another server is now the leader";
 
 /// How long a commit waits for more clients, in microseconds.
 const GATHER_US: u64 = 200;
 
-/// Replaces with an error the unconfirmed replies that were produced in another term.
+/// Fails the pending replies of each client whose requests ran in a Raft term other than `term`.
 fn fail_stale_replies(group: &mut CommitGroup, term: u64) {
     for (_, client, _) in group.iter_mut().filter(|(_, client, _)| client.term != term) {
         client.fail_unconfirmed(LEADER_CHANGED);
@@ -76,14 +76,16 @@ impl EventLoop {
         }
     }
 
-    /// Holds a client back if it has reads that await confirmation. Returns whether it did.
+    /// Holds back a client whose replies cannot be sent until this server has confirmed that it is
+    /// still the leader. Returns whether the client was held back.
     pub(super) fn defer_unconfirmed(&mut self, index: usize, reason: BlockReason) -> bool {
         let Some(connection) = &mut self.connections[index] else { return false };
         let unconfirmed = connection.client.take_if(|client| !client.unconfirmed.is_empty());
         unconfirmed.map(|client| self.reading.push((index, client, reason))).is_some()
     }
 
-    /// Starts to confirm the reads of all clients that were held back.
+    /// Starts to confirm that this server is still the leader, for the reads of all clients that
+    /// were held back.
     pub(super) fn confirm_reads(&mut self) {
         if self.reading.is_empty() || self.is_confirming {
             return;
@@ -149,12 +151,12 @@ impl EventLoop {
         fail_stale_replies(&mut group.lock(), term);
         let state = Arc::clone(&self.state);
         let evaluate = move |tx: &mut Transaction| {
-            // The transaction must not yield and restart, because a request may be evaluated only
-            // once.
+            // Block on the disk if necessary. Otherwise a cache miss would restart the transaction,
+            // and a request may be evaluated only once.
             let after = tx.without_giving_way(last_proposal)?;
             if state.proposal.swap(after, Ordering::AcqRel) != after {
                 // Another leader has written, or a commit succeeded after it was reported as
-                // failed.
+                // failed. Any watched key may therefore have changed.
                 state.watches.touch_all();
             }
             let run = work(tx)?;

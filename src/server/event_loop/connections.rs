@@ -10,7 +10,7 @@ impl EventLoop {
             let _ = socket.set_nodelay(true);
             keep_alive(&socket, self.state.parameters.keep_alive());
             let local = socket.local_addr().map_or_else(|_| String::new(), |it| it.to_string());
-            // A client that cannot be served sees its connection close.
+            // On an error, the socket is dropped, which closes the client's connection.
             let _ =
                 self.add_connection(Box::new(socket), (address.to_string(), local), false, None);
         }
@@ -76,7 +76,7 @@ impl EventLoop {
     pub(super) fn close(&mut self, index: usize) {
         let Some(mut connection) = self.connections[index].take() else { return };
         self.clients_memory -= connection.memory_size;
-        // The descriptor is closed anyway.
+        // Ignore an error: the file descriptor is about to be closed anyway.
         let _ = self.poll.registry().deregister(&mut *connection.socket);
         if let Some(mut client) = connection.client {
             client.return_memory(&mut self.spare);

@@ -15,8 +15,9 @@ const STALL_MS_MAX: u64 = 60_000;
 const SILENCE_MS_MAX: u64 = 3000;
 
 impl EventLoop {
-    /// Disconnects the largest clients while all clients together exceed the memory limit. A single
-    /// client may use as much as its own limits allow.
+    /// Disconnects the clients that use the most memory, while all clients together exceed the
+    /// memory limit. A client that accounts for most of the memory by itself is bound only by the
+    /// per-client limits.
     pub(super) fn evict_clients(&mut self) {
         let memory_max = self.state.memory_max;
         while self.clients_memory > memory_max {
@@ -34,8 +35,8 @@ impl EventLoop {
         }
     }
 
-    /// Grants free memory to the waiting clients in order, and makes the store free as much as they
-    /// claim.
+    /// Grants free memory to the waiting clients in order, and reserves the granted amount in the
+    /// store's memory budget.
     pub(super) fn grant_memory(&mut self) {
         for index in std::mem::take(&mut self.memory_waiters) {
             let waits = self.connections[index]
@@ -114,13 +115,14 @@ impl EventLoop {
         self.time_out_leaderless(now_ms);
         self.state.check_disk_space();
         let wrote_ms = self.state.wrote_ms.load(Ordering::Acquire);
-        // Small writes may succeed while larger ones are refused.
+        // Report recovery only after a write has succeeded more than a tick after the last refusal,
+        // because small writes may succeed while larger ones are still refused.
         if self.refused_ms.take_if(|refused_ms| *refused_ms + TICK_MS < wrote_ms).is_some() {
             tracing::info!("writes are accepted again");
         }
         let is_full = self.state.is_disk_full.load(Ordering::Acquire);
-        // Another server may have disk space. Step down only every fifth tick, so that leadership
-        // does not keep moving if none has.
+        // If the disk is full, hand over leadership, because another server may have space. Do so
+        // only every fifth tick, so that leadership does not keep moving if all disks are full.
         if is_full
             && (now_ms / TICK_MS).is_multiple_of(5)
             && self.state.term.load(Ordering::Acquire) > 0

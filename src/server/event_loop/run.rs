@@ -48,7 +48,8 @@ impl EventLoop {
             self.reopening.done();
         };
         if self.state.is_compacting.load(Ordering::Acquire) {
-            // A worker thread is blocked on the compaction.
+            // A worker thread is blocked on the compaction, so stop the compaction before waiting
+            // for the workers.
             self.state.db.stop_compactions();
         }
         self.state.scripts.close();

@@ -31,7 +31,7 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// detect a dead peer.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Lines, and the permit to hold them in memory.
+/// Encoded lines of the change feed, and the permit for the memory that they use.
 type HeldLines = (Vec<u8>, Option<OwnedSemaphorePermit>);
 
 impl HttpClient<'_> {
@@ -92,7 +92,8 @@ impl ChangeConsumer {
                 (!self.feed.changes.is_closed()).then_some(())?;
             }
             lines = loop {
-                // The event loop closes the connection of a user that is no longer allowed.
+                // The stream ends below if `conn` is closed, which the event loop does when the
+                // user loses permission.
                 let next = self.feed.changes.next_write()?;
                 (self.conn.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
                 match self.read().await {
@@ -132,7 +133,8 @@ impl ChangeConsumer {
             if needed == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
-                    // A chunk read from SSTables, whose size was not known in advance.
+                    // This chunk is large but has no permit yet: it was read from SSTables, so its
+                    // size was not known in advance.
                     held = Some(
                         self.state.acquire_memory(lines.len()).await.ok_or(Error::NotInMemory)?,
                     );

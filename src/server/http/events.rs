@@ -40,7 +40,7 @@ impl HttpClient<'_> {
         let (out, mut response) = streamed("text/event-stream");
         let server = self.state.server.clone();
         tokio::spawn(async move {
-            // If the client is gone, the reason does not matter.
+            // Ignore the error: the stream has ended, so there is no client to report it to.
             let _ = watch(&server, session, out).await;
         });
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -35,8 +35,8 @@ fn etag_of(hash: u128) -> String {
     format!("\"{hash:032x}\"")
 }
 
-/// Returns whether `If-Match` and `If-None-Match` hold for the current value's entity tag.
-/// `If-None-Match` uses weak comparison.
+/// Evaluates `If-Match` and `If-None-Match` against the current value's entity tag, and returns
+/// whether each of them holds. `If-None-Match` uses weak comparison.
 fn check_preconditions(headers: &HeaderMap, tag: Option<&str>) -> (bool, bool) {
     let is_in = |list: &HeaderValue, weak_counts: bool| {
         let list = list.to_str().unwrap_or_default();
@@ -54,7 +54,7 @@ fn is_conditional(headers: &HeaderMap) -> bool {
 }
 
 fn check_unconditional(headers: &HeaderMap) -> Result<(), HttpError> {
-    let what = "If-Match and If-None-Match are for single keys; a batch has {\"op\":\"expect\"}";
+    let what = "If-Match and If-None-Match apply only to a single key; in a batch, use {\"op\":\"expect\"}";
     if is_conditional(headers) { Err(HttpError::bad_request(what.to_owned())) } else { Ok(()) }
 }
 
@@ -232,7 +232,8 @@ impl HttpClient<'_> {
         Ok(with_etag(response, &tag))
     }
 
-    /// `PUT` or `DELETE`, if its conditions hold.
+    /// Handles `PUT` and `DELETE`. The write happens only if the request's `If-Match` and
+    /// `If-None-Match` headers hold.
     async fn write(
         &self,
         conn: &mut AsyncRespClient,
@@ -241,7 +242,7 @@ impl HttpClient<'_> {
     ) -> Result<HttpResponse, HttpError> {
         let headers = request.headers();
         if headers.contains_key(CONTENT_RANGE) {
-            let what = "a value is replaced as a whole, not from Content-Range on";
+            let what = "Content-Range is not supported: a value can only be replaced as a whole";
             return Err(HttpError::bad_request(what.to_owned()));
         }
         let mut is_new = false;
@@ -296,7 +297,7 @@ impl HttpClient<'_> {
     ) -> Result<(RespValue, String), HttpError> {
         let ttl = duration_in(query, "ttl")?;
         if ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
-            return Err(HttpError::bad_request("ttl: a value cannot expire at once".to_owned()));
+            return Err(HttpError::bad_request("ttl: must be at least 1 ms".to_owned()));
         }
         let ms = ttl.map(|ttl| ttl.as_millis().min(i64::MAX as u128 / 2).to_string());
         let command = if request.method() == Method::POST { "LOGADD" } else { "SET" };
@@ -341,8 +342,9 @@ impl HttpClient<'_> {
         }
     }
 
-    /// Reads a whole body, and returns it with the permit to hold it in memory. A size that is
-    /// merely announced reserves little memory.
+    /// Reads a whole body, and returns it with the permit to hold it in memory. Only a little
+    /// memory is reserved until a significant part of the body has arrived, whatever
+    /// `Content-Length` announces.
     async fn collect_body(
         &self,
         request: &mut Request<Incoming>,
@@ -380,7 +382,7 @@ impl HttpClient<'_> {
 }
 
 fn too_large(size_max: usize) -> HttpError {
-    let what = format!("a body has at most {size_max} bytes here");
+    let what = format!("the request body is too large: the limit for this request is {size_max} bytes");
     HttpError::Status(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
@@ -400,7 +402,7 @@ impl<T> AsRef<[u8]> for HeldValue<T> {
 /// Returns the next chunk of a body, or `None` at its end.
 async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, HttpError> {
     let frame = timeout(IDLE_TIMEOUT, body.frame()).await;
-    let frame = frame.map_err(|_| HttpError::bad_request("the body did not arrive".to_owned()))?;
+    let frame = frame.map_err(|_| HttpError::bad_request("timed out waiting for the request body".to_owned()))?;
     let frame = frame.transpose().map_err(|error| HttpError::bad_request(error.to_string()))?;
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }

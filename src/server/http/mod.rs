@@ -77,7 +77,7 @@ fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpEr
             return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
         }
         let known = known.join(", ");
-        Err(HttpError::bad_request(format!("unknown parameter {name:?}; there are {known}")))
+        Err(HttpError::bad_request(format!("unknown parameter {name:?}; valid parameters: {known}")))
     };
     pairs.map(read).collect()
 }
@@ -134,7 +134,7 @@ impl<'a> HttpClient<'a> {
     async fn route(&self, request: &mut Request<Incoming>) -> Result<HttpResponse, HttpError> {
         let hosts = request.headers().get_all(HOST).iter().count();
         if hosts > 1 || hosts == 0 && request.version() == Version::HTTP_11 {
-            return Err(HttpError::bad_request(format!("{hosts} Host headers instead of one")));
+            return Err(HttpError::bad_request(format!("expected one Host header, found {hosts}")));
         }
         let is_open = self.state.server.with(|server| !server.requires_auth()).unwrap_or(false);
         check_origin(request.headers(), is_open).map_err(HttpError::forbidden)?;
@@ -169,7 +169,7 @@ impl<'a> HttpClient<'a> {
             "/v1/keys" | "/v1/events" | "/metrics" | "/health/live" | "/health/ready"
             | "/v1/changes" | "/openapi.json" | "/" => only_reads(),
             _ => {
-                let what = format!("there is nothing at {path}; see /openapi.json");
+                let what = format!("unknown path {path}; see /openapi.json");
                 Err(HttpError::Status(StatusCode::NOT_FOUND, what))
             }
         }
@@ -180,7 +180,7 @@ impl<'a> HttpClient<'a> {
         // Any reply will do.
         match self.probe("PING").await {
             Ok(_) => Ok(object(StatusCode::OK, &fields!("live", live: true))),
-            Err(_) => Err(HttpError::unavailable("no answer".to_owned())),
+            Err(_) => Err(HttpError::unavailable("the server's event loop does not respond".to_owned())),
         }
     }
 
@@ -190,7 +190,7 @@ impl<'a> HttpClient<'a> {
             Ok(RespValue::Refusal(why)) => Err(HttpError::unavailable(why)),
             Ok(_) => Ok(object(StatusCode::OK, &fields!("ready", ready: true))),
             Err(error) if error.kind() == ErrorKind::TimedOut => {
-                let what = "a write takes longer than five seconds";
+                let what = "the test write took longer than five seconds";
                 Err(HttpError::unavailable(what.to_owned()))
             }
             Err(error) => Err(HttpError::unavailable(error.to_string())),
@@ -206,7 +206,8 @@ impl<'a> HttpClient<'a> {
             .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
     }
 
-    /// Checks that the request's user may observe the store.
+    /// Checks that the request's user has the permission for `EVENTS`, which is needed to observe
+    /// the store's activity and files.
     async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpError> {
         let mut session = self.take_session(request.headers(), None).await?;
         let answer = session.conn.call(&["EVENTS"]).await?;
@@ -246,7 +247,8 @@ impl<'a> HttpClient<'a> {
         keyspace: Option<&[u8]>,
     ) -> Result<LoopSession, HttpError> {
         let authorization = headers.get(AUTHORIZATION);
-        // Read the counter first, so that the next request notices a later swap.
+        // Read the `SWAPDB` counter before selecting the keyspace. A swap after this point then
+        // makes the next request open a new session.
         let swaps = self.state.server.with(|server| server.swaps.load(Ordering::Acquire));
         let last = self.session.lock().await.take();
         let is_good = |it: &LoopSession| {
@@ -285,7 +287,7 @@ fn check_reply(answer: RespValue) -> Result<RespValue, HttpError> {
 
 /// The authentication command for an `Authorization` header.
 fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpError> {
-    let wrong = || HttpError::bad_request("Authorization is neither Basic nor Bearer".to_owned());
+    let wrong = || HttpError::bad_request("invalid Authorization header: expected Basic or Bearer credentials".to_owned());
     let (scheme, token) =
         header.to_str().ok().and_then(|it| it.split_once(' ')).ok_or_else(wrong)?;
     let token = if scheme.eq_ignore_ascii_case("basic") {
@@ -317,13 +319,13 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
     let is_here = name.is_empty() || name.eq_ignore_ascii_case("localhost");
     let is_local = is_here || address.parse::<IpAddr>().is_ok();
     if is_open && !is_local {
-        return Err(format!("{host} is not this server's name; use its address"));
+        return Err(format!("host name {host} is not allowed on a server without authentication; use the server's IP address or localhost"));
     }
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(host))
     };
     match text(ORIGIN) {
-        Some(origin) if !is_own(origin) => Err(format!("pages of {origin} are not allowed here")),
+        Some(origin) if !is_own(origin) => Err(format!("cross-origin requests from {origin} are not allowed")),
         _ => Ok(()),
     }
 }

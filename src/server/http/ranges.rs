@@ -27,23 +27,24 @@ use crate::text::json::line;
 use crate::text::{ByteString, fields};
 use crate::{Db, Error};
 
-/// The default number of pairs per page, and the size in bytes at which a page ends.
+/// `PAGE_LIMIT` is the default number of key-value pairs per page. A page also ends when it reaches
+/// `PAGE_SIZE` bytes.
 const PAGE_LIMIT: &[u8] = b"1000";
 const PAGE_SIZE: usize = 4 << 20;
 
 /// A page's lines are sent in chunks of this many bytes.
 const LINES_SIZE: usize = 64 << 10;
 
-/// The number of long-polling clients per millisecond that may check for their keys, however many
-/// writes wake them.
+/// The maximum rate at which long-polling clients check for their keys, in checks per millisecond
+/// for all clients together. It applies however often writes wake them.
 const CHECKS_PER_MS: usize = 32;
 
-/// The delay before retrying when this server has a key in the range, but the cluster's leader does
-/// not have it yet or any more.
+/// The delay before a long poll retries, when this server's store has a key in the range but the
+/// cluster's leader returned none.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl HttpClient<'_> {
-    /// `GET /v1/keys`: a page of pairs, and where the next one begins.
+    /// `GET /v1/keys`: returns a page of key-value pairs and the URL of the next page.
     pub(super) async fn range(
         &self,
         request: &Request<Incoming>,

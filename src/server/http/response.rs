@@ -17,7 +17,7 @@ pub(super) type HttpResponse = Response<Either<Full<Bytes>, Channel<Bytes, io::E
 /// Why a request failed.
 #[derive(Debug)]
 pub(super) enum HttpError {
-    /// The event loop's error, which begins with its code.
+    /// An error reply from the event loop. It begins with a RESP error code, such as `ERR`.
     Command(String),
     Status(StatusCode, String),
     /// The method is not allowed for this path. Holds the allowed methods.
@@ -37,15 +37,16 @@ impl HttpError {
         HttpError::Status(StatusCode::FORBIDDEN, what)
     }
 
-    /// The reply to a write was lost, so its outcome is unknown.
+    /// Returns the error for a write whose reply was lost, so that its outcome is unknown.
     pub(super) fn outcome_unknown(error: io::Error) -> HttpError {
         let what = format!("the outcome is unknown: {error}");
         HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, what)
     }
 
-    /// Slow clients hold all the memory for requests of this size.
+    /// Returns the error for a request that got no memory, because slow clients hold all the memory
+    /// for requests of its size.
     pub(super) fn memory_exhausted() -> HttpError {
-        let what = "too many large values are on their way to slow clients; try again";
+        let what = "not enough memory: too many large values are in transit for slow clients; try again";
         HttpError::unavailable(what.to_owned())
     }
 
@@ -56,7 +57,7 @@ impl HttpError {
             HttpError::Command(why) => (status_of(&why), why),
             HttpError::MethodNotAllowed(methods) => {
                 allowed = Some(HeaderValue::from_static(methods));
-                let what = format!("this method is not supported here; there are {methods}");
+                let what = format!("method not allowed for this path; allowed methods: {methods}");
                 (StatusCode::METHOD_NOT_ALLOWED, what)
             }
         };

@@ -1,5 +1,5 @@
-//! The web UI at `/`, and the endpoints that it needs besides keys and events: traced gets and file
-//! contents.
+//! The web UI at `/`, and two endpoints that it needs: `/v1/explain` traces a get, and `/v1/files`
+//! shows the contents of a file.
 
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue};

@@ -34,8 +34,8 @@ pub(super) fn install(bit: &LuaLibrary<'_>) -> mlua::Result<()> {
     })
 }
 
-/// Converts an argument to 32 bits, with rounding. The addition moves its integer part into the low
-/// bits of the mantissa.
+/// Converts an argument to a 32-bit integer, with rounding. Adding 2^52 + 2^51 moves the integer
+/// part of the float into the low bits of its mantissa.
 fn bits(call: &NativeCall<'_>, number: usize) -> Result<i32, NativeError> {
     Ok((call.number(number)? + (3u64 << 51) as f64).to_bits() as i32)
 }

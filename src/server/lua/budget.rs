@@ -27,13 +27,13 @@ pub(crate) struct ScriptBudget {
 /// Why a script must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Exhausted {
-    #[error("the script has taken too long")]
+    #[error("the script exceeded its time limit")]
     Time,
     #[error("not enough memory")]
     Memory,
     #[error("the script was stopped")]
     Stopped,
-    #[error("a command of the script cannot run now")]
+    #[error("the script was aborted because one of its commands cannot run now")]
     Refused,
 }
 

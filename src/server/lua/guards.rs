@@ -1,7 +1,8 @@
 //! Guards for the built-in Lua functions that could crash, or run for minutes without reaching an
 //! instruction hook.
 //!
-//! The unguarded functions take at most about as long as filling a script's memory once.
+//! Every function without a guard is fast enough: at worst it takes about as long as writing to all
+//! of a script's memory once.
 
 use std::sync::Arc;
 
@@ -11,15 +12,16 @@ use super::budget::VALUE_STEPS;
 use super::native::guard;
 use super::{NativeCall, NativeError, RESULTS_MAX, ScriptBudget};
 
-/// The maximum number of `nil` holes that one call may move. A table with few elements can have a
-/// length of a billion, and each `nil` moved can make Lua rehash it.
+/// The maximum number of `nil` elements that one `table.insert` or `table.remove` may shift. A
+/// table with few elements can have a length of a billion, and each shifted `nil` can make Lua
+/// rehash the table.
 const HOLES_MOVED_MAX: i64 = 1000;
 
 pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let (within, globals) = ((lua, budget), lua.globals());
     let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
-    // These functions convert any number of strings to numbers. Checking the total argument size is
-    // enough.
+    // These functions can convert arbitrarily many strings to numbers. They need only the limit on
+    // total argument size, which `guard` always checks.
     let math: Table = globals.get("math")?;
     for function in [(&math, "max"), (&math, "min"), (&string, "char"), (&string, "format")] {
         guard(within, function, usize::MAX, |_| Ok(MultiValue::new()))?;
@@ -38,7 +40,7 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         let position = call.integer_or(2, length)? as i32;
         before_moving(call, if position < 1 { i32::MAX } else { position })
     })?;
-    // Lua's own computation of the result count can overflow.
+    // Check the number of results here, because Lua's own computation of it can overflow.
     guard(within, (&globals, "unpack"), 2, |call| {
         let table = call.table(1)?;
         let (first, last) = (call.integer_or(2, 1)?, call.integer_or(3, table.raw_len() as i64)?);
@@ -48,7 +50,8 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         }
         Ok((table, first, last).into_lua_multi(call.lua)?)
     })?;
-    // These functions call a callback for each element. Wrap it in Lua code, so that the hooks run.
+    // These functions call a callback for each element. Instruction hooks run only in Lua code, so
+    // wrap a C callback, or the default comparison, in a Lua function.
     let in_lua = "local f = ... \
         if f then return function(a, b) return (f(a, b)) end end \
         return function(a, b) return a < b end";

@@ -195,7 +195,7 @@ impl<'a> PatternMatcher<'a> {
         Ok(false)
     }
 
-    /// Begins a capture, which matches no bytes.
+    /// Opens a capture. Returns `Some(0)`, because this consumes no bytes of the subject.
     fn begin(&mut self, captured: Captured) -> Result<Option<usize>, NativeError> {
         let index = self.at.capture_count;
         if index == CAPTURES_MAX {

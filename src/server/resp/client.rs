@@ -87,7 +87,8 @@ impl RespClient {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 connect().map(RespClient::from_stream)
             }
-            // The kernel still accepts connections for a process that was just killed.
+            // Any other error means that the server is dead: the kernel briefly accepts connections
+            // for a process that was just killed.
             Err(_) => None,
         }
     }
@@ -190,7 +191,7 @@ pub(crate) enum RespHeader {
 }
 
 fn invalid_reply() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "the server's answer makes no sense")
+    io::Error::new(ErrorKind::InvalidData, "the server's reply is not valid RESP")
 }
 
 impl RespHeader {

@@ -1,8 +1,8 @@
 //! Parses RESP requests: an array of bulk strings (`*2`, `$3`, …), or an inline command.
 //!
-//! The parser is iterative and resumes where it stopped when more input arrives. It trusts no
-//! length before the bytes have arrived. Its error messages for malformed requests match those of
-//! Redis.
+//! The parser is iterative and resumes where it stopped when more input arrives. It allocates no
+//! memory for an announced length before the bytes have arrived. Its error messages for malformed
+//! requests match those of Redis.
 
 use std::ops::Index;
 
@@ -19,7 +19,7 @@ pub(crate) struct RequestLimits {
     pub(crate) arguments: usize,
     /// The maximum size of one argument, in bytes.
     pub(crate) argument_size: usize,
-    /// The client has not authenticated yet.
+    /// Whether the client has yet to authenticate.
     pub(crate) is_unauthenticated: bool,
 }
 
@@ -256,7 +256,7 @@ impl<'a> Arguments<'a> {
         self.spans[index.min(self.count())..].iter().map(|(begin, end)| &self.bytes[*begin..*end])
     }
 
-    /// The arguments from an index on, as a request.
+    /// Returns the arguments that remain after skipping the first `count`.
     #[must_use]
     pub(crate) fn skip(self, count: usize) -> Arguments<'a> {
         Arguments { spans: &self.spans[count.min(self.count())..], ..self }

@@ -24,12 +24,12 @@ impl<'a> Reply<'a> {
         self.out
     }
 
-    /// Removes everything after a position.
+    /// Truncates the output to `size` bytes.
     pub(crate) fn truncate(&mut self, size: usize) {
         self.out.truncate(size);
     }
 
-    /// Ends a command whose reply is complete.
+    /// Returns `Ok(())`, so that a command can end with a chain of reply calls.
     pub(crate) fn finish<E>(&mut self) -> Result<(), E> {
         Ok(())
     }

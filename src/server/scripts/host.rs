@@ -23,7 +23,7 @@ use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, nativ
 use crate::server::resp::parser::Arguments;
 use crate::server::resp::reply::Reply;
 
-/// How many lines one script may log, and how many characters of each.
+/// One script may log `LOGGED_MAX` lines of up to `LINE_SIZE_MAX` bytes each.
 const LOGGED_MAX: usize = 10;
 const LINE_SIZE_MAX: usize = 1000;
 
@@ -62,7 +62,8 @@ fn lend<T>(host: &mut ScriptHost<'_, '_, '_>, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Runs a function of the library with the host.
+/// Calls `work`, a function of the `redis` library, with the host of the script that runs on this
+/// thread.
 fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, NativeError> {
     let host = HOST.take().ok_or("no script is running")?;
     // SAFETY: the pointer is set only while `lend` holds the host's borrow, and no other code can
@@ -156,7 +157,8 @@ fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, NativeError> {
 }
 
 impl ScriptHost<'_, '_, '_> {
-    /// Passes the arguments of a function to `work`, as a request.
+    /// Converts the arguments of a Lua call such as `redis.call` into a request, and passes it to
+    /// `work`.
     fn request(
         &mut self,
         call: &NativeCall<'_>,
@@ -248,7 +250,8 @@ impl ScriptHost<'_, '_, '_> {
         self.output.clear();
         let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
         let done = CommandContext { args, data, session, reply, command }.attempt_nested();
-        // From here on, the values that the command read are charged to the interpreter's memory.
+        // Stop counting the large values that the command read: from here on, they are charged to
+        // the interpreter's memory.
         data.large_size = large_size;
         done
     }

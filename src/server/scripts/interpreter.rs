@@ -16,8 +16,9 @@ use crate::server::lua::{self, Exhausted, NativeCall, NativeError, ScriptBudget,
 /// return.
 pub(super) const MEMORY_MAX: usize = 64 << 20;
 
-/// The memory that an idle interpreter may keep. A script that blocks other clients may use twice
-/// as much: with small strings and tables, no single instruction is slow.
+/// The memory that an idle interpreter may keep. A script that blocks other clients is limited to
+/// twice this amount, which keeps its strings and tables so small that no single instruction is
+/// slow.
 const IDLE_MEMORY_MAX: usize = 4 << 20;
 
 /// The budget is checked after this many instructions, each of which may copy a large string.
@@ -34,7 +35,7 @@ pub(super) struct Interpreter {
     pub(super) lua: Lua,
     pub(super) budget: Arc<ScriptBudget>,
     pub(super) fields: ReplyFields,
-    /// Functions of the sandbox.
+    /// The sandbox's Lua functions that compile and run a script.
     compile: Function,
     run: Function,
     compiled: HashMap<ScriptName, RegistryKey>,
@@ -65,7 +66,7 @@ impl Interpreter {
         self.budget.start(time);
         let limited =
             self.lua.set_memory_limit(if is_short { 2 * IDLE_MEMORY_MAX } else { MEMORY_MAX });
-        limited.expect("only a module has no allocator of its own");
+        limited.expect("setting a memory limit fails only when mlua is built as a Lua module");
     }
 
     /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the
@@ -127,12 +128,13 @@ impl Interpreter {
                 RequestError::plain(self.budget.exhaust(why).to_string())
             }
             NativeError::Text(why) | NativeError::Argument(_, why) => RequestError::plain(why),
-            NativeError::Value(_) => RequestError::plain("the script has failed".to_owned()),
+            NativeError::Value(_) => RequestError::plain("the script failed".to_owned()),
         })
     }
 }
 
-/// Whether the script must stop. The argument is an error that the script has caught.
+/// Returns whether the script must stop after it has caught an error. That error is the first Lua
+/// argument.
 fn must_stop(call: &NativeCall<'_>) -> Result<bool, NativeError> {
     let lacks_memory = match call.get(1) {
         Value::String(text) => text == NO_MEMORY,

@@ -27,16 +27,16 @@ use interpreter::{Interpreter, MEMORY_MAX};
 /// The longest script, in bytes.
 const TEXT_SIZE_MAX: usize = 4 << 20;
 
-/// The size limit of one user's script cache, and the overhead charged per script in addition to
-/// its text.
+/// `CACHE_SIZE_MAX` limits one user's script cache, in bytes. Each script is charged the size of
+/// its text plus `CACHE_ENTRY_OVERHEAD`.
 const CACHE_SIZE_MAX: usize = 16 << 20;
 const CACHE_ENTRY_OVERHEAD: usize = 256;
 
 /// The maximum number of idle interpreters kept per user.
 const IDLE_MAX: usize = 2;
 
-/// How long a request's scripts may block the event loop, and how long a disk-read thread, in
-/// microseconds.
+/// How long a request's scripts may run, in microseconds: `INLINE_US` on the event loop, and
+/// `READING_US` on a worker thread for disk reads.
 const INLINE_US: u64 = 2000;
 const READING_US: u64 = 100_000;
 
@@ -65,7 +65,7 @@ impl LuaScript {
     /// If the script is too long, or its shebang is invalid.
     pub(crate) fn new(text: &[u8]) -> Result<Arc<LuaScript>, RequestError> {
         if text.len() > TEXT_SIZE_MAX {
-            return refuse("ERR a script has at most 4 MiB; pass data as arguments");
+            return refuse("ERR the script exceeds the limit of 4 MiB; pass data as arguments");
         }
         let (writes, body) = match text.iter().position(|byte| *byte == b'\n') {
             _ if !text.starts_with(b"#!") => (None, text),
@@ -104,7 +104,7 @@ fn may_write(line: &str) -> Result<bool, RequestError> {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     users: Mutex<BTreeMap<String, UserScripts>>,
-    /// The server is stopping, and has no time for long scripts.
+    /// Whether the server is stopping, so that long-running scripts must be stopped.
     is_closed: AtomicBool,
 }
 
@@ -116,7 +116,8 @@ struct UserScripts {
     size: usize,
     uses: u64,
     idle: Vec<Interpreter>,
-    /// The budgets of the running scripts that have the full time limit.
+    /// The budgets of the long-running scripts in progress: those that were given the full
+    /// `lua-time-limit` instead of a short time slice.
     running: Vec<Arc<ScriptBudget>>,
 }
 
@@ -242,9 +243,10 @@ pub(crate) fn run(
     })
 }
 
-const KILLED: &str = "ERR Script killed by user with SCRIPT KILL; what it wrote is undone";
+const KILLED: &str = "ERR Script killed by user with SCRIPT KILL; its writes were rolled back";
 
-/// Lends an interpreter of the client's user to `work`, with as much time and memory as this thread can spare.
+/// Runs `work` with one of the user's interpreters. The time and memory limits are tight if this
+/// thread blocks other clients.
 fn within_limits(
     call: &mut CommandContext<'_, '_>,
     work: impl FnOnce(&mut CommandContext<'_, '_>, &mut Interpreter) -> Result<(), RequestError>,
@@ -288,12 +290,12 @@ fn within_limits(
         }
         Some(Exhausted::Memory) => format!("needs more than {} MiB of memory", MEMORY_MAX >> 20),
         Some(_) if server.scripts.is_closed.load(Ordering::Acquire) => {
-            "was ended, since the server is stopping".to_owned()
+            "was aborted because the server is stopping".to_owned()
         }
         Some(Exhausted::Stopped) => {
             call.session.is_script_killed = true;
             return refuse(KILLED);
         }
     };
-    refuse(format!("ERR the script {why}; what it wrote is undone"))
+    refuse(format!("ERR the script {why}; its writes were rolled back"))
 }

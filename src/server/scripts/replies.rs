@@ -38,7 +38,7 @@ impl ReplyFields {
 
 /// Parses the first RESP reply in `rest` into a Lua value, and advances `rest`.
 pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
-    let end = rest.iter().position(|byte| *byte == b'\r').expect("a reply has a line");
+    let end = rest.iter().position(|byte| *byte == b'\r').expect("every RESP reply starts with a line that ends in CRLF");
     let (kind, line) = (rest[0], &rest[1..end]);
     *rest = &rest[end + 2..];
     let number = parse_integer(line).unwrap_or_default();
@@ -84,15 +84,16 @@ pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
 pub(super) struct ReplyWriter<'w, 'a> {
     pub(super) reply: &'w mut Reply<'a>,
     pub(super) interpreter: &'w Interpreter,
-    /// The script has chosen RESP3, where `false` is not null.
+    /// Whether the script has selected RESP3, in which `false` is a boolean instead of null.
     pub(super) has_booleans: bool,
-    /// Where the reply begins.
+    /// The offset in the output at which this reply begins.
     pub(super) begin: usize,
 }
 
 impl ReplyWriter<'_, '_> {
     pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<(), NativeError> {
-        // A small table may contain another many times, or itself.
+        // Charge for every value, because even a small table can produce a huge reply: it may
+        // contain another table many times, or contain itself.
         self.interpreter.budget.spend(64)?;
         match value {
             Value::Table(_) if depth > DEPTH_MAX => self.reply.error("ERR reached lua stack limit"),
@@ -102,7 +103,8 @@ impl ReplyWriter<'_, '_> {
             Value::Number(number) if number.abs() < i64::MAX as f64 => {
                 self.reply.integer(*number as i64)
             }
-            // The result of converting an out-of-range number on x86.
+            // Reply with `i64::MIN` for an out-of-range number, which is the result of that
+            // conversion on x86.
             Value::Integer(_) | Value::Number(_) => self.reply.integer(i64::MIN),
             Value::Boolean(flag) if self.has_booleans && self.reply.is_resp3 => {
                 self.reply.typed(b'#', if *flag { b"t" } else { b"f" })

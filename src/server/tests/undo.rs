@@ -15,8 +15,8 @@ const KEYS: u64 = 600;
 struct TestServer {
     state: Arc<ServerState>,
     client: Option<Box<Client>>,
-    /// The server blocks on the disk inside its transactions, so it never rolls back on a cache
-    /// miss.
+    /// Whether the server blocks on the disk inside its transactions, instead of rolling back on a
+    /// cache miss.
     may_block: bool,
 }
 
@@ -154,8 +154,8 @@ fn a_script_that_meets_a_full_disk_is_undone() {
     assert_eq!(server.call(&["EVAL", "return redis.call('del', 'k1')", "0"]), ":1\r\n");
 }
 
-/// An irrevocable command runs exactly once, although the transaction has cache misses before and
-/// after it.
+/// A command that cannot be rolled back (`SCRIPT FLUSH`) runs exactly once, although the
+/// transaction has cache misses before and after it.
 #[test]
 fn a_transaction_with_lasting_commands_runs_once() {
     let mut server = TestServer::start(&filled(), false);
