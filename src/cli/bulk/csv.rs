@@ -22,14 +22,15 @@ pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_
 /// escaping reject the dump because of the unknown column.
 pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
 
-/// Reads the next item. The first line is the header, which sets `columns`.
+/// Reads the next item. `columns` is `None` until the header line has been read, and then holds its
+/// column names.
 pub(super) fn next(
     lines: &mut Lines,
     columns: &mut Option<Vec<&'static str>>,
 ) -> Option<Result<DumpItem, InputError>> {
     loop {
-        // In a BeachDB dump an opening quote is always intended, so the lines after it belong to a
-        // value and are never reparsed as rows.
+        // Only a BeachDB dump has the column `t`. In a dump an opening quote is always intended, so
+        // the lines after it belong to a value and are never reparsed as rows.
         let may_reread = columns.as_ref().is_some_and(|it| !it.contains(&"t"));
         let cells = match rows::next(lines, b',', Quotes::Strict, may_reread).transpose()? {
             Ok(cells) => cells,
@@ -72,7 +73,7 @@ fn parse_header(cells: &[Vec<u8>]) -> Result<Vec<&'static str>, String> {
     }
 }
 
-const EXPECTED_COLUMNS: &str = "a dump has the columns key and value, or key_b64, value_b64; of any other file, name the column with the keys: --key COLUMN";
+const EXPECTED_COLUMNS: &str = "a dump needs the columns key and value (or key_b64 and value_b64); for any other file, name the key column with --key COLUMN";
 
 pub(super) fn is_header(line: &[u8]) -> bool {
     let mut row = Row::new(b',', Quotes::Strict);
@@ -84,7 +85,7 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         rows::check_not_utf16(cells.iter().map(Vec::as_slice))?;
     }
     if cells.len() != columns.len() {
-        return Err(format!("{} cells, but {} columns", cells.len(), columns.len()));
+        return Err(format!("the row has {} cells, but the header has {} columns", cells.len(), columns.len()));
     }
     if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
         return Err(NOT_UTF8.to_owned());
@@ -123,14 +124,14 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         Some(b"summary") => {
             let mut text = |name| String::from_utf8(cell(name).unwrap_or_default()).ok();
             let total = text("key").zip(text("value")).and_then(|(a, b)| Total::parse(&a, &b));
-            Ok(DumpItem::End(total.ok_or("the end line is not readable")?))
+            Ok(DumpItem::End(total.ok_or("invalid end line: expected a record count and a CRC-32")?))
         }
         Some(other) => Err(format!("unknown kind \"{}\" in column t", excerpt(other))),
     }
 }
 
 fn unreadable_cell(name: &str) -> String {
-    format!("{name} is not readable")
+    format!("invalid value in column {name}")
 }
 
 /// Returns the bytes from the plain cell or the Base64 cell, whichever is not empty.
@@ -141,7 +142,7 @@ fn decode_cell_pair(
 ) -> Result<Vec<u8>, String> {
     let base64 = base64.unwrap_or_default();
     match plain.filter(|text| !text.is_empty()) {
-        Some(_) if !base64.is_empty() => Err(format!("{name} and {name}_b64 are both filled")),
+        Some(_) if !base64.is_empty() => Err(format!("{name} and {name}_b64 are both filled; only one of them may have a value")),
         Some(text) => Ok(text),
         None => decode_base64(&base64).map_err(|why| format!("{name}_b64: {why}")),
     }

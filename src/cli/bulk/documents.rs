@@ -32,7 +32,7 @@ impl Documents {
             match (found?, text.last()) {
                 (false, _) if self.open_arrays > 0 => {
                     self.open_arrays = 0;
-                    let why = "the JSON array is cut off: its end is missing".to_owned();
+                    let why = "the JSON array is truncated: its closing bracket is missing".to_owned();
                     return Err(InputError::Line { number: self.first_line, lines: Some(0), why });
                 }
                 (false, _) => return Ok(None),
@@ -42,7 +42,7 @@ impl Documents {
                 (true, _) => {
                     // Skip the rest of the line, which would only repeat this error.
                     lines.read_through(&mut text, |byte| byte == b'\n')?;
-                    let what = "this is no object; the input can be one object a line, as jq -c '.[]' prints them, or an array of objects";
+                    let what = "expected a JSON object; the input must be an array of objects, or one object per line, as jq -c '.[]' prints them";
                     return Err(InputError::in_line(self.first_line, what));
                 }
             }
@@ -65,9 +65,10 @@ impl Documents {
         if is_whole {
             return Ok(Some(text));
         }
-        // After a stray quote or brace, this object has swallowed the rest of the input.
+        // The input ended inside the object, for example because of a stray quote or brace. The
+        // error covers all lines from the start of the object.
         let lines = text.split_inclusive(|byte| *byte == b'\n').count() as u64;
-        let why = "the JSON object is cut off: its end is missing".to_owned();
+        let why = "the JSON object is truncated: its closing brace is missing".to_owned();
         self.open_arrays = 0;
         Err(InputError::Line { number: self.first_line, lines: Some(lines), why })
     }

@@ -14,7 +14,7 @@ pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
 /// fits even if each of its bytes is written as `\u0000`.
 const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
 
-const UTF_32: &str = "it looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
+const UTF_32: &str = "the input looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
 
 const UTF_16_WITHOUT_BOM: &str =
     "UTF-16 text without a byte order mark; `load` reads it with --charset utf-16le or utf-16be";
@@ -34,7 +34,8 @@ pub(crate) struct Lines {
     number: u64,
     /// The line in which the current row starts.
     row_first_line: u64,
-    /// Lines below this number were first read as part of a quoted cell.
+    /// Lines below this number are being read for the second time. They were first read as part of
+    /// a quoted cell, whose opening quote turned out to be stray.
     reread_below: u64,
     position: u64,
 }
@@ -149,8 +150,8 @@ impl Lines {
     pub(super) fn reread_row(&mut self, mut continuations: Vec<u8>) {
         let Some(first_end) = continuations.iter().position(|byte| *byte == b'\n') else { return };
         continuations.drain(..=first_end);
-        // The quote on the last line may be a real opening quote, so that line is not marked as
-        // reread, unless the input ended first.
+        // The quote on the last line read may open a valid cell, so that line does not count as
+        // reread. It does count if the input ended before any quote was found.
         self.reread_below = self.number + u64::from(self.is_unterminated);
         self.push_back(continuations, self.row_first_line);
     }
@@ -172,7 +173,7 @@ impl Lines {
         text: &mut Vec<u8>,
         mut is_last: impl FnMut(u8) -> bool,
     ) -> Result<bool, InputError> {
-        // In this mode, `number` is the line currently being read.
+        // Unlike in `next_line`, `number` here is the line being read, not the last complete line.
         self.number = self.number.max(1);
         let (start, first) = (text.len(), self.number);
         let found = self.read_until(text, |bytes| bytes.iter().position(|byte| is_last(*byte)));
@@ -240,7 +241,7 @@ impl Lines {
             self.position += self.source().skip_until(b'\n').map_err(InputError::Io)? as u64;
         }
         let (mut line, start) = (std::mem::take(&mut self.line), self.position);
-        // `skip_until` searches many bytes at a time.
+        // Use `skip_until` to find the line feed, because it searches many bytes at a time.
         let line_end = |bytes: &[u8]| {
             let last = { bytes }.skip_until(b'\n').ok()?.checked_sub(1)?;
             (bytes[last] == b'\n').then_some(last)

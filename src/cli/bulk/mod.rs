@@ -188,14 +188,14 @@ pub(crate) struct DumpReader {
     skipped: u64,
     /// The first key and the most recent key of a TSV file without a header.
     first_and_last_key: Option<[Vec<u8>; 2]>,
-    /// Whether a TSV file without a header shows signs that it is not output of `scan`.
+    /// Whether a TSV file without a header seems to come from another program than `beach scan`.
     is_unlike_scan_output: bool,
     /// Whether a record of a TSV file without a header had the empty key.
     has_empty_key: bool,
     /// Whether the format was given explicitly rather than detected.
     is_format_explicit: bool,
-    /// With `--key`: the hashes of the first keys. `repeated` holds the number of rows with a
-    /// duplicate key, and the first duplicate key.
+    /// With `--key`: `seen` holds the hashes of up to `SEEN_MAX` keys, to detect duplicates.
+    /// `repeated` holds the number of rows that repeated an earlier key, and the first such key.
     seen: HashSet<u64>,
     repeated: Option<(u64, Vec<u8>)>,
 }
@@ -263,12 +263,12 @@ impl DumpReader {
             let (rows, first) = (plural(*count, "row"), excerpt(first));
             let least = if self.seen.len() == SEEN_MAX { "at least " } else { "" };
             return Some(format!(
-                "{least}{rows} replaced an earlier one with the same key; the first was {first}"
+                "{least}{rows} replaced an earlier row with the same key; the first duplicate key was {first}"
             ));
         }
         let [first, _] = self.first_and_last_key.as_ref().filter(|_| self.is_unlike_scan_output)?;
         Some(format!(
-            "each line was read as key, tab and value with backslash escapes, the first one ({}) too, and quotes as text; see --key and --escapes",
+            "every line, including the first ({}), was read as KEY<TAB>VALUE with backslash escapes and literal quotes; see --key and --escapes",
             excerpt(first)
         ))
     }
@@ -314,23 +314,23 @@ impl DumpReader {
         }
     }
 
-    /// Checks whether a TSV record looks like output of `scan`, which is sorted by key. In such
-    /// output an empty key can only come first. Anywhere else, it is a blank row that a spreadsheet
-    /// left below the data.
+    /// Updates `is_unlike_scan_output` for a TSV record, and rejects a misplaced empty key unless
+    /// the format is explicit. The output of `scan` is sorted, so an empty key can only come first.
+    /// Anywhere else, it is a blank row that a spreadsheet left below the data.
     fn check_scan_order(&mut self, Record { key, value, .. }: &Record) -> Result<(), InputError> {
         if key.is_empty()
             && value.is_empty()
             && self.first_and_last_key.is_some()
             && !self.is_format_explicit
         {
-            let what = "neither key nor value; --lenient skips such a line, --format tsv stores it";
+            let what = "the line has neither key nor value; --lenient skips such a line, --format tsv stores it";
             return Err(self.lines.error(what));
         }
         if key.is_empty()
             && std::mem::replace(&mut self.has_empty_key, true)
             && !self.is_format_explicit
         {
-            let what = "a second line without a key; --lenient skips it, --format tsv stores it over the first";
+            let what = "a second line has an empty key; --lenient skips it, --format tsv lets it overwrite the first";
             return Err(self.lines.error(what));
         }
         // Look for signs that a spreadsheet saved the file, or that it has a header row.
@@ -363,7 +363,7 @@ impl DumpReader {
     fn end(&mut self) -> Option<Result<Record, InputError>> {
         if self.has_header && !self.ended {
             self.ended = true;
-            let text = format!("the dump is cut off: no end line after {}", self.checksum.total());
+            let text = format!("the dump is truncated: no end line after {}", self.checksum.total());
             return Some(Err(InputError::Damaged(text)));
         }
         None
@@ -414,7 +414,7 @@ impl Iterator for DumpReader {
                 return self.end();
             }
             let accepted = match self.ended {
-                true => Err(self.error("there is more after the dump's end line".to_owned())),
+                true => Err(self.error("unexpected data after the dump's end line".to_owned())),
                 false => item.and_then(|item| self.accept(item)),
             };
             match accepted {
@@ -437,7 +437,8 @@ impl InputForm {
         format: Option<Format>,
         options: &SheetArgs,
     ) -> Result<InputForm, InputError> {
-        // A TSV key may also start with `[`, but it is followed by a tab.
+        // A line that starts with `[` is a JSON array, unless it contains a tab: a TSV key may
+        // start with `[` too.
         let head = lines.head()?;
         let is_array = head.trim_ascii_start().starts_with(b"[") && !head.contains(&b'\t');
         if is_array && matches!(format, None | Some(Format::Ndjson)) {
@@ -462,7 +463,7 @@ impl InputForm {
         }
         let no_dump = |why| {
             let detail = format!(
-                "{why}; if it is a dump, give its --format; of a CSV or TSV file with a header, name the column with the keys: --key COLUMN"
+                "{why}; if it is a dump, give its --format; for a CSV or TSV file with a header, name the key column with --key COLUMN"
             );
             InputError::WrongFileType { expected: DUMP, detail }
         };
@@ -470,7 +471,7 @@ impl InputForm {
             (Some(Format::Csv), _) => Ok(InputForm::Csv(None)),
             (Some(_), _) => Ok(InputForm::Tsv),
             (None, None) => Err(no_dump("it is empty")),
-            (None, Some(_)) => Err(no_dump("its first line fits none of these")),
+            (None, Some(_)) => Err(no_dump("its first line matches none of these formats")),
         }
     }
 }
@@ -492,7 +493,8 @@ fn detect(line: &[u8]) -> Option<Format> {
 
 /// Whether the line starts a JSON object that continues on the next line.
 fn is_unfinished_object(line: &[u8]) -> bool {
-    // A JSON string cannot span lines, so a line that ends inside a string is invalid.
+    // serde_json reports an unfinished object as "EOF while parsing ...". A line that ends inside a
+    // string is invalid instead, because a JSON string cannot span lines.
     let is_unfinished = |why: String| why.contains("EOF while") && !why.ends_with("a string");
     RawFields::parse(line).is_err_and(is_unfinished)
 }

@@ -19,11 +19,11 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         }
         "entry" => Ok(DumpItem::Record(record(&fields)?)),
         "dump" if number("version") == Some(DUMP_VERSION) => Ok(DumpItem::Header),
-        "dump" => Err(format!("unsupported dump version; this program reads {DUMP_VERSION}")),
+        "dump" => Err(format!("unsupported dump version; this program reads version {DUMP_VERSION}")),
         "summary" => {
             let records = number("records").map(|count| count.to_string()).unwrap_or_default();
             let crc32 = fields.text("crc32")?.unwrap_or_default();
-            let total = Total::parse(&records, &crc32).ok_or("the end line is not readable")?;
+            let total = Total::parse(&records, &crc32).ok_or("invalid end line: expected a record count and a CRC-32")?;
             Ok(DumpItem::End(total))
         }
         other => Err(format!("unknown kind of object \"{}\"", excerpt(other))),
@@ -39,7 +39,7 @@ pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<Record, St
         let place = place.ok_or_else(|| {
             let names: Vec<&str> = fields.iter().map(|(name, _)| &**name).collect();
             let advice = fields.iter().find(|(_, value)| is_nested(value)).map_or("", |_| NESTED);
-            format!("no field {field_name:?}; there are: {}{advice}", list_first_names(&names))
+            format!("no field {field_name:?}; the fields are: {}{advice}", list_first_names(&names))
         })?;
         Ok::<_, String>(Some(fields.remove(place).1))
     };
@@ -49,13 +49,13 @@ pub(super) fn parse_keyed(text: &[u8], options: &SheetArgs) -> Result<Record, St
     let advice = key.filter(|key| is_nested(key)).map_or("", |_| NESTED);
     let key = key.filter(is_key).map(plain).ok_or_else(|| {
         let name = options.key.as_deref().unwrap_or_default();
-        format!("no key: {name:?} is neither text nor a number{advice}")
+        format!("no key: the field {name:?} is neither text nor a number{advice}")
     })?;
     let value = value.map_or_else(|| compact_object(&fields, text.len()), plain);
     Ok(Record { key, value, ..Record::default() })
 }
 
-const NESTED: &str = "; each record must be an object of its own, so extract nested ones with jq, or use orient=\"records\" in pandas";
+const NESTED: &str = "; each record must be a top-level object, so extract nested records with jq, or use orient=\"records\" in pandas";
 
 fn is_nested(value: &RawValue) -> bool {
     value.get().starts_with(['{', '['])

@@ -43,8 +43,8 @@ const CLOSED_TOO_LATE: &str =
 pub(super) const TOO_MANY_CELLS: &str = "the row has more than 1,048,576 columns";
 const CELL_TOO_LONG: &str = "a cell is longer than 256 MiB";
 const ROW_TOO_LONG: &str = "the row is longer than 384 MiB";
-const QUOTE_IN_UNQUOTED_CELL: &str = "a quote within a cell that is not quoted";
-const QUOTE_AFTER_SPACE: &str = "a space before an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
+const QUOTE_IN_UNQUOTED_CELL: &str = "a quote within an unquoted cell; quote the whole cell and double the quotes inside it";
+const QUOTE_AFTER_SPACE: &str = "a space precedes an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
 
 const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above it";
 
@@ -62,7 +62,8 @@ pub(super) fn next(
     let mut row = Row::new(separator, quotes);
     let Some(line) = lines.next_line()? else { return Ok(None) };
     let mut added = row.add(line);
-    // No line is read more than twice, so the cost stays linear.
+    // Reject a reread line that opens another multi-line cell. No line is then read more than
+    // twice, so the cost stays linear.
     if added.is_ok() && row.is_open() && lines.is_rereading() {
         added = Err(UNCLOSED_ABOVE);
     }
@@ -104,7 +105,7 @@ pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Resul
 pub(super) fn check_not_utf16<'c>(cells: impl IntoIterator<Item = &'c [u8]>) -> Result<(), String> {
     match cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
         true => {
-            Err("it has NUL bytes, like UTF-16 text that was appended to a UTF-8 file".to_owned())
+            Err("the row has NUL bytes, like UTF-16 text that was appended to a UTF-8 file".to_owned())
         }
         false => Ok(()),
     }

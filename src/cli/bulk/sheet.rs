@@ -12,8 +12,8 @@ use crate::VALUE_SIZE_MAX;
 use crate::text::charset::Charset;
 use crate::text::encode::{Encoding, excerpt};
 
-/// The separators to try if none is given. The chosen separator is the one that makes the requested
-/// column names whole cells.
+/// The separators to try if none is given. A separator is chosen if splitting the header at it
+/// yields the requested column names.
 const SEPARATORS: &[u8] = b",;\t|";
 
 /// The number of lines that are searched for the header, because title lines may precede it.
@@ -23,9 +23,9 @@ const HEADER_LINES_MAX: usize = 50;
 /// once.
 const HEADER_SIZE_MAX: usize = 64 << 20;
 
-pub(super) const NOT_UTF8: &str = "it is not UTF-8; if it was saved on Windows, add --charset windows-1252 or that of its country";
+pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved on Windows, add --charset windows-1252 or the code page of its region";
 
-const BARE_RETURN: &str = "a carriage return within the names of the columns; if it ends the lines, pipe the file through tr '\\r' '\\n'";
+const BARE_RETURN: &str = "the header contains a carriage return; if carriage returns end the lines, pipe the file through tr '\\r' '\\n'";
 
 /// How to read a table.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -76,7 +76,7 @@ fn parse_separator(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(*byte),
-        _ => Err("neither `tab` nor a single character".to_owned()),
+        _ => Err("expected `tab` or a single character".to_owned()),
     }
 }
 
@@ -89,14 +89,15 @@ pub(super) struct Sheet {
     /// and are trimmed.
     is_padded: bool,
     columns: Vec<Column>,
-    /// The index of the key column, followed by that of the value column.
+    /// `key` is the index of the key column. `value` is the index of the value column, if `--value`
+    /// was given.
     key: usize,
     value: Option<usize>,
 }
 
 struct Column {
     name: String,
-    /// The name as JSON, with a colon.
+    /// The column's name as a JSON string followed by a colon, ready to be written into an object.
     field: Vec<u8>,
 }
 
@@ -164,17 +165,17 @@ impl Sheet {
         let (cells, columns) = (row.len(), self.columns.len());
         rows::check_not_utf16(row.iter().map(Vec::as_slice))?;
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
-            return Err(format!("{cells} cells, but {columns} columns"));
+            return Err(format!("the row has {cells} cells, but the header has {columns} columns"));
         }
         if is_rule(&row) {
-            return Err("a separator line, not a row; --lenient skips such lines".to_owned());
+            return Err("this is a separator line, not a row; --lenient skips such lines".to_owned());
         }
         if columns > 1 && matches!(&row[..], [only] if is_footer(only)) {
-            return Err("the end of what a program printed, not a row; --lenient skips such lines"
+            return Err("this is a footer, such as a row count, not a row; --lenient skips such lines"
                 .to_owned());
         }
         if self.repeats_header(&row) {
-            return Err("the names of the columns again; --lenient skips such lines".to_owned());
+            return Err("this line repeats the header; --lenient skips such lines".to_owned());
         }
         row.truncate(columns);
         for cell in &mut row {
@@ -198,7 +199,7 @@ impl Sheet {
         };
         if is_blank(&key) {
             let name = excerpt(&self.columns[self.key].name);
-            return Err(format!("no key: \"{name}\" is empty in this row"));
+            return Err(format!("no key: the column \"{name}\" is empty in this row"));
         }
         Ok(Record { key, value, ..Record::default() })
     }
@@ -265,7 +266,8 @@ fn is_blank(cell: &[u8]) -> bool {
 /// output of SQL shells.
 fn is_rule(row: &Cells) -> bool {
     let marks = || row.iter().flat_map(|cell| cell.trim_ascii());
-    // The rule under a short column name is short too.
+    // A rule needs a cell of three characters, or else two dashes in the whole row, because the
+    // rule under a short column name is short too.
     let is_long = || {
         row.iter().any(|cell| cell.trim_ascii().len() >= 3)
             || marks().filter(|byte| **byte == b'-').count() >= 2
@@ -287,7 +289,7 @@ fn find(names: &[String], column_name: &str) -> Option<usize> {
     names.iter().position(|name| name == column_name).or(only)
 }
 
-/// The separator, the names of the columns, and whether they are padded.
+/// A parsed header: its separator, its column names, and whether a space follows each separator.
 type ColumnNames = (u8, Vec<String>, bool);
 
 /// Finds the header line and its separator.
@@ -329,13 +331,13 @@ fn find_header(
     }
     let (number, names) = above;
     if number == 0 {
-        return Err(InputError::in_line(1, "there is no text in it"));
+        return Err(InputError::in_line(1, "the input contains no text"));
     }
     let (missing, names) = (missing(&names).unwrap_or_default(), list_first_names(&names));
     let advice = later.map_or(String::new(), |line| {
         format!("; if line {line} names the columns, add --skip {}", line - 1)
     });
-    let why = format!("no column {missing:?}; there are: {names}{advice}");
+    let why = format!("no column {missing:?}; the columns are: {names}{advice}");
     Err(InputError::in_line(number, why))
 }
 
@@ -362,8 +364,8 @@ fn read_header(
         if str::from_utf8(line).is_err() {
             return Err(lines.error(NOT_UTF8));
         }
-        // Bare carriage returns can get this far: the line ending is detected from the input's
-        // first bytes only, and a pipe may deliver less than a line.
+        // Lines that end in a bare carriage return may not have been converted: the line ending is
+        // detected from the input's first bytes only, and a pipe may deliver less than a line.
         if number == 0 && line.contains(&b'\r') {
             return Err(lines.error(BARE_RETURN));
         }

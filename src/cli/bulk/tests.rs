@@ -143,7 +143,7 @@ fn truncated_json_yields_only_whole_objects() {
     }
 }
 
-/// The bytes of each format, and the checksum as Python's `zlib.crc32` computes it over
+/// Checks the exact bytes of each format. The expected checksum is Python's `zlib.crc32` of
 /// `b"\1\0\0\0a\1\0\0\x001" b"\2\0\0\0b\xff\3\0\0\0x,y"`.
 #[test]
 fn the_formats_are_as_documented() {

@@ -33,7 +33,7 @@ pub(super) fn parse(line: &[u8], has_escapes: bool) -> Result<DumpItem, String> 
     }
 }
 
-const TOO_MANY_TABS: &str = "more than one tab (a tab within a value is written \\t; of a table with a header, name the column with the keys: --key COLUMN)";
+const TOO_MANY_TABS: &str = "more than one tab (write a tab within a value as \\t; for a file with a header, name the key column with --key COLUMN)";
 
 /// Parses `expires_ms=0 tag=7 keyspace=users`; each part is optional.
 fn parse_extra_cell(record: &mut Record, cell: &[u8]) -> Option<()> {
@@ -65,8 +65,8 @@ pub(super) fn write_record(
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
         (tag > 0).then(|| format!("tag={tag}")),
-        // A keyspace name cannot contain a tab, but it may contain characters that reverse the
-        // writing direction.
+        // A keyspace name cannot contain a tab, so a file needs no escapes. A terminal does,
+        // because the name may contain characters that reverse the writing direction.
         record.keyspace.as_ref().map(|name| match style.is_for_terminal {
             true => format!("keyspace={}", printable(name)),
             false => format!("keyspace={name}"),
@@ -96,13 +96,13 @@ fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
         ["#beach-dump", version] => match version.strip_prefix("version=") {
             Some(number) if number == DUMP_VERSION.to_string() => Ok(DumpItem::Header),
             _ => {
-                Err(format!("a dump with {}; this program reads {DUMP_VERSION}", excerpt(version)))
+                Err(format!("unsupported dump with {}; this program reads version {DUMP_VERSION}", excerpt(version)))
             }
         },
         ["#end", records, crc32] => {
             let records = records.strip_prefix("records=").unwrap_or_default();
             let crc32 = crc32.strip_prefix("crc32=").unwrap_or_default();
-            let total = Total::parse(records, crc32).ok_or("the end line is not readable")?;
+            let total = Total::parse(records, crc32).ok_or("invalid end line: expected a record count and a CRC-32")?;
             Ok(DumpItem::End(total))
         }
         _ => Err("no tab between key and value".to_owned()),

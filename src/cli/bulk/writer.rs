@@ -8,9 +8,10 @@ use crate::cli::{ByteString, fields};
 /// Adapts a dump to a spreadsheet or a terminal. Every style loads to the same records.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DumpStyle {
-    /// The dump starts with a byte order mark, and its formulas are escaped.
+    /// Whether to start the dump with a byte order mark and to escape formulas.
     pub is_for_spreadsheet: bool,
-    /// Keyspace names are escaped, and CSV uses Base64 for text that contains control characters.
+    /// Whether to escape keyspace names and, in CSV, to use Base64 for text that contains control
+    /// characters.
     pub is_for_terminal: bool,
 }
 

@@ -45,7 +45,7 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
     out.hint(format_args!(
         "{} holds {} of {}, {linked} of them shared with {}",
         target.display(),
-        plural(tables, "table"),
+        plural(tables, "SSTable"),
         size(bytes),
         args.store.dir()?.display(),
     ));

@@ -34,7 +34,8 @@ struct Applier<'a> {
     writer: BatchWriter<'a>,
     /// The operations that are not committed yet.
     batch: PendingBatch,
-    /// The conditions since the last `commit` line.
+    /// The conditions read since the last `commit` line, which must hold for the batch to be
+    /// written.
     conditions: Conditions,
     operations: u64,
     batches: u64,
@@ -58,7 +59,7 @@ impl Applier<'_> {
                     (needs_commit || commit.is_from_feed, commit.is_partial);
             }
             self.conditions.record(line, &operation).map_err(|why| {
-                input_error(lines.error(format!("{why}: first, or after {{\"op\":\"commit\"}}")))
+                input_error(lines.error(format!("{why}: put it first, or right after {{\"op\":\"commit\"}}")))
             })?;
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
             // Conditions guard all operations up to the next commit, so such a batch must not be
@@ -74,7 +75,7 @@ impl Applier<'_> {
         let truncated = |why: String| Err(input_error(InputError::Damaged(why)));
         match self.batch.count() {
             0 if is_partial => {
-                let why = "the change feed is cut off within a first copy or a sorted load, so the store has only a part of that";
+                let why = "the change feed is truncated within an initial copy or a sorted load, so the store has only part of that data";
                 return truncated(why.to_owned());
             }
             0 => {}
@@ -117,7 +118,7 @@ impl Applier<'_> {
                 if is_json {
                     out.ndjson(fields!("unmet", line, key: ByteString(key)))?;
                 } else {
-                    let what = "is not as expected; nothing of its batch was written";
+                    let what = "does not meet the condition; nothing of its batch was written";
                     out.hint(format_args!("line {line}: {} {what}", out.user_key(key)));
                 }
             }

@@ -40,12 +40,12 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
     let (made, path, new) = (made.checkpoint, ByteString::of(&made.path), made.new_tables);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
     out.hint(format_args!(
-        "it holds {} of {}, {new} of them new",
-        plural(tables, "table"),
+        "the backup holds {} of {}, {new} of them new",
+        plural(tables, "SSTable"),
         size(bytes)
     ));
     if is_shared && !out.is_json() {
-        out.hint("it shares files with the store, so a broken disk takes both: make backups on another disk as well");
+        out.hint("the backup shares files with the store, so a disk failure destroys both: make backups on another disk as well");
     }
     if removed > 0 {
         out.hint(format_args!("removed {}", plural(removed as u64, "old backup")));
@@ -62,7 +62,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     let target = args.store.dir()?;
     let backup = backup::newest(from)?;
     for newer in backup::skipped_backups(from, &backup)? {
-        out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT", newer.display()));
+        out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT file", newer.display()));
     }
     store::warn_of_missing_parent(target, out);
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {

@@ -128,7 +128,8 @@ fn commit(db: &Db, batch: PendingBatch, durability: Durability) -> Result<(Batch
     let (last_line, clock) = (batch.last_line(), (db.now_ms(), db.ahead_ms()));
     let committed = db.transact_with(durability, move |tx| {
         let start = tx.mark();
-        // No other thread writes, so blocking disk reads delay no other writer.
+        // Read from disk inside the transaction. That blocks other writers, but no other thread
+        // writes here.
         let end = tx.without_giving_way(|tx| execute_all(tx, &batch, known.clone(), clock))?;
         if !matches!(end, BatchEnd::Written(_)) {
             tx.undo_to(start);
@@ -141,7 +142,8 @@ fn commit(db: &Db, batch: PendingBatch, durability: Durability) -> Result<(Batch
     }
 }
 
-/// Executes the operations until one fails. `keyspaces` has a number for each name in the batch.
+/// Executes the operations until one fails. `keyspaces[i]` is the keyspace of the batch's i-th
+/// keyspace name.
 fn execute_all(
     tx: &mut Transaction,
     batch: &PendingBatch,
@@ -170,7 +172,8 @@ fn execute_all(
 struct LocalTransaction<'a> {
     tx: &'a mut Transaction,
     name: &'a str,
-    /// [`Keyspace::NONEXISTENT`] until the first write creates it.
+    /// The keyspace called `name`. It is [`Keyspace::NONEXISTENT`] until the first write creates
+    /// it.
     keyspace: &'a mut Keyspace,
     now_ms: u64,
     ahead_ms: u64,

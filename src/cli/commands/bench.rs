@@ -60,7 +60,7 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     let verdict = if options.no_verify { None } else { Some(session.bench.verify()?) };
     session.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
-        return Err(CommandError::Damaged(format!("the store is not what was written: {what}")));
+        return Err(CommandError::Damaged(format!("the store's content differs from the data written: {what}")));
     }
     print::tables(&session.rows, out)?;
     if let Some(earlier) = &earlier {
@@ -89,7 +89,7 @@ fn choose_dir(args: &Args, settings: &Settings) -> CliResult<(PathBuf, Option<Sc
 }
 
 /// Removes the files of a store that this run created.
-#[allow(clippy::disallowed_methods, reason = "the store is closed, and this run's own")]
+#[allow(clippy::disallowed_methods, reason = "the store is closed, and this run created it")]
 fn clear_dir(dir: &Path) -> Result<()> {
     let failed = |error| Error::io("remove", dir, error);
     for entry in std::fs::read_dir(dir).map_err(failed)? {

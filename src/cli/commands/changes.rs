@@ -42,7 +42,7 @@ pub(super) fn changes(
         }
     }
     if feed.changes.awaits_sync {
-        out.hint("later writes are not durable yet; they are shown after the next sync or flush");
+        out.hint("later writes are not durable yet; they appear in the change feed after the next fsync or flush");
     }
     out.end(Status::Done, fields!(position: feed.last_emitted.map(|it| it.to_string())))
 }

@@ -46,7 +46,7 @@ pub(super) fn check(
     Ok(status)
 }
 
-/// Reports the purpose of the bytes in each file.
+/// Reports how many bytes of each file are fields, padding, preallocated, torn or unexplained.
 fn report_coverage(
     dir: &Path,
     report: &mut CheckReport,
@@ -124,7 +124,7 @@ fn line(report: &CheckReport) -> String {
     line
 }
 
-/// `40,000 entries`: a count with thousands separators.
+/// Formats a count with thousands separators, as in `40,000 entries`.
 fn plural_with_separators(count: u64, word: &str) -> String {
     let mut text = plural(count, word);
     for at in (1..count.to_string().len()).rev().skip(2).step_by(3) {

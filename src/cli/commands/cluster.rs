@@ -85,7 +85,7 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
 
 fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
     let answer = call_server(args, &["RAFT", "STATUS"])?;
-    let no_status = || CommandError::trying("understand the server")(io::Error::other("no status"));
+    let no_status = || CommandError::trying("read the cluster status")(io::Error::other("unexpected reply from the server"));
     parse_status(&answer).ok_or_else(no_status)
 }
 
@@ -96,7 +96,7 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
     out.line(format_args!(
         "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
     ))?;
-    out.hint("run it where the new server will be, with its ADDRESS; across machines, add --tls-cert, --tls-key and --peer-ca");
+    out.hint("run this command on the new server's machine, with its ADDRESS; across machines, add --tls-cert, --tls-key and --peer-ca");
     out.end(Status::Done, fields!(node, join))
 }
 
@@ -136,7 +136,7 @@ fn recover(args: &Args, out: &mut Output) -> CliResult {
     let db = store::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
-        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new one from it with --bootstrap",
+        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with --bootstrap",
         plural(entries, "entry")
     ));
     out.end(Status::Done, fields!(entries))

@@ -68,7 +68,7 @@ pub(super) fn run_until_signal<T>(
     })?;
     let address = listener.local_addr().map_err(&failed)?;
     if !address.ip().is_loopback() {
-        let what = "anyone who can reach the page can change and kill what it shows; use a loopback address";
+        let what = "anyone who can reach the web UI can change or kill the demo's stores and servers; use a loopback address";
         return Err(CommandError::Usage(what.to_owned()));
     }
     let shutdown = ShutdownGuard::begin();
@@ -106,7 +106,7 @@ pub(super) fn open<F>(
 where
     F: Future<Output = io::Result<Response<Body>>> + Send + 'static,
 {
-    let failed = CommandError::trying("answer browsers");
+    let failed = CommandError::trying("start the web server");
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(&failed)?;
     listener.set_nonblocking(true).map_err(&failed)?;

@@ -23,8 +23,8 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
     catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);
-    // A key range applies to one keyspace, even if the two stores number their keyspaces
-    // differently.
+    // A key range without `--in` applies to the default keyspace. Select it by name, because the
+    // two stores may number their keyspaces differently.
     let default = (range != KeyRange::default()).then(|| "default".to_owned());
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
@@ -64,7 +64,8 @@ struct Pass {
     names: BTreeMap<Keyspace, String>,
 }
 
-/// Keyspaces are matched by name. Usually their numbers match too, and a single pass covers everything.
+/// Plans the comparison passes. Keyspaces are matched by name. Usually their numbers match too, and
+/// a single pass covers everything.
 fn passes(keyspace_name: Option<&String>, catalogs: &[Catalog; 2]) -> CliResult<Vec<Pass>> {
     let [a, b] = catalogs;
     let all = || catalogs.iter().flat_map(|it| it.keyspaces.iter().flatten());

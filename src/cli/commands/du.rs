@@ -66,7 +66,8 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: &StoreKind, out: &mut Outp
         compaction_frees: total.sums.compaction_frees(),
         damaged: total.damaged,
     ))?;
-    // The lines for prefixes are meant for `sort` and similar tools, so nothing else is printed.
+    // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar
+    // tools.
     if !streams && limit.is_none() {
         print_uses(&total, kind, out)?;
     }

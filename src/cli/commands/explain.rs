@@ -64,7 +64,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
         })?,
     };
     print_steps(&trace, out)?;
-    // An error is reported after the steps that led to it.
+    // If the get failed, return its error only now, after printing the steps that led to it.
     let value = value?;
     out.line(
         out.ascii_fallback(&verdict(&trace, value)) + if is_served { " in the server" } else { "" },

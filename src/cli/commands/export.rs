@@ -30,7 +30,7 @@ pub(super) fn dump(
     let db = store::open_reader(args, out)?;
     let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
     let keyspaces = match &args.store.keyspace {
-        // Records without a keyspace can be loaded into any keyspace.
+        // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(name) => vec![(None, snapshot.keyspace(name)?)],
         None => (snapshot.keyspaces()?.into_iter())
             .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))

@@ -64,9 +64,9 @@ pub(super) fn find(
     out.summary(totals)?;
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
         let shown = out.key(&keyspace.key(given).into_stored()).to_string();
-        let part = if is_one { "--match '*PART*' finds keys by a part, " } else { "" };
+        let part = if is_one { "--match '*PART*' finds keys by a substring, " } else { "" };
         out.hint(format_args!(
-            "no version of {shown} in any file; {part}other keyspaces need --in, and merges drop deleted keys"
+            "no version of {shown} in any file; {part}other keyspaces need --in, and compaction drops deleted keys"
         ));
     }
     let answer = if totals.versions == 0 { Status::Negative } else { Status::Done };

@@ -16,8 +16,8 @@ use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
-/// The memory limit for buffering pairs in a reverse scan, in bytes. The next constant is the
-/// overhead of each buffered pair.
+/// The memory limit for buffering pairs in a reverse scan, in bytes. Each buffered pair counts as
+/// its size plus `PAIR_OVERHEAD`.
 const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
 const PAIR_OVERHEAD: usize = 100;
 
@@ -46,8 +46,8 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>
 
 fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     let detail = format!(
-        "it looks like a {engine} database, which BeachDB only reads, with scan, get, exists, find, dump, diff, du, \
-         and plain check, lsm, stats and keyspaces; to move it: beach --db {} dump | beach --db NEW load -",
+        "it looks like a {engine} database, which BeachDB can only read, with scan, get, exists, find, dump, diff, du, \
+         and plain check, lsm, stats and keyspaces; to migrate it: beach --db {} dump | beach --db NEW load -",
         dir.display()
     );
     Error::NoStore { path: dir.to_owned(), detail }
@@ -68,10 +68,10 @@ pub(super) fn open(
     let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
-            "keys are listed by their bytes; the program orders them by \"{name}\""
+            "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
         if name == "idb_cmp1" && out.decode_text_instead() {
-            out.hint("this is a browser's IndexedDB: --decode shows its values as JSON, and the text in all else, to search with grep");
+            out.hint("this is a browser's IndexedDB: --decode shows its values as JSON and extracts the text from other data, for use with grep");
         }
     }
     Ok(Some((store, chosen)))
@@ -100,8 +100,8 @@ pub(super) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult
 pub(super) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> CliResult {
     out.flush_stdout()?;
     for (count, what) in [
-        (unmerged, "merge operands, which only the store's program can merge"),
-        (wide, "wide columns, of which only the one without a name is the value"),
+        (unmerged, "merge operands, which only the application that wrote the store can merge"),
+        (wide, "wide columns, where only the unnamed default column is used as the value"),
     ] {
         if count > 0 {
             let keys = plural(count, "key");
@@ -179,7 +179,8 @@ impl PairReader {
         self.left_out.unmerged += 1;
         let (mut versions, mut last) = (self.versions(KeyRange::key(key))?, None);
         while let Some(it) = versions.next()?.filter(|_| !raw) {
-            // Without a manifest, a version may be in several files.
+            // Without a manifest, the same version may be found in several files, so print each
+            // sequence number only once.
             let is_live = it.dead.is_none_or(DeadReason::is_read_if_foreign);
             if !is_live || last.replace(it.seqno) == Some(it.seqno) {
                 continue;
@@ -241,7 +242,8 @@ impl PairReader {
                 last.push_back(pair);
                 Ok(true)
             })?;
-            // The first pass has already counted all keys that are left out.
+            // Keep the counts from the first pass, because later passes count the same omitted keys
+            // again.
             self.left_out = *left_out.get_or_insert(self.left_out);
             for (key, value) in last.into_iter().rev() {
                 if !visit(&key, &value, out)? {
@@ -258,7 +260,7 @@ impl PairReader {
     pub(super) fn end(self, out: &mut Output) -> CliResult {
         if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
             out.flush_stdout()?;
-            out.warn("this is the newest that is left: keys may be missing, have older values, or have been deleted");
+            out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");
         }
         Ok(self
             .reported

@@ -13,7 +13,7 @@ use crate::cli::{CliResult, CommandError};
 const BUFFER_SIZE: usize = 256 << 10;
 
 /// Opens an input file, or standard input for `-`; also returns the size if it is known.
-#[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
+#[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
 pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     if path == Path::new("-") {
         if store::STDIN_IS_SCRIPT.get() {
@@ -29,7 +29,8 @@ pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
 
 /// Standard input.
 pub(super) fn standard_input() -> Box<dyn BufRead> {
-    // Reads of this size bypass the buffer of `Stdin`, whose content `poll` would not see.
+    // Reads of `BUFFER_SIZE` bypass the internal buffer of `Stdin`. That matters because `poll`
+    // cannot see input that is waiting in that buffer.
     Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(io::stdin())))
 }
 
@@ -81,7 +82,8 @@ impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
         if !is_ready {
             store::release().map_err(io::Error::other)?;
         }
-        // A blocking read would not notice a signal that the command has deferred.
+        // Poll instead of blocking in `read`, which would not notice a signal that the command has
+        // deferred.
         while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {
             is_ready = is_ready_within(&self.0, Duration::from_secs(1));
         }

@@ -400,7 +400,8 @@ pub(super) fn scan(
     let mut pairs = pairs.into_iter().flatten();
     let ahead_ms = db.ahead_ms();
     #[cfg(feature = "server")]
-    // These options request the raw bytes, so Raft entries are not decoded.
+    // Decode the entries of a Raft log, unless an option requests only a count, the keys or the raw
+    // bytes.
     let shows_entries = crate::cluster::is_raft_log(&db)
         && !(options.count || options.keys_only || options.null || args.common.enc.is_some());
     while count < limit
@@ -451,7 +452,7 @@ fn print_pair(
     }
     if options.null && !is_unambiguous(&line, value.is_some()) {
         return Err(CommandError::Usage(format!(
-            "key {} or its value holds a separator; add --enc to print it",
+            "key {} or its value contains a separator (tab or NUL); add --enc to print it",
             Encoding::Escape.encode(key)
         )));
     }

@@ -43,7 +43,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
             false => (ended, store::close(db, false)),
         }
     } else {
-        // Closing the store syncs all batches at once, also those before an error.
+        // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = BatchWriter::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
         let closed = writer.close(ended.is_err(), options.no_sync, out);
@@ -84,7 +84,7 @@ fn with_stored_count(failure: CommandError, stored: u64, out: &mut Output) -> Co
 #[derive(Debug, Default)]
 struct Skipped {
     lines: u64,
-    /// Objects in JSON that does not have one object per line.
+    /// The number of skipped objects, for JSON that does not have one object per line.
     objects: u64,
     /// The number of errors that caused input to be skipped.
     problems: u64,
@@ -148,7 +148,8 @@ impl Loader<'_> {
     fn write_batches(&mut self, writer: &mut BatchWriter<'_>, out: &mut Output) -> CliResult {
         let (mut batch, mut status) = (writer.new_batch(), Status::Done);
         while let Some(item) = self.reader.next() {
-            // Ctrl-C also ends the program that feeds this one, perhaps in the middle of a line.
+            // Check for a signal before using the item: Ctrl-C also ends the program that feeds
+            // this one, which may truncate the last line.
             self.signals.check()?;
             let problem = match item {
                 Ok(record) => self.add(record, &mut batch, writer, out)?,
@@ -164,7 +165,8 @@ impl Loader<'_> {
             }
         }
         self.commit_or_fail(&mut batch, writer, out)?;
-        // An input without records creates the store too.
+        // Ask for the sequence number, because that creates the store even if the input had no
+        // records.
         writer.seqno(out)?;
         if self.skipped.problems > REPORTED_MAX && !out.is_json() {
             out.warn(format_args!("{} more bad lines", self.skipped.problems - REPORTED_MAX));

@@ -171,7 +171,7 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     editor.set_helper(Some(LineHelper::new(args)));
     let state = env::var_os("XDG_STATE_HOME").filter(|dir| !dir.is_empty()).map(PathBuf::from);
     // If the directory cannot be created, only the history is lost.
-    #[allow(clippy::disallowed_methods, reason = "it is no store")]
+    #[allow(clippy::disallowed_methods, reason = "the history directory is not a store")]
     let _ = state.as_ref().map(std::fs::create_dir_all);
     let home = || env::home_dir().map(|home| home.join(".beach_history"));
     let history = state.map(|dir| dir.join("beach_history")).or_else(home);

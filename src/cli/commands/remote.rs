@@ -214,7 +214,7 @@ fn reply_error(why: &str) -> CommandError {
     match why.strip_prefix("ERR ") {
         Some(why) => CommandError::Usage(format!("invalid argument: {why}")),
         None => {
-            CommandError::Stream("the server refused".to_owned(), io::Error::other(why.to_owned()))
+            CommandError::Stream("the server rejected the command".to_owned(), io::Error::other(why.to_owned()))
         }
     }
 }

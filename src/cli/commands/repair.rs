@@ -117,7 +117,7 @@ fn print_conclusion(
                 let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
                 out.flush_stdout()?;
                 out.hint(format_args!(
-                    "old logs may still have what is lost, or backups (add --with DIR); before the new store is used, run for each keyspace:\n  \
+                    "retained WALs or backups (add --with DIR) may still have the lost data; before using the new store, run for each keyspace:\n  \
                      beach --db {old} rewind --in default --to 0s | beach --db {new} apply --batch 1000"
                 ));
             }

@@ -20,7 +20,8 @@ use crate::text::expiry;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
-/// The maximum number of unknown keys listed on standard error. Unknown ranges have the same limit.
+/// The maximum number of keys with an unknown earlier value that are listed on standard error. Key
+/// ranges have a separate limit of the same size.
 const LISTED_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
@@ -38,7 +39,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
     if keyspace == Keyspace::NONEXISTENT {
         let nearest = store::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
-        let what = format!("no keyspace was ever called {name}; the nearest name is {nearest}");
+        let what = format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
     }
     let seq = SeqNo(options.to_seq.unwrap_or_default());
@@ -69,7 +70,7 @@ fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
         (_, Some(prefix)) => Ok(KeyRange::prefix(&args.common.decode("--prefix", prefix)?)),
         _ if args.store.keyspace.is_some() => Ok(KeyRange::default()),
         _ => {
-            let what = "name a KEY, a --prefix, or a whole keyspace, like --in default";
+            let what = "no keys selected; give a KEY, a --prefix, or a whole keyspace, like --in default";
             Err(CommandError::Usage(what.to_owned()))
         }
     }
@@ -85,7 +86,8 @@ struct RewindPrinter<'a> {
     options: &'a RewindArgs,
     ahead_ms: u64,
     inspection: Inspection,
-    /// The number of unknown keys and of unknown ranges so far.
+    /// The counts so far of keys (index 0) and key ranges (index 1) whose earlier values are
+    /// unknown.
     unknown_counts: [u64; 2],
 }
 
@@ -96,8 +98,8 @@ impl RewindPrinter<'_> {
             RewindItem::Finding(finding) => self.inspection.finding(finding, out),
             RewindItem::Copy(path, relation) => {
                 let what = match relation {
-                    CopyRelation::Refuted => "is left out: it has writes that this store never had",
-                    _ => "serves only for --guess: nothing shows that it is this store's past",
+                    CopyRelation::Refuted => "is ignored: it has writes that this store never had",
+                    _ => "is used only for --guess: it cannot be proven to be a past state of this store",
                 };
                 out.warn(format_args!("{} {what}", path.display()));
                 Ok(())
@@ -157,7 +159,7 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
     if expired > 0 {
         let expired = plural(expired, "value");
-        out.hint(format_args!("left out {expired} past the deadline; see: beach find --values"));
+        out.hint(format_args!("left out {expired} whose TTL has expired; see: beach find --values"));
     }
     if totals.unknown + totals.unknown_ranges == 0 {
         return;
@@ -168,19 +170,19 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
         (0, _) => format!("any number of keys in {ranges}"),
         _ => format!("{keys}, and any number of others in {ranges}"),
     };
-    out.warn(format_args!("not everything is back; not known: {unknown}; --json lists them all"));
+    out.warn(format_args!("recovery is incomplete: the earlier state is unknown for {unknown}; --json lists them all"));
     if seq_max > seq {
         out.hint(format_args!(
-            "that time is somewhere from seqno {seq} to {seq_max}; --to-seq says where exactly"
+            "the given time falls between seqno {seq} and {seq_max}; use --to-seq to choose an exact point"
         ));
     } else if options.with.is_empty() {
-        out.hint("a checkpoint or backup may know more: --with DIR");
+        out.hint("a checkpoint or backup may have the missing values; add --with DIR");
     }
     match (guesses, options.guess) {
         (0, _) => {}
         (_, true) => out.hint(format_args!("printed a guess for {}", plural(guesses, "key"))),
         (_, false) => out.hint(format_args!(
-            "--guess also puts back the last value known before then, for {}",
+            "--guess also restores the last known value before that point, for {}",
             plural(guesses, "key")
         )),
     }

@@ -22,7 +22,7 @@ use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options};
 use log::LogFormat;
 
-/// Larger memtables would make recovery after a crash slow.
+/// The maximum memtable size, in bytes. Larger memtables would make recovery after a crash slow.
 const MEMTABLE_SIZE_MAX: u64 = 64 << 20;
 
 /// `serve`.
@@ -96,7 +96,7 @@ pub(crate) struct ServeArgs {
 /// Parses a host name or IP address with a port.
 pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let found = text.to_socket_addrs().ok().and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
-    found.ok_or_else(|| "it must be an address and a port, like 127.0.0.1:7379".to_owned())
+    found.ok_or_else(|| "expected an address and a port, like 127.0.0.1:7379".to_owned())
 }
 
 /// Like [`parse_address`], but also returns the host name, unless the host is an IP address.
@@ -138,7 +138,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let dir = args.store.dir()?;
     if options.cluster.is_none() && cluster::is_of_cluster(dir) {
         let what = format!(
-            "{} belongs to a cluster; give --peer-listen, where the other servers reach this one",
+            "{} belongs to a cluster; give --peer-listen with the address at which the other servers reach this server",
             dir.display()
         );
         return Err(CommandError::Usage(what));
@@ -146,7 +146,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     if dir.join("lost+found").exists() && !dir.join("CURRENT").exists() {
         let store = dir.join("store");
         let detail = format!(
-            "it is the top of a file system, which has its own lost+found; use a directory in it, like --db {}",
+            "it is the root of a file system and contains lost+found; use a subdirectory, like --db {}",
             store.display()
         );
         return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
@@ -182,7 +182,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     tracing::info!(%address, http, store = %dir.display(), "listening");
     if let Some(error) = server.socket_error() {
         let what = format!(
-            "there is no socket in {} ({}): while the server runs, only its clients can write, not beach put, del and incr",
+            "could not create a socket in {} ({}): while the server runs, only its clients can write, not beach put, del and incr",
             dir.display(),
             error.kind()
         );
@@ -328,11 +328,11 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     }
     if let Some(db) = &db {
         check_files(dir)?;
-        // This is only a warning: after a clean shutdown the server still starts on most file
-        // systems, and root can use reserved space.
+        // A full disk is only a warning: after a clean shutdown the server still starts on most
+        // file systems, and root can use reserved space.
         if db.disk_space().is_some_and(|(free, _)| free < 1 << 20) {
             out.warn(
-                "the disk is full: a server cannot start there after a crash, nor take writes",
+                "the disk is full: a server cannot accept writes, or restart after a crash",
             );
         }
     }

@@ -107,7 +107,8 @@ pub(super) fn nearest(requested: &str, names: impl IntoIterator<Item = String>) 
 pub(super) struct Catalog {
     /// The keyspaces that have keys, by name; `None` if this is not a store or it cannot be read.
     pub(super) keyspaces: Option<BTreeMap<String, Keyspace>>,
-    /// The store's time, in milliseconds since 1970, and how far it is ahead of the system clock.
+    /// `now_ms` is the store's time, in milliseconds since 1970. `ahead_ms` is how far that time is
+    /// ahead of the system clock.
     pub(super) now_ms: u64,
     pub(super) ahead_ms: u64,
 }
@@ -179,7 +180,7 @@ impl Catalog {
                 Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NONEXISTENT))
             }
             (None, _) => {
-                let what = "the keyspaces' names cannot be read; give the number, like #2";
+                let what = "cannot read the keyspace names; give the keyspace number instead, like #2";
                 Err(CommandError::Damaged(what.to_owned()))
             }
         }
@@ -202,7 +203,7 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliRes
     #[cfg(feature = "server")]
     if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
         let what = format!(
-            "{} belongs to a cluster, so only its server may write to it; start that, or see: beach cluster recover --help",
+            "{} belongs to a cluster, so only its server may write to it; start the server, or see: beach cluster recover --help",
             dir.display()
         );
         return Err(CommandError::Usage(what));
@@ -224,10 +225,11 @@ pub(super) fn open_writer_with(
     let dir = args.store.dir()?;
     let create = create && !args.store.no_create;
     if create && let Some(parent) = missing_parent(dir) {
-        // The engine would create the parent too, so a misspelt path would become a new store.
+        // Fail here, because the engine would create the parent too, and a misspelt path would
+        // become a new store.
         let why = format!("there is no directory {}", parent.display());
         let why = io::Error::new(io::ErrorKind::NotFound, why);
-        return Err(CommandError::file("make a store in", dir)(why));
+        return Err(CommandError::file("create a store in", dir)(why));
     }
     let mut served = None;
     let open = || match set(args.store.options().create(create)).open(dir) {
@@ -252,7 +254,7 @@ pub(super) fn open_writer_with(
     report_dropped(db.recovery(), |text| out.warn(text));
     if let Some(network) = db.recovery().network {
         out.warn(format!(
-            "{} is on a file system ({network}) that may be on another machine: locks and syncs may not hold there; keep the store on a local disk",
+            "{} is on a file system ({network}) that may be on another machine: locks and fsync may be unreliable there; keep the store on a local disk",
             dir.display()
         ));
     }
@@ -311,8 +313,9 @@ pub(super) fn durability(no_sync: bool) -> Durability {
     if no_sync { Durability::Buffered } else { Durability::Sync }
 }
 
-/// The replayed WAL size, in bytes, from which the store is closed with a sync and a flush despite
-/// `--no-sync`. Otherwise each process in a loop would replay more than the previous process.
+/// If opening the store replayed at least this many bytes of WAL, it is closed with an fsync and a
+/// flush despite `--no-sync`. Otherwise each process in a loop would replay more than the previous
+/// process.
 const UNSYNCED_MAX: u64 = 1 << 20;
 
 /// Closes the store after writing. Closing would sync buffered writes, so `--no-sync` drops the handle instead.
@@ -355,8 +358,9 @@ pub(super) fn remove_new_store(
         };
         let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
         let mut ours: Vec<_> = ours.map(|file| file.path()).collect();
-        // Sorting puts the WAL files first. A process that finds a WAL without CURRENT reports
-        // corruption instead of waiting for the lock.
+        // Remove the WAL files first; they sort before the other names. If CURRENT went first,
+        // another process could find a WAL without CURRENT, and report corruption instead of
+        // waiting for the lock.
         ours.sort();
         ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
     });
@@ -364,7 +368,7 @@ pub(super) fn remove_new_store(
         removed.and_then(|()| if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);
     if removed.is_ok() {
-        out.hint(format_args!("removed the new store again: {}", dir.display()));
+        out.hint(format_args!("removed the new store, which was empty: {}", dir.display()));
     }
     Ok(())
 }
@@ -373,7 +377,8 @@ thread_local! {
     /// Whether commands are read from standard input. If so, a command cannot read its own input
     /// from there.
     pub(super) static STDIN_IS_SCRIPT: Cell<bool> = const { Cell::new(false) };
-    /// The store that stays open between the commands of a script, or the batches of a command, and its directory.
+    /// The directory and handle of the store that stays open between the commands of a script, or
+    /// between the batches of a command.
     static KEPT: RefCell<Option<(PathBuf, Rc<Db>)>> = const { RefCell::new(None) };
 }
 

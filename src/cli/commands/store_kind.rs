@@ -18,7 +18,8 @@ pub(super) enum StoreKind {
 }
 
 impl StoreKind {
-    /// Examines the store. For a foreign store, it also names the engine in the JSON summary.
+    /// Determines how the command reaches its store. For a foreign store, also sets `out.engine`,
+    /// which names the engine in the JSON summary.
     pub(super) fn of(args: &Args, verb: &Verb, out: &mut Output) -> CliResult<StoreKind> {
         out.engine = foreign::engine(args, verb)?;
         if out.engine.is_some() {

@@ -4,7 +4,7 @@
 //! tour prints the same text, except for ids, times and the directory.
 #![allow(
     clippy::disallowed_methods,
-    reason = "the closed store is copied, and the copy is made to be broken"
+    reason = "the tour copies the closed store in order to corrupt the copy"
 )]
 
 mod writer;
@@ -32,7 +32,7 @@ const ACKED: u64 = 100;
 /// Builds a store, uses it, breaks it, and explains what happens.
 pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliResult {
     if pauses && store::STDIN_IS_SCRIPT.get() {
-        let what = "standard input is the script itself, so --pause cannot wait for it";
+        let what = "standard input is the script itself, so --pause cannot wait for Enter";
         return Err(CommandError::Usage(what.to_owned()));
     }
     let keyboard = pauses.then(|| io::stdin().as_fd().try_clone_to_owned().map(fs::File::from));
@@ -75,7 +75,7 @@ impl Guide<'_> {
     fn pause(&mut self) -> CliResult<()> {
         if self.keyboard.is_some() {
             self.out.flush_stdout()?;
-            self.out.hint("   [Enter goes on]");
+            self.out.hint("   [press Enter to continue]");
         }
         let mut byte = [0];
         while let Some(keyboard) = self.keyboard.as_mut().filter(|_| byte != *b"\n") {
@@ -190,7 +190,7 @@ fn pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
     DATA.lines().filter_map(|line| line.split_once(';'))
 }
 
-/// A character that the tour overwrites twice. The next constant is a character that it deletes.
+/// The code points that the compaction step reads. It overwrites `LETTER` twice and deletes `SIGN`.
 const LETTER: &str = "0041";
 const SIGN: &str = "2800";
 
@@ -276,7 +276,7 @@ impl Guide<'_> {
         let tables = files(&copy, "sst")?;
         let table = tables
             .first()
-            .ok_or_else(|| CommandError::Damaged(format!("{} has no table", copy.display())))?;
+            .ok_or_else(|| CommandError::Damaged(format!("{} has no SSTable", copy.display())))?;
         flip(table, |bytes| Some(bytes.len() / 2))?;
         let mut matching = 0;
         let scanned = compare(&Db::open(&place.store)?, &Db::open(&copy)?, &mut matching);
@@ -291,7 +291,8 @@ impl Guide<'_> {
     fn expect_corruption(&mut self, copy: &Path, result: Result<(), Error>) -> CliResult {
         match result {
             Err(error @ Error::Corruption(_)) => {
-                // The directory is temporary and differs from tour to tour.
+                // Remove the directory from the message, because it is temporary and differs from
+                // tour to tour.
                 let text = error.to_string();
                 self.print_note(&text.replace(&format!("{}/", copy.display()), ""))?;
                 Ok(Status::Done)
@@ -335,7 +336,7 @@ fn flip_in_log(dir: &Path, key: &str) -> CliResult<()> {
             return Ok(());
         }
     }
-    Err(CommandError::Damaged(format!("no log of {} holds {key}", dir.display())))
+    Err(CommandError::Damaged(format!("no WAL in {} contains the key {key}", dir.display())))
 }
 
 /// Flips a bit in the byte of a file that `place` selects. Returns false if it selects no byte.
@@ -349,7 +350,7 @@ fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> CliResult<bo
 /// The number of lines shown of a tool's output.
 const LINES_MAX: usize = 8;
 
-/// The tools, in the order in which opening a store reads the files.
+/// The dump tools, in the order in which recovery reads their files: manifest, WAL, SSTables.
 const TOOLS: [&str; 3] = ["beach-manifest", "beach-walDump", "beach-sstDump"];
 
 impl Guide<'_> {
@@ -413,7 +414,7 @@ struct TourDir {
 impl TourDir {
     fn choose(named: Option<&Path>) -> CliResult<TourDir> {
         if let Some(dir) = named.filter(|dir| scratch::is_non_empty(dir)) {
-            let text = format!("{} is not empty; the tour needs a new one", dir.display());
+            let text = format!("{} is not empty; the tour needs a new or empty directory", dir.display());
             return Err(CommandError::Usage(text));
         }
         let scratch = ScratchDir::create("tour")?;
@@ -424,7 +425,7 @@ impl TourDir {
     /// Copies the store, to damage the copy.
     fn copy(&self, name: &str) -> CliResult<PathBuf> {
         let copy = self.scratch.0.join(name);
-        let failed = || CommandError::file("make", &copy);
+        let failed = || CommandError::file("create", &copy);
         std::fs::create_dir(&copy).map_err(failed())?;
         for entry in std::fs::read_dir(&self.store).map_err(failed())? {
             let entry = entry.map_err(failed())?;

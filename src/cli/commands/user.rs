@@ -1,5 +1,5 @@
 //! `user`: adds, changes and removes users in a server's users file.
-#![allow(clippy::disallowed_methods, reason = "a file of users is no file of the store")]
+#![allow(clippy::disallowed_methods, reason = "the users file is not part of the store")]
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Cursor, ErrorKind, Write};
@@ -77,15 +77,15 @@ pub(super) fn read_password(file: &Path) -> CliResult<String> {
     let why = match &*text {
         "" => "has no password",
         _ if text.contains('\0') => {
-            "has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8"
+            "contains NUL bytes, like UTF-16 without a byte order mark: save it as UTF-8"
         }
         _ => return Ok(text),
     };
     Err(CommandError::Usage(format!("{} {why}", file.display())))
 }
 
-/// Atomically replaces a file with secrets. It keeps the old file's owner and permissions; a new file is readable only by
-/// its owner.
+/// Atomically writes or replaces a file that contains secrets. An existing file keeps its owner and
+/// permissions; a new file is readable only by its owner.
 pub(super) fn write_secret(file: &Path, text: &str) -> CliResult<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");

@@ -1,5 +1,5 @@
 //! `beach-crash replay`, `minimize` and `list`: recorded failures.
-#![allow(clippy::disallowed_methods, reason = "artifacts are a person's files, no part of a store")]
+#![allow(clippy::disallowed_methods, reason = "artifacts are a user's files, not part of a store")]
 
 use std::fmt::Display;
 use std::fs;
@@ -128,14 +128,14 @@ fn is_kill_artifact(json: &Value) -> bool {
 pub(super) fn minimize(args: &ArtifactArgs, out: &mut Output) -> CliResult {
     if is_kill_artifact(&read(&args.artifact)?) {
         return Err(CommandError::Usage(
-            "a run with real processes cannot be repeated, and so not be shrunk; beach-crash replay \
-             checks what it left once more"
+            "cannot minimize a run with real processes, because it is not reproducible; beach-crash replay \
+             rechecks the store that it left"
                 .to_owned(),
         ));
     }
     let artifact = parse(&args.artifact)?;
     let Some(small) = minimize::minimize(&artifact) else {
-        out.error("it no longer fails, so there is nothing to shrink");
+        out.error("the artifact no longer fails, so there is nothing to shrink");
         return Ok(Status::Negative);
     };
     let path = write(parent_dir(&args.artifact), &small.artifact)?;

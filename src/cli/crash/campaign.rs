@@ -93,7 +93,8 @@ pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
 }
 
 /// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
-/// task panics, the artifact records `unknown` as the cause.
+/// task panics, the artifact records the scenario given as `unknown`, because the actual fault is
+/// not known.
 pub(super) fn run_histories<T: Default + AddAssign + Send>(
     args: &CampaignArgs,
     out: &Output,
@@ -173,7 +174,7 @@ pub(super) fn conclude<T>(
     let missing = uncovered(coverage);
     if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
         out.flush_stdout()?;
-        let what = format!("the campaign proves nothing: it met no {}", missing.join(", no "));
+        let what = format!("the campaign proves nothing: it covered no {}", missing.join(", no "));
         return Err(CommandError::Vacuous(what));
     }
     let Some((_, artifact)) = &ended.failure else { return Ok(Status::Done) };

@@ -8,7 +8,7 @@
 //! - all servers hold the same data at the end.
 #![allow(
     clippy::disallowed_methods,
-    reason = "what clients saw is kept in a file, which is no store's"
+    reason = "the clients' history is saved in a file that is not part of a store"
 )]
 
 mod clients;
@@ -56,8 +56,8 @@ pub(crate) struct ClusterKillArgs {
 /// Once all servers are back, the cluster must have a leader within this time.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of recent rounds whose keys clients may still use. The histories of earlier rounds
-/// are checked and dropped.
+/// Each round of requests uses its own keys. Clients may still use the keys of this many recent
+/// rounds; the histories of earlier rounds are checked and dropped.
 const OPEN_ROUNDS: u64 = 40;
 
 /// A violated guarantee, or a server that failed.
@@ -89,7 +89,7 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let shutdown = ShutdownGuard::begin();
     let failed = CommandError::trying("run the servers");
     let networks = args.networks.then(|| ServerNetworks::create(args.servers)).transpose();
-    let mut networks = networks.map_err(CommandError::trying("make networks for the servers"))?;
+    let mut networks = networks.map_err(CommandError::trying("create network namespaces for the servers"))?;
     let cluster = start_cluster(dir, args.servers, networks.as_ref()).map_err(&failed)?;
     let workload = ClientWorkload::new(cluster.addresses());
     let mut faults = InjectedFaults::default();
@@ -116,7 +116,8 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
         played
     });
     drop(progress);
-    // The signal may have reached the servers too.
+    // Check for a signal before judging the result, because the signal may have stopped the servers
+    // too.
     shutdown.check()?;
     let played = played.and_then(|()| Ok(workload.take_violation().map_or(Ok(()), Err)?));
     let wrong = played
@@ -212,7 +213,7 @@ fn inject_fault(
         _ => {
             faults.cuts += 1;
             let is_one_way = rng.below(2) == 0;
-            let networks = networks.ok_or("there are no networks")?;
+            let networks = networks.ok_or("cannot partition the network without --networks")?;
             // Partition the victim from each other server with a probability of two thirds.
             for other in (0..count).filter(|it| *it != victim) {
                 if rng.below(3) > 0 {
@@ -251,9 +252,9 @@ fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), Cluste
             let file = dir.join("history.json");
             let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
                 Ok(()) => format!("beach-crash cluster --history {}", file.display()),
-                Err(error) => format!("it could not be saved: {error}"),
+                Err(error) => format!("the history could not be saved: {error}"),
             };
-            return Err(format!("what clients saw of {key} is not linearizable ({kept})").into());
+            return Err(format!("the clients' history of key {key} is not linearizable ({kept})").into());
         }
     }
     Ok(())

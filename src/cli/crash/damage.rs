@@ -35,10 +35,10 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
         if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
     };
     let coverage = [
-        ("refusal", refused),
+        ("rejected store", refused),
         ("error on reading", on_read),
-        ("dropped tail", as_tail),
-        ("older log that is promised more", ended.sum.rows().map(promised).sum()),
+        ("dropped torn tail", as_tail),
+        ("older copy of a WAL that lacks synced data", ended.sum.rows().map(promised).sum()),
     ];
     campaign::conclude(args, cycles, &ended, sum, &coverage, out)
 }

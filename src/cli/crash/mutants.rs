@@ -2,7 +2,7 @@
 //!
 //! The command copies the sources to `target/mutants`, inserts all the bugs, and builds
 //! `beach-crash` from that copy.
-#![allow(clippy::disallowed_methods, reason = "scratch files and the clock of a person's campaign")]
+#![allow(clippy::disallowed_methods, reason = "the campaign's scratch files and clock are not part of a store")]
 
 use std::fs::{self, File};
 use std::io;
@@ -108,7 +108,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
         return list(&chosen, out);
     }
     let sources = require_sources(SOURCES)?;
-    out.hint("building this program with the mutants in it");
+    out.hint("building beach-crash with the mutants inserted");
     let is_quick = args.profile == Profile::Ci && args.only.is_empty();
     let is_wanted = |it: &&Campaign| {
         !(is_quick && it.is_long) && chosen.iter().any(|mutant| it.concerns(mutant))
@@ -126,7 +126,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
         // No time limit: without a mutant, a campaign must run to its end.
         if let Some(failure) = runner.run(campaign, "", None)? {
             out.error(format_args!(
-                "even without a mutant {} ends with {}, so mutants prove nothing: {}",
+                "even without a mutant, campaign {} exits with status {}, so mutants prove nothing: {}",
                 campaign.name, failure.status, failure.message
             ));
             return Ok(Status::Violated);
@@ -148,7 +148,7 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
 
 /// Returns the source directory, or an error that explains how to build with mutants.
 fn require_sources(sources: Option<&str>) -> CliResult<&Path> {
-    let remedy = "this build has no mutants; build one that has: \
+    let remedy = "this build has no mutants; rebuild with: \
                   cargo build --release --features mutants,failpoints";
     sources.map(Path::new).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
 }
@@ -226,7 +226,7 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
         survivors: survivors.len(),
         slowest_ms: slowest.unwrap_or(0),
     ))?;
-    let unnoticed = || format!("no campaign notices {}", survivors.join(", "));
+    let unnoticed = || format!("no campaign detected these mutants: {}", survivors.join(", "));
     campaign::verdict((!survivors.is_empty()).then(unnoticed), out)
 }
 
@@ -344,7 +344,7 @@ impl MutantRunner {
     ) -> CliResult<Option<CampaignFailure>> {
         let prepared = self.prepare_command(campaign);
         let (mut command, stderr_path) =
-            prepared.map_err(CommandError::trying("make a directory"))?;
+            prepared.map_err(CommandError::trying("create a directory"))?;
         command.env("BEACH_MUTANT", mutant).env_remove("BEACH_FAILPOINT");
         if !mutant.is_empty() && campaign.is_long {
             // Simulate as many clusters as the time limit allows.
@@ -360,7 +360,7 @@ impl MutantRunner {
             }
             waiting::pause(POLL_INTERVAL);
         }
-        let status = child.wait().map_err(CommandError::trying("wait"))?;
+        let status = child.wait().map_err(CommandError::trying("wait for the campaign"))?;
         Ok((!status.success()).then(|| CampaignFailure {
             status: exit_code(status),
             message: last_line(&stderr_path),
@@ -406,7 +406,7 @@ fn last_line(path: &Path) -> String {
 mod tests {
     use super::*;
 
-    /// The tests always run in a build that has the sources, so the other case is passed in.
+    /// Test builds always have the sources, so this passes `None` to simulate a release build.
     #[test]
     fn a_build_without_mutants_explains_how_to_build_them() {
         let Err(CommandError::Usage(message)) = require_sources(None) else {

@@ -41,7 +41,8 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         Some(seeded) => TestCase::seeded(args.extent.seed + seeded),
     };
     let crash = |setup: &TestCase, number| {
-        // All but the last step of a short history were covered by a shorter one.
+        // For a short history, crash only in the last step, because shorter histories have covered
+        // the earlier steps.
         let from = if number < short { setup.steps.len() } else { 0 };
         power::crash_everywhere(setup, from, &checked)
     };
@@ -90,7 +91,7 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         ("compaction", happened.compactions),
         ("manifest rollover", happened.rollovers),
         ("torn tail", torn_tails),
-        ("refusal", refused),
+        ("rejected store", refused),
         ("batch of unknown outcome", unknown_kept),
         ("lost buffered batch", lost_batches),
         ("crash while opening", recoveries_crashed),
@@ -98,7 +99,7 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
     campaign::conclude(args, histories, &ended, sums, &coverage, out)
 }
 
-/// The counts for each of [`faults::PLACES`].
+/// The counts for each fault location in [`faults::PLACES`].
 #[derive(Clone, Copy, Default)]
 struct ByPlace([FaultCounts; faults::PLACES.len()]);
 
@@ -139,7 +140,7 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
         ("error", told),
         ("poisoned handle", poisoned),
         ("batch of unknown outcome", unknown),
-        ("call of some kind", ended.sum.0.iter().all(|tally| tally.runs > 0).into()),
+        ("fault at one or more call sites", ended.sum.0.iter().all(|tally| tally.runs > 0).into()),
     ];
     campaign::conclude(args, cycles, &ended, sums, &coverage, out)
 }

@@ -32,7 +32,7 @@ use transcript::{NamedKey, StoreContents, ValueDigest, WrongKey};
 /// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;
 
-const HOW_TO_PRINT: &str = "the program must print each operation before it asks for it, then a line `ok`, and flush each line (python3 -u, stdbuf -oL)";
+const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
 
 /// The options of `run` for a program of the user's.
 #[derive(Clone, Debug, clap::Args)]
@@ -73,7 +73,8 @@ struct ProgramCounts {
     operations: u64,
     /// The number of keys that confirmed operations changed, in executions that ended with a kill.
     changed: u64,
-    /// The number of keys that such operations set to their existing value.
+    /// The number of keys that confirmed operations set to their existing value, in executions that
+    /// ended with a kill.
     unchanged: u64,
 }
 
@@ -122,7 +123,7 @@ pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Cl
     let cycle = test.counts.cycles;
     let ending = |execution: &ProgramExecution| match &execution.site {
         Some(site) => format!("cycle {cycle}, killed {site}"),
-        None => format!("cycle {cycle}, which the program ended by itself"),
+        None => format!("cycle {cycle}, in which the program exited by itself"),
     };
     match failure {
         None => test.conclude(first_seed, out),
@@ -135,7 +136,7 @@ pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> Cl
             out.report(fields!("violation", cycle, seed, what: &what, ..site: site.map(site_fields), again: &again))?;
             test.summarize(first_seed, 1, out)?;
             campaign::verdict(
-                Some(format!("{}: {what}; to do the same again: {again}", ending(&execution))),
+                Some(format!("{}: {what}; to reproduce: {again}", ending(&execution))),
                 out,
             )
         }
@@ -174,11 +175,11 @@ impl ProgramTest<'_> {
         if !supervisor.is_tracing {
             if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = args.kill_at {
                 return Err(CommandError::Usage(
-                    "--kill-at names a system call, but those cannot be followed without ptrace"
+                    "--kill-at names a system call, but system calls cannot be traced without ptrace"
                         .to_owned(),
                 ));
             } else if !args.no_trace {
-                out.warn("system calls cannot be followed here (that needs ptrace, on Linux 5.3 or later): kills come only at random moments");
+                out.warn("cannot trace system calls here (this needs ptrace, on Linux 5.3 or later): the program is killed only at random moments");
             }
         }
         let (shutdown, counts, contents) =
@@ -187,7 +188,7 @@ impl ProgramTest<'_> {
         match test.read() {
             Ok(contents) => test.contents = contents.unwrap_or_default(),
             Err(CommandError::Vacuous(why)) => {
-                out.hint(format_args!("the database is taken to be empty at first, since {why}"))
+                out.hint(format_args!("assuming that the database is initially empty, because {why}"))
             }
             Err(other) => return Err(other),
         }
@@ -258,11 +259,11 @@ impl ProgramTest<'_> {
             self.counts.unchanged += judgement.unchanged;
         }
         match site {
-            None if !status.success() => undecided(format!("it failed ({status}){errors}")),
+            None if !status.success() => undecided(format!("the program failed ({status}){errors}")),
             Some(_) if transcript.oks == 0 && point.oks > 0 => {
                 let printed = plural(transcript.printed(), "operation");
                 undecided(format!(
-                    "{printed} and no `ok` came within --wait; {HOW_TO_PRINT}{errors}"
+                    "the program printed {printed} but no `ok` within --wait; {HOW_TO_PRINT}{errors}"
                 ))
             }
             _ => Ok(None),
@@ -364,16 +365,16 @@ impl ProgramTest<'_> {
         const VARY: &str = "let the program put $BEACH_SEED into its values";
         let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;
         let why = match (operations, kills, changed) {
-            (0, ..) => format!("nothing was confirmed; {HOW_TO_PRINT}"),
+            (0, ..) => format!("no operation was confirmed; {HOW_TO_PRINT}"),
             (_, 0, _) => {
                 "the program always ended before it was killed; let it write for longer".to_owned()
             }
             (.., 0) => format!(
-                "what was confirmed before a kill changed nothing, so no loss could show; {VARY}"
+                "the writes confirmed before a kill changed no value, so a lost write could not be detected; {VARY}"
             ),
             _ => {
                 if unchanged > changed {
-                    out.warn(format_args!("most writes gave a key the value that it had, where no loss can show; {VARY}"));
+                    out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {VARY}"));
                 }
                 self.summarize(seed, 0, out)?;
                 return campaign::verdict(None, out);

@@ -104,7 +104,7 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
     if args.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
         let how = "cargo build --release --features failpoints";
         return Err(CommandError::Usage(format!(
-            "this build has no failpoints; build one that has: {how}"
+            "this build has no failpoints; rebuild with: {how}"
         )));
     }
     kill_and_verify(dir, &args.kills, StreamKind::Workload, args.failpoints, out)
@@ -125,7 +125,7 @@ fn kill_and_verify(
     let runtime = ThreadRuntime::default();
     let seed = campaign::seed_or_random(args.seed);
     let kills = args.profile.pick(100, 2000);
-    // About one worker in fourteen finishes before it is killed.
+    // Add spare cycles, because about one worker in fourteen finishes before it is killed.
     let by_profile = kills + kills / 8;
     let cycles = args.cycles.or(args.duration.is_none().then_some(by_profile));
     let config = Config {
@@ -173,10 +173,10 @@ fn kill_and_verify(
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
     if !missing.is_empty() {
         out.flush_stdout()?;
-        out.error(format!("no violation, but these never occurred: {}", missing.join(", ")));
+        out.error(format!("no violation, but these required events never occurred: {}", missing.join(", ")));
         return Ok(Status::Undecided);
     }
-    let left = "the store is left as the kill left it; to check it again: beach-crash replay";
+    let left = "the store is kept in its state after the kill; to check it again: beach-crash replay";
     let artifact = artifact.display();
     let describe =
         |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");

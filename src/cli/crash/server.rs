@@ -65,11 +65,11 @@ struct ClientRecord {
     /// The last acknowledged and last sent write of the two keys that are always written in one
     /// `MULTI`.
     pair: (u64, u64),
-    /// The highest value that `INCR` returned to this client, and (next field) the number of `INCR`
-    /// requests it sent.
+    /// `counter` is the highest value that `INCR` returned to this client. `added` is the number of
+    /// `INCR` requests that it sent.
     counter: i64,
     added: i64,
-    /// The number of this client's last `SET NX` that got a reply.
+    /// The write number of this client's last `SET NX` that got a reply. It identifies the key.
     race: u64,
     number: u64,
     answered: u64,
@@ -175,7 +175,7 @@ fn write(
                 (Sent::Race { number }, RespValue::Bytes(None) | RespValue::Word(_)) => {
                     records.race = number;
                 }
-                _ => return Err(format!("{sent:?} was answered {reply:?}")),
+                _ => return Err(format!("unexpected reply to {sent:?}: {reply:?}")),
             }
         }
     }
@@ -186,12 +186,12 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
     let mut connection = RespClient::connect(address).map_err(|error| error.to_string())?;
     let mut get = |key: &str| match connection.call(&["GET", key]) {
         Ok(RespValue::Bytes(value)) => Ok(value),
-        other => Err(format!("GET {key} was answered {other:?}")),
+        other => Err(format!("unexpected reply to GET {key}: {other:?}")),
     };
     let fits = |what: &str, found: u64, (answered, sent): (u64, u64)| {
         let is_kept = (answered..=sent).contains(&found);
         is_kept.then_some(()).ok_or_else(|| {
-            format!("{what}: write {answered} was acknowledged, {sent} sent, but {found} is there")
+            format!("{what}: write {answered} was acknowledged and write {sent} was sent, but write {found} was found")
         })
     };
     for (client, records) in (0..).zip(&mut *records) {
@@ -204,13 +204,13 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
         let [left, right] = ["left", "right"].map(|half| get(&format!("client{client}:{half}")));
         let (left, right) = (left?, right?);
         if left != right {
-            return Err(format!("half a MULTI of client {client}"));
+            return Err(format!("a MULTI of client {client} was only partially applied"));
         }
         let found = left.map_or(0, |value| number(&value));
         fits(&format!("the pair of client {client}"), found, records.pair)?;
         records.pair = (found, found);
         if records.race > 0 && get(&format!("race{:08}", records.race))?.is_none() {
-            return Err(format!("the key of race {} is gone", records.race));
+            return Err(format!("the key of SET NX number {} is missing, although that request got a reply", records.race));
         }
     }
     let counter = get("counter")?.map_or(0, |value| number(&value) as i64);
@@ -218,7 +218,7 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
     let added = records.iter().map(|records| records.added).sum::<i64>();
     if !(acknowledged..=added).contains(&counter) {
         return Err(format!(
-            "the counter was {acknowledged}, was incremented {added} times, and is {counter}"
+            "the counter is {counter}, but {acknowledged} was acknowledged and {added} increments were sent"
         ));
     }
     // The value just read must survive later kills, too.

@@ -17,7 +17,7 @@ use crate::vfs::os::OsVfs;
 pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
     let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
-    let detail = format!("{engines} wrote it, and {what} is only for BeachDB's own");
+    let detail = format!("{engines} wrote it, and {what} works only on BeachDB's own files");
     let expected = if crate::inspect::live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
 }
@@ -48,7 +48,7 @@ impl Dump<'_> {
             && other.file.path() == path
         {
             let (what, tool) = if other.source.is_log {
-                ("log", "beach-walDump")
+                ("WAL", "beach-walDump")
             } else {
                 ("manifest", "beach-manifest")
             };

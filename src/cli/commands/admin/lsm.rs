@@ -59,7 +59,7 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliR
     let survey = foreign::survey(store, out)?;
     let status = foreign::report_damage(&survey.findings, out)?;
     if !store.has_manifest() {
-        let what = "no manifest says which level a table is in; scan, find and stats need none";
+        let what = "cannot determine the SSTables' levels without a manifest; scan, find and stats work without one";
         return Err(CommandError::Damaged(what.to_owned()));
     }
     let tables = survey.tables.into_iter().filter_map(|(level, table)| Some((level?, table)));
@@ -246,7 +246,8 @@ fn keys(out: &Output, first: &[u8], last: &[u8]) -> String {
     format!("{} .. {}", out.key(first), out.key(last))
 }
 
-/// The bar's width: half of the space that the numbers leave on the terminal; the keys get the other half.
+/// Returns the bar's width: half of the terminal columns that remain after the numbers. The keys
+/// get the other half.
 fn bar_width(header: &str, rows: &[String], terminal: Option<usize>) -> usize {
     let Some(terminal) = terminal else { return BAR_MAX };
     let mut widths = vec![0; header.split('\t').count()];
@@ -343,7 +344,7 @@ pub(super) fn density(bytes: u64, raw_bytes: u64) -> String {
 
 /// A ratio with two decimals, or a dash.
 pub(super) fn ratio(ratio: Option<f64>) -> String {
-    // Estimates are capped at 1000.
+    // Estimates are capped at 1000, so show that value as a lower bound.
     let shown = |it: f64| if it < 1000.0 { format!("{it:.2}") } else { "1000+".to_owned() };
     ratio.map_or("-".to_owned(), shown)
 }

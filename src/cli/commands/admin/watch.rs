@@ -17,8 +17,8 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Options};
 
-/// The window for the trend of the compaction debt. Between single steps, every flush or compaction
-/// would reverse the trend.
+/// The period over which the trend of the compaction debt is measured. Over a single step, every
+/// flush or compaction would reverse the trend.
 const TREND_SPAN: Duration = Duration::from_secs(60);
 
 /// The number of steps shown on a terminal. Together with the headings, they fit into 24 rows.
@@ -31,7 +31,7 @@ const SLOWEST_MAX_US: u64 = 10_000_000;
 const HEADER: &str = "time\twrites/s\treads/s\tslowest\tdebt\ttrend/s\tstalled\tflushes\tmerges";
 const WIDTHS: [usize; 9] = [8, 8, 7, 7, 10, 11, 7, 7, 6];
 
-const FILES_ONLY: &str = "no server answers: the files do not show reads and stalls";
+const FILES_ONLY: &str = "no server is responding: reads and stalls are not available from the store's files";
 
 /// A store's counters at one moment.
 #[derive(Debug, Default)]
@@ -97,7 +97,7 @@ pub(super) fn watch(
         if after.server_start_us != before.server_start_us {
             debts.clear();
             if !redraws {
-                out.hint(after.server_start_us.map_or(FILES_ONLY, |_| "a server answers now"));
+                out.hint(after.server_start_us.map_or(FILES_ONLY, |_| "a server is responding now; the statistics come from the server"));
             }
         }
         while debts.get(1).is_some_and(|(at, _)| now - *at >= TREND_SPAN) {
@@ -158,7 +158,7 @@ fn sample_server(dir: &Path) -> Option<StoreSample> {
         _ => None,
     };
     let (info, metrics) = (text(&["INFO", "stats"])?, text(&["METRICS"])?);
-    // The labels and the value of each line of a metric.
+    // Yields the labels and the value of each line of the named metric.
     let lines = |name: &'static str| {
         metrics.lines().filter_map(move |line| {
             let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
@@ -210,7 +210,8 @@ impl StoreSample {
 impl WatchStep {
     fn between(a: &StoreSample, b: &StoreSample, took: Duration, trend: Option<i64>) -> WatchStep {
         let is_same = a.server_start_us == b.server_start_us;
-        // A counter that decreased has been reset.
+        // The increase of a counter. `None` if the source changed, or if the counter decreased
+        // because it was reset.
         let since =
             |of: fn(&StoreSample) -> Option<u64>| of(b)?.checked_sub(of(a)?).filter(|_| is_same);
         let rate = |count: u64| (count as f64 / took.as_secs_f64() * 100.0).round() / 100.0;
@@ -289,7 +290,7 @@ mod tests {
             reads: some,
             stalls: some,
             stalled_us: some,
-            // Two kinds of commands.
+            // The histogram is repeated to simulate two kinds of commands.
             latency_buckets: [(100, 1), (2500, count), (u64::MAX, count)].repeat(2),
             ..StoreSample::default()
         }

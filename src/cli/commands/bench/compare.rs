@@ -56,7 +56,7 @@ impl EarlierRun {
         for (name, value) in now {
             let before = then.get(name).unwrap_or(&Value::Null);
             if before != value && !IGNORED_SETTINGS.contains(&name.as_str()) {
-                out.warn(format_args!("the earlier run had {name} {before}, this one has {value}"));
+                out.warn(format_args!("the earlier run had {name} {before}, this run has {value}"));
             }
         }
     }

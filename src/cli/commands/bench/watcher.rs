@@ -18,9 +18,9 @@ pub(super) struct TraceFile {
 }
 
 impl TraceFile {
-    #[allow(clippy::disallowed_methods, reason = "a person's file is no part of a store")]
+    #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
     pub(super) fn create(path: &Path) -> CliResult<TraceFile> {
-        let file = File::create(path).map_err(CommandError::file("make", path))?;
+        let file = File::create(path).map_err(CommandError::file("create", path))?;
         let mut trace = TraceFile { file, path: path.to_owned() };
         trace.write(HEADER)?;
         Ok(trace)

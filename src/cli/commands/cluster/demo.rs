@@ -86,7 +86,7 @@ impl RunningDemo {
         let cluster = cluster.map_err(CommandError::trying("start the servers"))?;
         cluster
             .wait_until_ready(START_TIMEOUT, false)
-            .map_err(CommandError::trying("begin a cluster"))?;
+            .map_err(CommandError::trying("start a cluster"))?;
         let monitors = (0..SERVERS).map(|_| ServerMonitor::default()).collect();
         let (began, is_over) = (waiting::now(), AtomicBool::new(false));
         let demo =
@@ -117,7 +117,8 @@ impl Drop for RunningDemo {
     fn drop(&mut self) {
         self.demo.is_over.store(true, Ordering::Release);
         drop(self.web_server.take());
-        // Unblocks the threads that wait for a reply.
+        // Kill the servers before joining the threads, to unblock any thread that waits for a
+        // reply.
         (0..SERVERS).for_each(|number| self.demo.cluster.kill(number));
         for thread in self.threads.drain(..) {
             // If the thread panicked, it has printed why.

@@ -23,7 +23,7 @@ pub(super) fn trace(
     match traced {
         Some(_) => server.hint_if_unknown_keyspace(args, out),
         None => {
-            out.hint("the server could not explain it; this get runs here, with nothing cached")
+            out.hint("the server could not trace the get; tracing it in this process instead, with an empty cache")
         }
     }
     Ok(traced)

@@ -16,7 +16,7 @@ use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
 
 /// Serves the store until it is killed or the process that started it exits.
-#[allow(clippy::disallowed_methods, reason = "tells how long opening took")]
+#[allow(clippy::disallowed_methods, reason = "measures how long opening took")]
 pub(super) fn serve(dir: &Path, out: &mut Output) -> CliResult {
     let free = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut options = ServerOptions::new(free);

@@ -17,12 +17,12 @@ use crate::server::{RespClient, RespValue};
 /// The number of concurrent clients.
 pub(super) const CLIENTS: u64 = 8;
 
-/// The number of keys per round, and roughly how many requests each key gets. Long histories are
-/// slow to check.
+/// Each round uses `KEYS` new keys, and each key gets about `ACTIONS` requests. Both are small,
+/// because long histories are slow to check.
 const KEYS: u64 = 16;
 const ACTIONS: u64 = 100;
 
-/// The number of accounts, and the total of the money in them.
+/// `ACCOUNTS` is the number of accounts, and `MONEY` is the sum of their balances.
 const ACCOUNTS: u64 = 6;
 const MONEY: i64 = 600;
 
@@ -106,7 +106,8 @@ impl ClientWorkload {
     fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
         let address = self.addresses[rng.below(self.addresses.len() as u64) as usize];
         let connection = RespClient::connect_with_timeout(address, REPLY_TIMEOUT);
-        // If this server is down, another may be up.
+        // If this server is down, pause only briefly: the caller retries, and another server may be
+        // up.
         connection.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
     }
 
@@ -157,7 +158,7 @@ impl ClientWorkload {
             (_, action) => action,
         };
         if let Replied(RespValue::Refusal(why)) = &outcome {
-            *self.violation.lock() = Some(format!("{words:?} was refused: {why}"));
+            *self.violation.lock() = Some(format!("the server rejected {words:?}: {why}"));
         }
         let ended = matches!(outcome, Replied(_)).then_some(ended);
         self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
@@ -212,7 +213,7 @@ impl ClientWorkload {
                 Some(Replied(reply)) => return Ok(reply),
                 _ if began.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(
-                        format!("no server leads after {} s", RECOVERY_TIMEOUT.as_secs()).into()
+                        format!("the cluster has no leader after {} s", RECOVERY_TIMEOUT.as_secs()).into()
                     );
                 }
                 _ => waiting::pause(Duration::from_millis(10)),
@@ -227,7 +228,7 @@ impl ClientWorkload {
             match self.retry_until_reply(words)? {
                 RespValue::Word(_) => return Ok(()),
                 other if began.elapsed() > RECOVERY_TIMEOUT => {
-                    return Err(format!("{words:?} was answered {other:?}").into());
+                    return Err(format!("unexpected reply to {words:?}: {other:?}").into());
                 }
                 _ => waiting::pause(Duration::from_millis(50)),
             }
@@ -264,7 +265,7 @@ impl ClientWorkload {
             let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
             let began = self.now();
             let RespValue::List(Some(held)) = self.retry_until_reply(&words)? else {
-                return Err("MGET got an unexpected answer".into());
+                return Err("unexpected reply to MGET".into());
             };
             let ended = Some(self.now());
             found.extend(held.iter().map(|held| {

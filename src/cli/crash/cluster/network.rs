@@ -26,7 +26,8 @@ fn ip(words: &[&str]) -> io::Result<()> {
     }
 }
 
-/// Interface names have at most 15 bytes.
+/// Returns a name for an interface or namespace, derived from the process id. It is short, because
+/// interface names have at most 15 bytes.
 fn name(what: &str, number: u64) -> String {
     format!("bc{}{what}{number}", id() % 100_000)
 }

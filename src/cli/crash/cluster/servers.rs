@@ -153,7 +153,7 @@ pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
         let found = read(number)?;
         if found != first {
             let differs = first.iter().zip(&found).find(|(a, b)| a != b);
-            let sizes = format!("{} pairs and the first {}", found.len(), first.len());
+            let sizes = format!("{} pairs and the first server has {}", found.len(), first.len());
             let dir = cluster.dir(number).display();
             return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
         }

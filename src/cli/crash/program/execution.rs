@@ -19,10 +19,11 @@ use crate::runtime::streams::{await_any, nonblocking_pipe};
 
 /// How often to check for signals and timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Executions are extended until they last this long after their first `ok`. Also the longest wait
-/// for a planned system call.
+/// Each execution runs further than the previous ones until one lasts this long after its first
+/// `ok`. This is also the longest wait for a planned system call.
 const LONG_EXECUTION: Duration = Duration::from_millis(500);
-/// A program that repeats the same writes is killed after each `ok` in turn, up to this many.
+/// If a program repeats the same writes in every execution, it is killed after its first `ok`, then
+/// after its second, and so on up to this number.
 const STEPWISE_OKS_MAX: u64 = 40;
 /// The maximum capacity of a pipe, so that one read empties it.
 const PIPE_SIZE: usize = 1 << 20;
@@ -69,7 +70,7 @@ impl FromStr for KillPoint {
                 let known = names.iter().copied().find(|it| *it == name);
                 if known.is_none() && name != "any" {
                     return Err(format!(
-                        "unknown call {name:?}; there are any, {}",
+                        "unknown system call {name:?}; expected one of: any, {}",
                         names.join(", ")
                     ));
                 }
@@ -84,8 +85,8 @@ impl FromStr for KillPoint {
     }
 }
 
-/// The duration and the number of system calls between two consecutive `ok` lines. The program's
-/// start and exit also bound a gap.
+/// The time and the number of system calls between two consecutive `ok` lines. The intervals before
+/// the first `ok` and after the last `ok` are gaps too.
 #[derive(Clone, Copy, Debug, Default)]
 struct OkGap {
     length: Duration,
@@ -106,8 +107,8 @@ impl OkGap {
 #[derive(Debug, Default)]
 pub(super) struct KillPlanner {
     furthest: u64,
-    /// Whether an execution has been long, and (next field) whether an execution has ended before
-    /// its kill point.
+    /// `was_long`: whether an execution has lasted longer than `LONG_EXECUTION`. `has_end`: whether
+    /// an execution has ended before its kill point.
     was_long: bool,
     has_end: bool,
     /// Whether the program rewrites values that the store already holds.
@@ -239,7 +240,7 @@ impl CommandPipes {
         self.wait(Duration::ZERO);
         match String::from_utf8_lossy(&self.read.lock().1).trim() {
             "" => String::new(),
-            text => format!("; its last words:\n  {}", text.replace('\n', "\n  ")),
+            text => format!("; the end of its standard error:\n  {}", text.replace('\n', "\n  ")),
         }
     }
 }
@@ -254,13 +255,13 @@ pub(super) struct ProgramExecution {
     /// See [`CommandPipes::errors`].
     pub(super) errors: String,
     pub(super) point: KillPoint,
-    /// How long to wait for the next `ok`, and how long to wait for the kill point's system call
-    /// after the last required `ok`.
+    /// Index 0 is how long to wait for the next `ok`. Index 1 is how long to wait for the kill
+    /// point's system call after the last required `ok`.
     timeouts: [Duration; 2],
     bad_line: Option<String>,
     first_ok: Option<Instant>,
-    /// The time of the last `ok`, or of the start. The next field counts the system calls since
-    /// then, by name.
+    /// `last_ok` is the time of the last `ok`, or of the start. `calls` counts the system calls
+    /// since then, by name.
     last_ok: Instant,
     calls: BTreeMap<&'static str, u64>,
     last_call: Option<SystemCall>,
@@ -297,8 +298,8 @@ impl ProgramExecution {
             gaps: Default::default(),
             armed: (point.oks == 0).then(|| (waiting::now(), 0)),
         });
-        // Read the output while the calling thread is stopped, so that the same system calls follow
-        // the same `ok` in each execution.
+        // Read the output while the traced thread is stopped at its system call, so that the same
+        // system calls follow the same `ok` in each execution.
         let at_call = |call| execution.lock().may_continue(&pipes, call);
         let meanwhile = || {
             let left = execution.lock().time_left();

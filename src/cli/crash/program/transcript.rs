@@ -20,7 +20,7 @@ use crate::cli::{ByteString, Encoding, fields};
 const HEAD_SIZE: usize = 40;
 /// How many bytes of a line are kept if it cannot be an operation.
 const OTHER_LINE_SIZE: usize = 1024;
-/// The `ok` line number of an operation that has not been confirmed.
+/// The placeholder for the line number of an operation's `ok` while the operation is unconfirmed.
 const UNCONFIRMED: u64 = u64::MAX;
 
 /// A keyspace name, a zero byte, and a key. Keyspace names cannot contain a zero byte.
@@ -115,8 +115,8 @@ struct PrintedOp {
     to: NamedKey,
     value: Option<ValueDigest>,
     writer: usize,
-    /// Line numbers: of the operation, of its batch's `commit` (its own line if there is none), and
-    /// of its `ok`.
+    /// Line numbers in the output: `line` is the operation's, `batch` is that of its `commit` (or
+    /// `line` if there is none), and `confirmed` is that of its `ok`.
     line: u64,
     batch: u64,
     confirmed: u64,
@@ -138,8 +138,8 @@ pub(super) struct Transcript {
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
-    /// The number of `ok` lines that confirmed an operation, and (next field) the number of
-    /// confirmed operations.
+    /// `oks` counts the `ok` lines that confirmed an operation. `confirmed` counts the confirmed
+    /// operations.
     pub(super) oks: u64,
     pub(super) confirmed: u64,
     /// Whether any operation has arrived in an earlier read than its `ok`.
@@ -170,7 +170,7 @@ impl fmt::Display for WrongKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let WrongKey { kind, key, line, expected, found } = self;
         let source = match (line, *kind) {
-            (Some(line), "torn") => format!("line {line}, of a batch that is there in part"),
+            (Some(line), "torn") => format!("line {line}, in a partially written batch"),
             (Some(line), _) => format!("line {line}, confirmed"),
             (None, _) => "as before this cycle".to_owned(),
         };
@@ -182,8 +182,9 @@ impl fmt::Display for WrongKey {
 #[derive(Debug, Default)]
 pub(super) struct CheckResult {
     pub(super) wrong: Vec<WrongKey>,
-    /// The number of keys with a confirmed operation whose value changed, and (next field) whose
-    /// value did not. A lost write is undetectable in an unchanged key.
+    /// Of the keys with a confirmed operation, `changed` counts those whose value changed, and
+    /// `unchanged` counts those that kept their value. A lost write is undetectable in an unchanged
+    /// key.
     pub(super) changed: u64,
     pub(super) unchanged: u64,
 }
@@ -274,7 +275,7 @@ impl Transcript {
                 return Ok(());
             }
             Operation::Append(..) | Operation::Increment(..) | Operation::Expect(..) => {
-                return Err("only put, del, del_range and commit say what is written".to_owned());
+                return Err("only put, del, del_range and commit are supported, because they state exactly which data is written".to_owned());
             }
         };
         let (keyspace, writer) = (keyspace.as_deref(), open.writer);
@@ -329,8 +330,8 @@ impl Transcript {
 #[derive(Default)]
 struct KeyChecker {
     judgement: CheckResult,
-    /// The unconfirmed batches that some key proves present, and (next field) the keys that prove a
-    /// batch absent.
+    /// `present` holds the unconfirmed batches that took effect on some key. `absent` holds the
+    /// keys on which a batch did not take effect. A batch that is in both is torn.
     present: BTreeSet<u64>,
     absent: Vec<(u64, WrongKey)>,
 }
@@ -500,7 +501,8 @@ mod tests {
         assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
     }
 
-    /// The current time is 100 ms.
+    /// In these cases the store is read at time 100 ms, so an expiry time of 100 has passed and 101
+    /// has not.
     #[test]
     fn expiry_times_and_keyspaces_are_checked() {
         let put =

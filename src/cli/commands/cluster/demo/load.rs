@@ -23,13 +23,15 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait before trying the next server when one cannot be reached.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The interval between traced writes. The next two constants are how early tracing starts before
-/// the write is sent, and how long it lasts in total.
+/// Timing of traced writes: `TRACE_INTERVAL` is the time between two of them, `TRACE_LEAD_TIME` is
+/// how early tracing starts before the write is sent, and `TRACE_DURATION` is how long tracing
+/// lasts in total.
 const TRACE_INTERVAL: Duration = Duration::from_secs(4);
 const TRACE_LEAD_TIME: Duration = Duration::from_millis(2);
 const TRACE_DURATION: Duration = Duration::from_millis(60);
 
-/// How long to wait for the other clients to pause. If one of them waits for a dead server, tracing is skipped.
+/// How long to wait for the other clients to pause before a traced write. After this time tracing
+/// is skipped, for example when a client is waiting for a dead server.
 const QUIET_MAX: Duration = Duration::from_millis(100);
 
 /// The number of traced writes that are shown.
@@ -63,7 +65,7 @@ struct TracedWrite {
     leader: u64,
     text: String,
     answered_us: u64,
-    /// For each server: when it had the entry, when it knew it to be committed, and when it had applied it.
+    /// For each server: the times at which it had appended, committed and applied the Raft entry.
     servers: Vec<[Option<u64>; 3]>,
 }
 
@@ -92,8 +94,9 @@ impl Load {
         fields!(answered, unanswered, lost, waiting_ms, writes)
     }
 
-    /// Increments the counter and returns the new total, if the server replies. The total must cover all acknowledged
-    /// writes and this one.
+    /// Increments the counter and returns the new total, if the server replies. If the total is
+    /// less than the number of acknowledged writes including this one, the difference is recorded
+    /// as lost.
     fn increment(&self, caller: &mut RespClient) -> Option<u64> {
         let answered = self.stats.lock().answered;
         let outcome = RequestOutcome::of(caller.call(&["INCR", KEY]));
@@ -177,8 +180,8 @@ impl ClusterDemo {
     }
 }
 
-/// Corrects the leader's times, which are late because the servers are polled. The leader has an entry before the others,
-/// and it has committed and applied it before it answers.
+/// Corrects the times observed for the leader, which polling may have delayed. The leader appends
+/// an entry before any follower does, and it commits and applies the entry before it replies.
 fn correct_leader_times(servers: &mut [[Option<u64>; 3]], leader: usize, answered: u64) {
     let first = |what: usize, servers: &[[Option<u64>; 3]]| {
         servers.iter().filter_map(|it| it[what]).min().unwrap_or(answered).min(answered)
@@ -193,7 +196,8 @@ fn correct_leader_times(servers: &mut [[Option<u64>; 3]], leader: usize, answere
 mod tests {
     use super::*;
 
-    /// The leader was polled late, and another server early.
+    /// Polling saw the leader's events later than a follower's append and the client's reply, which
+    /// they must precede.
     #[test]
     fn causes_come_before_their_effects() {
         let mut servers =
