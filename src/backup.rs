@@ -4,14 +4,14 @@
 //! new SSTables.
 //!
 //! Invariants:
-//! - A backup gets its name only when it is complete, verified and durable, and loses the name
-//!   before any of its files are removed. Before and after that, its directory is called
-//!   `unfinished`, and the next backup removes it. If that is not permitted, because another user
-//!   owns the directory, the next backup uses `unfinished-2` instead.
+//! - A backup gets its final name only when it is complete, verified and durable, and is renamed
+//!   again before any of its files are removed. While it is being created or removed, its directory
+//!   is called `unfinished`, and the next backup removes such a leftover. If that is not permitted,
+//!   because another user owns the directory, the next backup uses `unfinished-2` instead.
 //! - Only the process that holds the lock changes the directory.
 //! - Names sort in the order in which the backups were made, even if the clock was changed.
-//! - A directory is removed only if it contains nothing but store files and the metadata of file
-//!   managers.
+//! - A directory is removed only if it contains nothing but store files and the metadata files that
+//!   desktop file managers create.
 //! - Rotation removes only backups that come from the same store as the newest backup; see
 //!   `series`.
 #![allow(clippy::disallowed_methods, reason = "a backup that is removed is no open store")]
@@ -78,24 +78,25 @@ impl BackupDir {
     /// the directory is a store, is inside `store`, or holds backups of another store.
     pub fn open(dir: &Path, store: &Path) -> Result<BackupDir> {
         let refused = |why: &str| {
-            let what = format!("no backup can be made in {}: {why}", dir.display());
+            let what = format!("cannot make a backup in {}: {why}", dir.display());
             Err(Error::InvalidArgument(what))
         };
         let store = store.canonicalize().map_err(|error| Error::io("open", store, error))?;
         let absolute = std::path::absolute(dir).map_err(|error| Error::io("find", dir, error))?;
         let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok());
         if existing.is_some_and(|it| it.starts_with(&store)) {
-            return refused("it is in the store itself");
+            return refused("the directory is inside the store");
         }
         if !OsVfs.exists(dir)? {
             let private = OsVfs.with_permissions_of(&store.join(filename::CURRENT));
             create_dir(private.as_deref().unwrap_or(&OsVfs), dir)?;
         } else if !dir.is_dir() {
-            return refused("it is a file");
+            return refused("the path is a file, not a directory");
         } else if record::read_current(&OsVfs, dir)?.is_some() {
-            return refused("it is a store");
+            return refused("the directory is itself a store");
         }
-        // After the pid, the lock file names the backed-up store: `keep` must not remove another store's backups.
+        // The lock file holds the process id, then the path of the backed-up store. Check that
+        // path, because `keep` must not remove another store's backups.
         let (path, own) = (dir.join(filename::LOCK), store.display().to_string());
         let text = match OsVfs.exists(&path)? {
             true => crate::vfs::read_all(&*OsVfs.open(&path, Access::Read)?, 1 << 16)?,
@@ -209,7 +210,7 @@ impl BackupDir {
         let mut paths =
             std::iter::once(UNFINISHED.to_owned()).chain(others).map(|name| self.dir.join(name));
         let free = paths.find(|place| fs::symlink_metadata(place).is_err());
-        Ok((free.expect("there is always another name"), errors))
+        Ok((free.expect("the sequence of candidate names is infinite"), errors))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
@@ -241,7 +242,7 @@ fn other_store_error(backups: &[PathBuf]) -> Option<Error> {
         count => format!("{count} backups from {first} to {last}, which are"),
     };
     Some(Error::InvalidArgument(format!(
-        "kept {which} of a store that has since been replaced or put back; remove old backups by hand when you no longer need them"
+        "kept {which} from a store that has since been replaced or restored; remove old backups by hand when you no longer need them"
     )))
 }
 
@@ -271,7 +272,7 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     }
     let found = if path.is_dir() { complete_backups(path)? } else { Vec::new() };
     Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
-        let detail = if path.is_dir() { "there is none in it" } else { "no such directory" };
+        let detail = if path.is_dir() { "the directory contains no backups" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
     })
 }
@@ -322,7 +323,8 @@ fn verify(dir: &Path, options: &CheckOptions<'_>) -> Result<()> {
     report.failed.into_iter().next().map_or(Ok(()), Err)
 }
 
-/// The name of a backup: when it was made, to the second, and its number within that second.
+/// The name of a backup: the second in which it was made, and a counter that distinguishes backups
+/// with the same second.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct BackupName {
     second: String,
@@ -424,11 +426,11 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
     match foreign() {
         Ok(None) => Ok(()),
         Ok(Some(path)) => {
-            let what = format!("{} does not belong to a checkpoint; move it away", path.display());
+            let what = format!("{} does not belong to a checkpoint; move it elsewhere", path.display());
             Err(Error::InvalidArgument(what))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(Error::io("look at", dir, error)),
+        Err(error) => Err(Error::io("inspect", dir, error)),
     }
 }
 

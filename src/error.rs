@@ -96,7 +96,7 @@ pub enum Error {
     },
 
     /// The data is not in memory, and this call does not read from disk.
-    #[error("the answer is not in memory; read it with a call that may block, then try again")]
+    #[error("the requested data is not in memory; read it with a call that may block, then try again")]
     NotInMemory,
 
     /// The handle was opened read-only.
@@ -110,7 +110,7 @@ pub enum Error {
     /// The change feed cannot continue from a position, for the given reason. The consumer must
     /// discard the state that it has built from the feed, and resync with
     /// [`Db::changes`](crate::Db::changes).
-    #[error("{0}; begin again, without a position")]
+    #[error("{0}; resync by reading the change feed without a position")]
     BeginAgain(&'static str),
 }
 
@@ -178,8 +178,9 @@ pub(crate) trait LockHolder: Send + Sync {
     fn describe(self: Arc<Self>, lock: &Path) -> Option<String>;
 }
 
-/// The holders that the message of [`Error::Locked`] may mention. They are kept here, not in the
-/// variant, because programs match on its fields.
+/// The objects that keep a closed store locked, for the message of [`Error::Locked`]. They are kept
+/// here instead of in a new field of the variant, which would break programs that match on its
+/// fields.
 static HOLDERS: Mutex<Vec<Weak<dyn LockHolder>>> = Mutex::new(Vec::new());
 
 /// Registers a holder, so that the message of [`Error::Locked`] mentions it for as long as it
@@ -195,8 +196,8 @@ fn holder(lock: &Path, pid: Option<u32>) -> String {
         Some(pid) if pid == std::process::id() => {
             let holders = HOLDERS.lock().clone();
             match holders.iter().find_map(|it| it.upgrade()?.describe(lock)) {
-                Some(left) => format!("this process: it was closed, but is still held by {left}"),
-                None => "this process: it is open here".to_owned(),
+                Some(left) => format!("this process: the store was closed, but is still held by {left}"),
+                None => "this process: the store is already open".to_owned(),
             }
         }
         Some(pid) => format!("process {pid}"),

@@ -34,8 +34,8 @@ impl Source {
         Source { store, rollbacks, seqno }
     }
 
-    /// Reads the source of a backup. Returns `None` for a backup that an earlier version made, or
-    /// that has been opened for writing.
+    /// Reads the source of a backup. Returns `None` if an earlier version of BeachDB made the
+    /// backup, or if the backup has since been opened for writing.
     pub(super) fn read(backup: &Path) -> Option<Source> {
         let file = OsVfs.open(&backup.join(filename::LOCK), Access::Read).ok()?;
         let text = String::from_utf8(read_all(&*file, 1 << 10).ok()?).ok()?;
@@ -63,7 +63,8 @@ impl Source {
         if let Some(other) = Source::read(backup) {
             return (other.store, other.rollbacks) == (self.store, self.rollbacks);
         }
-        // Without a recorded source, the backup must be younger than the store, and not ahead of it.
+        // The backup records no source. Accept it if it was made after the store was created, and
+        // its sequence number is not above the store's.
         let existed = oldest_manifest(store).filter(|header| header.store == self.store);
         let is_younger = existed
             .zip(oldest_manifest(backup))

@@ -408,7 +408,7 @@ impl WriteBatch {
     #[cold]
     fn refuse(&mut self, key: &[u8], size: usize) {
         let reason = exceeded_limit(key, size)
-            .unwrap_or_else(|| format!("batch would pass the limit of {BATCH_SIZE_MAX} bytes"));
+            .unwrap_or_else(|| format!("batch would exceed the limit of {BATCH_SIZE_MAX} bytes"));
         self.refused.get_or_insert(reason);
     }
 
@@ -439,8 +439,8 @@ impl fmt::Debug for WriteBatch {
 /// Decodes the operations of a batch one by one. An invalid operation yields an error, which ends
 /// the iteration.
 ///
-/// The count is known to be right, with no trailing bytes, only after the iterator has ended
-/// without an error. [`validate`] runs the iterator to the end.
+/// Only an iteration that ends without an error proves that the header's count is correct and that
+/// there are no trailing bytes. [`validate`] runs the iterator to the end.
 #[derive(Clone, Debug)]
 pub struct Decoder<'a> {
     cursor: ByteReader<'a>,
@@ -477,7 +477,7 @@ impl<'a> Decoder<'a> {
             Some(byte) => {
                 ValueKind::from_repr(byte).ok_or_else(|| format!("unsupported kind {byte}"))?
             }
-            None => return Err(format!("batch ends with {} operations to come", self.left)),
+            None => return Err(format!("batch is truncated: {} more operations expected", self.left)),
         };
         let key = self.cursor.sized(KEY_SIZE_MAX).ok_or_else(|| truncated("key"))?;
         match kind {
@@ -497,7 +497,7 @@ impl<'a> Decoder<'a> {
                 let to = self.cursor.sized(KEY_SIZE_MAX + 1).ok_or_else(|| truncated("key"))?;
                 match to.is_empty() || key < to {
                     true => Ok(Op::DeleteRange { from: key, to }),
-                    false => Err("a range ends before it begins".to_owned()),
+                    false => Err("a range delete's end key is not greater than its start key".to_owned()),
                 }
             }
         }

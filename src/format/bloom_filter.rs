@@ -9,7 +9,7 @@ use super::block::CONTENT_SIZE_MAX;
 /// Size of the header before the cache lines, in bytes.
 pub(super) const HEADER_SIZE: usize = 8;
 
-/// Size of a line, in bytes.
+/// Size of a cache line of the filter, in bytes.
 pub(super) const LINE_SIZE: usize = 64;
 const LINES_MAX: u64 = (CONTENT_SIZE_MAX as u64 - HEADER_SIZE as u64) / LINE_SIZE as u64;
 const PROBES_MAX: u8 = 16;
@@ -29,8 +29,8 @@ pub fn hash(user_key: &[u8]) -> u64 {
 pub fn build(hashes: &[u64], bits_per_key: u32) -> Vec<u8> {
     let bits = hashes.len() as u64 * u64::from(bits_per_key);
     let count = bits.div_ceil(LINE_SIZE as u64 * 8).min(LINES_MAX) as u32;
-    // 0.69 times the bits per key would be optimal for a plain Bloom filter; slightly less is
-    // better here, since keys share cache lines.
+    // For a plain Bloom filter, the optimal number of probes is 0.69 times the bits per key.
+    // Slightly fewer probes are better here, since keys share cache lines.
     let probes = if count == 0 { 0 } else { (bits_per_key * 6 / 10).clamp(1, 12) as u8 };
     let mut lines = vec![Line::default(); count as usize];
     // Rule 15: a filter has no false negative.
@@ -76,7 +76,7 @@ impl Filter {
     /// The header is invalid or does not match the content's size.
     pub fn decode(content: &[u8]) -> Result<Filter, String> {
         let Some((header, bytes)) = content.split_first_chunk::<HEADER_SIZE>() else {
-            return Err(format!("{} bytes of content, less than its header", content.len()));
+            return Err(format!("the content has {} bytes, less than its header", content.len()));
         };
         let [probes, reserved @ .., l0, l1, l2, l3] = *header;
         let count = u32::from_le_bytes([l0, l1, l2, l3]);
@@ -84,10 +84,10 @@ impl Filter {
             return Err("reserved bytes of the header are not zero".to_owned());
         }
         if u64::from(count) * LINE_SIZE as u64 != bytes.len() as u64 {
-            return Err(format!("{count} lines, but {} bytes for them", bytes.len()));
+            return Err(format!("the header records {count} cache lines, but {} bytes follow it", bytes.len()));
         }
         if probes > PROBES_MAX || (probes == 0) != (count == 0) {
-            return Err(format!("{probes} probes into {count} lines"));
+            return Err(format!("invalid Bloom filter header: {probes} probes and {count} cache lines"));
         }
         let lines = bytes.chunks_exact(LINE_SIZE).map(Line::from_bytes).collect();
         Ok(Filter { probes, lines })

@@ -148,7 +148,8 @@ impl<'a> ByteReader<'a> {
 /// file only needs its checksum re-mixed, not recomputed.
 #[must_use]
 pub fn mix(id: FileId, offset: u64) -> u32 {
-    // Rule 5: stale and misplaced frames do not verify.
+    // Rule 5: the checksum depends on the file id and the offset, so stale and misplaced frames do
+    // not verify.
     fold(id.0) ^ fold(offset)
 }
 
@@ -198,7 +199,7 @@ impl FlippedBit {
 }
 
 /// Finds the single flipped bit that explains why the checksum of `size` bytes is `computed`
-/// instead of `stored` (both with or both without the mix), if there is one.
+/// instead of `stored`, if there is one. Either both checksums or neither must be XORed with `mix`.
 ///
 /// CRC is linear: flipping one bit changes it by a constant that depends only on how many bits
 /// follow. So a single pass over the positions suffices, without recomputing the checksum for each

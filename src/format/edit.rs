@@ -31,7 +31,7 @@ pub struct Edit {
     pub job: u64,
     /// The store's identity and format. Present in the first edit of each manifest.
     pub store: Option<StoreInfo>,
-    /// Every file number from this one on is unused.
+    /// The next file number: this number and all higher numbers are unused.
     pub next_file: Option<FileNumber>,
     /// Every operation up to this sequence number is in SSTables.
     pub last_seqno: Option<SeqNo>,
@@ -51,7 +51,8 @@ pub struct Edit {
     pub tables_added: Vec<(Level, TableMeta)>,
     /// SSTables that were removed, each with its former level.
     pub tables_removed: Vec<(Level, FileNumber)>,
-    /// The history before this manifest. Present in the manifest's first edit.
+    /// The previous manifest, and the number of earlier edits and manifests. Present in a
+    /// manifest's first edit.
     pub lineage: Option<Lineage>,
     /// Totals over the store's lifetime, as of this edit.
     pub counters: Option<Counters>,
@@ -170,13 +171,13 @@ impl Edit {
         while !cursor.is_empty() {
             let at = cursor.position();
             let (tag, bytes) =
-                cursor.field().ok_or_else(|| format!("edit ends inside the field at {at}"))?;
+                cursor.field().ok_or_else(|| format!("edit ends inside the field at offset {at}"))?;
             if tag >= HINT_TAG_MIN {
                 fields::decode_hint(&mut edit, tag, bytes);
                 continue;
             }
             if seen >> tag & 1 == 1 && !fields::may_repeat(tag) {
-                return Err(format!("field {tag} is there twice"));
+                return Err(format!("field {tag} appears twice"));
             }
             seen |= 1 << tag;
             fields::decode(&mut edit, tag, bytes)?;

@@ -74,7 +74,8 @@ pub fn table_obsolete(number: FileNumber) -> String {
     format!("{number}.sst.old")
 }
 
-/// The second name of an ingested SSTable, under which it is retained like a WAL.
+/// The name of the hard link that retains an ingested SSTable, in the same way as flushed WALs are
+/// retained.
 #[must_use]
 pub fn table_kept(number: FileNumber) -> String {
     format!("{number}.ingest.old")

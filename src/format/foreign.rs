@@ -36,7 +36,7 @@ const DATABASES: [(usize, &[u8], &str); 12] = [
 ];
 
 const REDIS_LOG: &str =
-    "commands of Redis, which a server takes: beach serve, then redis-cli -p 7379 --pipe < FILE";
+    "Redis commands; to load them, run beach serve, then redis-cli -p 7379 --pipe < FILE";
 const OFFICE: &str = "an Office file; save its sheet as CSV";
 
 const ZIP: &[u8] = b"PK\x03\x04";
@@ -62,13 +62,13 @@ const OTHERS: [(usize, &[u8], &str); 12] = [
     (0, b"*3\r\n$3\r\nSET\r\n", REDIS_LOG),
     (0, b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", OFFICE),
     (0, &[0; 16], "zeros"),
-    (0, b"\x1f\x8b", "gzip data, to be unpacked first"),
-    (0, b"\x28\xb5\x2f\xfd", "Zstandard data, to be unpacked first"),
-    (0, b"\xfd7zXZ\0", "xz data, to be unpacked first"),
-    (0, b"BZh91AY&SY", "bzip2 data, to be unpacked first"),
-    (0, ZIP, "a ZIP archive, to be unpacked first"),
-    (0, b"\xff\xfe", "UTF-16 text, to be made UTF-8 first"),
-    (0, b"\xfe\xff", "UTF-16 text, to be made UTF-8 first"),
+    (0, b"\x1f\x8b", "gzip data; decompress it first"),
+    (0, b"\x28\xb5\x2f\xfd", "Zstandard data; decompress it first"),
+    (0, b"\xfd7zXZ\0", "xz data; decompress it first"),
+    (0, b"BZh91AY&SY", "bzip2 data; decompress it first"),
+    (0, ZIP, "a ZIP archive; extract it first"),
+    (0, b"\xff\xfe", "UTF-16 text; convert it to UTF-8 first"),
+    (0, b"\xfe\xff", "UTF-16 text; convert it to UTF-8 first"),
 ];
 
 fn find(known: &[(usize, &[u8], &'static str)], head: &[u8]) -> Option<&'static str> {

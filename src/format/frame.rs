@@ -78,7 +78,7 @@ pub enum Decoded<'a> {
         /// The kind of the payload.
         kind: FrameKind,
         /// All bytes of this file before this offset were on stable storage when the frame was
-        /// written; 0 promises nothing.
+        /// written. It is 0 if no bytes were known to be synced.
         synced_upto: u64,
         /// The payload.
         payload: &'a [u8],
@@ -106,7 +106,8 @@ pub enum Decoded<'a> {
 pub struct Head {
     /// The kind of the payload.
     pub kind: FrameKind,
-    /// The frame's promise: how far the file was synced. See [`Decoded::Frame`].
+    /// The offset up to which the file was synced when the frame was written. See
+    /// [`Decoded::Frame`].
     pub synced_upto: u64,
     /// Size of the payload in bytes, at most [`PAYLOAD_SIZE_MAX`].
     pub payload_size: usize,
@@ -170,8 +171,8 @@ pub fn encode_header(
     payload: &[&[u8]],
 ) -> [u8; FRAME_HEADER_SIZE] {
     let payload_size: usize = payload.iter().map(|part| part.len()).sum();
-    assert!(payload_size <= PAYLOAD_SIZE_MAX, "a frame's payload has {payload_size} bytes");
-    assert!(offset.is_multiple_of(FRAME_ALIGN as u64), "a frame at {offset:#x}");
+    assert!(payload_size <= PAYLOAD_SIZE_MAX, "frame payload is too large: {payload_size} bytes");
+    assert!(offset.is_multiple_of(FRAME_ALIGN as u64), "frame offset {offset:#x} is not aligned");
     let mix = mix(id, offset);
     let mut header = [0; FRAME_HEADER_SIZE];
     header[0..2].copy_from_slice(&MAGIC);
@@ -253,7 +254,7 @@ fn parse(bytes: &[u8], mix: u32) -> Result<Head, HeadError> {
         return Err(HeadError::Checksum { stored, computed });
     }
     if magic != MAGIC || reserved != 0 {
-        return Err(HeadError::Invalid("frame header is not one of format 1".to_owned()));
+        return Err(HeadError::Invalid("frame header is not valid in format version 1".to_owned()));
     }
     let payload_size = payload_size as usize;
     if payload_size > PAYLOAD_SIZE_MAX {
@@ -299,7 +300,7 @@ fn decode_body<'a>(head: &Head, bytes: &'a [u8]) -> Decoded<'a> {
         };
     }
     if !is_terminated(end) {
-        let detail = format!("{} frame ends with {}, expected only b7", head.kind, hex(end));
+        let detail = format!("{} frame ends with {}, expected only b7 padding bytes", head.kind, hex(end));
         return Decoded::Damaged { detail, flipped: flipped_bit_in_terminator(head, end) };
     }
     let (kind, synced_upto) = (head.kind, head.synced_upto);

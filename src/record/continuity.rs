@@ -1,8 +1,9 @@
 //! Decides which WALs of a store are replayed. This pure logic is shared by opening a store,
 //! `check`, `repair` and `find`.
 //!
-//! A WAL may be incomplete only if no later WAL contains a promise, because a promise also covers
-//! all earlier WALs. The WALs after an incomplete one were then never synced, and are ignored.
+//! A *promise* is a stored statement that a WAL is synced up to some offset, and implies that all
+//! earlier WALs are fully synced. So a WAL may be incomplete only if no later WAL contains a
+//! promise. The later WALs were then never synced, and are ignored.
 
 /// Describes how a WAL ends.
 #[derive(Clone, Copy, Debug, Default)]
@@ -11,11 +12,11 @@ pub(crate) struct LogEnding {
     pub(crate) recorded_end: Option<u64>,
     /// The offset after the last frame before the first bad region.
     pub(crate) valid_end: u64,
-    /// Whether that last frame marks the end of the WAL.
+    /// Whether the frame before `valid_end` marks the end of the WAL.
     pub(crate) is_ended: bool,
-    /// Whether the WAL has a bad region.
+    /// Whether the WAL has a bad region: bytes that are neither valid frames nor trailing zeros.
     pub(crate) is_broken: bool,
-    /// The largest promise in any of the WAL's frames.
+    /// The largest synced offset that any of the WAL's frames records.
     pub(crate) promised: u64,
 }
 
@@ -26,8 +27,8 @@ pub(crate) enum LogContinuity {
     Complete,
     /// This is the last WAL to replay, up to its valid end.
     Last,
-    /// The WAL is incomplete, although the WAL at this index promises that it was fully synced.
-    /// This is corruption.
+    /// The WAL is incomplete, although the later WAL at this index records that it was fully
+    /// synced. This is corruption.
     Contradicted(usize),
 }
 
@@ -44,7 +45,8 @@ pub(crate) fn continuity(logs: &[LogEnding], index: usize) -> LogContinuity {
     if logs[index].is_complete() {
         return LogContinuity::Complete;
     }
-    // Rule 4: a WAL must be complete once a later WAL promises that it was synced.
+    // Rule 4: if a later WAL records any synced data, this WAL was fully synced and must be
+    // complete.
     let next = (index + 1..logs.len()).find(|next| logs[*next].promised > 0);
     next.map_or(LogContinuity::Last, LogContinuity::Contradicted)
 }

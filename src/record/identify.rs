@@ -23,14 +23,14 @@ pub enum FileType {
     #[strum(to_string = "a manifest")]
     Manifest,
     /// An SSTable.
-    #[strum(to_string = "a table")]
+    #[strum(to_string = "an SSTable")]
     Table,
     /// `CURRENT`.
     #[strum(to_string = "a CURRENT file")]
     Current,
     /// Not a BeachDB file.
     #[serde(rename = "other")]
-    #[strum(to_string = "not a file of BeachDB's")]
+    #[strum(to_string = "not a BeachDB file")]
     Unknown,
 }
 
@@ -112,7 +112,8 @@ fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
 fn describe_foreign_dir(vfs: &dyn Vfs, dir: &Path) -> Option<String> {
     let names = vfs.list(dir).ok()?;
     let recognized = names.iter().filter_map(|name| Some((database(vfs, &dir.join(name))?, name)));
-    // RocksDB's CURRENT looks like LevelDB's; its options file, which distinguishes the two, comes later.
+    // Take the last match. RocksDB's CURRENT looks like LevelDB's, but RocksDB's options file comes
+    // later in the list and identifies it.
     let (what, name) = recognized.last()?;
     let is_foreign = |name: &String| {
         let file = vfs.open(&dir.join(name), Access::Read);

@@ -29,7 +29,8 @@ pub struct LogScan {
     /// The largest promise (synced offset) about this file in any of its intact frames, including
     /// those after a bad region.
     pub promised: u64,
-    /// The largest promise about the newest manifest in any mark or close frame.
+    /// The newest manifest that any sync mark or close frame names, and the largest synced offset
+    /// recorded for it.
     pub manifest_promise: Option<(FileNumber, u64)>,
     /// Set if the gapless prefix ends with an intact pair of close frames and only zeros follow.
     pub closed: Option<ClosePayload>,
@@ -97,7 +98,7 @@ pub fn scan_log(
     while let Some(item) = scanner.next()? {
         match item {
             ScanItem::Frame { offset, kind, synced_upto, payload, size } => {
-                // Batches and edits are left to `on_frame`.
+                // Decode all frames except batches, edits and gaps, which are left to `on_frame`.
                 let is_own = !matches!(kind, FrameKind::Batch | FrameKind::Edit | FrameKind::Gap);
                 let record = is_own.then(|| LogRecord::decode(kind, offset, payload)).transpose();
                 let record = record.map_err(|why| Error::corruption(file.path(), offset, why))?;
@@ -115,8 +116,9 @@ pub fn scan_log(
                 scan.ended = kind == FrameKind::End;
                 (half_closed, scan.closed) = match record {
                     Some(LogRecord::Close(close)) if close.log_end == offset => (Some(close), None),
-                    // If the payloads are equal, both have the same `log_end`, so this frame
-                    // directly follows the first.
+                    // The second close frame must have the same payload as the first. Equal
+                    // payloads have the same `log_end`, which proves that this frame directly
+                    // follows the first.
                     Some(LogRecord::Close(close)) => (None, half_closed.filter(|it| *it == close)),
                     _ => (None, None),
                 };
@@ -149,7 +151,7 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     let read = file.read_at(&mut bytes, 0)?;
     Header::decode(&bytes[..read], kind).map_err(|error| match error {
         HeaderError::TooShort => {
-            let detail = format!("the file has {read} bytes, its header alone {HEADER_SIZE}");
+            let detail = format!("the file has {read} bytes, but the header alone needs {HEADER_SIZE}");
             Error::corruption(file.path(), 0, detail)
         }
         HeaderError::Damaged(detail) => Error::corruption(file.path(), 0, detail),
@@ -168,8 +170,8 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     })
 }
 
-/// Turns every error except an I/O error into `None`, such as corruption or a file of the wrong
-/// kind.
+/// Turns every error except an I/O error into `None`. Examples of such errors are corruption and a
+/// file of the wrong kind.
 pub(crate) fn none_if_damaged<T>(read: Result<T>) -> Result<Option<T>> {
     match read {
         Err(error @ Error::Io { .. }) => Err(error),
@@ -193,7 +195,8 @@ pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
     if let Some(header) = none_if_damaged(read_header(log, FileKind::Wal))? {
         return Ok(!has_frame(log, header.id)?);
     }
-    // Without a header no frame can be verified; zeros are blank, anything else is not.
+    // Without a header, no frame can be verified. The WAL then counts as blank only if everything
+    // after the header's bytes is zero.
     let size = log.size()?;
     Ok(FileWindow::new(log, size).first_nonzero(HEADER_SIZE as u64, size)?.is_none())
 }

@@ -5,9 +5,9 @@
 //!   it rejects further writes, because no frame may follow a partly written one.
 //! - [`Scanner`] reads frames one by one in bounded memory. After a bad region it continues with
 //!   the next intact frame.
-//! - [`scan_log`] summarizes a WAL for recovery: the gapless prefix, the largest promise anywhere
-//!   in the file, and the first bad region. It does not decide whether that region is corruption,
-//!   because other files may also hold promises about this file.
+//! - [`scan_log`] summarizes a WAL for recovery: the valid frames at its start, the largest synced
+//!   offset that any frame records, and the first bad region. It does not decide whether that
+//!   region is corruption, because other files may also record how far this file was synced.
 //! - [`identify`] detects the type of a file. [`read_current`] returns the current manifest, or
 //!   detects another program's database.
 //!

@@ -25,8 +25,8 @@ pub enum ScanItem<'a> {
         offset: u64,
         /// The kind of the payload.
         kind: FrameKind,
-        /// All bytes before this offset were on stable storage when the frame was written; 0
-        /// promises nothing.
+        /// All bytes before this offset were on stable storage when the frame was written. It is 0
+        /// if no bytes were known to be synced.
         synced_upto: u64,
         /// The payload.
         payload: &'a [u8],
@@ -119,7 +119,7 @@ impl<'f> Scanner<'f> {
                         continue;
                     }
                     self.bad_region(
-                        format!("a frame of {size} bytes passes the end of the file"),
+                        format!("a frame of {size} bytes extends past the end of the file"),
                         None,
                     )
                 }
@@ -185,7 +185,7 @@ impl<'f> Scanner<'f> {
         } else if let (true, Some((at, bit))) = (end == self.window.end(), content.only_bit)
             && (self.is_after_end || at / SECTOR_SIZE == offset / SECTOR_SIZE)
         {
-            detail = format!("zeros up to the end but for one flipped bit: bit {bit} at {at:#x}");
+            detail = format!("only zeros up to the end of the file, except for one flipped bit: bit {bit} at {at:#x}");
             flipped = content.only_bit;
         }
         self.offset = end;

@@ -81,7 +81,8 @@ impl<'f> FileWindow<'f> {
         if target_size > kept {
             self.buffer.resize(target_size, 0);
             let read = self.file.read_at(&mut self.buffer[kept..], offset + kept as u64);
-            // Even after an error: bytes that were not read must not appear as zeros.
+            // Truncate even after an error, so that bytes that were not read do not appear as
+            // zeros.
             self.buffer.truncate(kept + *read.as_ref().unwrap_or(&0));
             // Rule 7: an I/O error while reading a WAL is not the end of the WAL.
             let read = read?;

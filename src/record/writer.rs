@@ -62,8 +62,8 @@ impl Writer {
     /// Buffers a frame for the next [`Writer::write`] and returns its offset. The payload is the
     /// concatenation of the parts.
     ///
-    /// `synced_upto` promises that all bytes of the file before it are on stable storage now; 0
-    /// promises nothing.
+    /// `synced_upto` states that all bytes of the file before that offset are on stable storage
+    /// now. Pass 0 if no bytes are known to be synced.
     pub fn push(&mut self, kind: FrameKind, synced_upto: u64, payload: &[&[u8]]) -> u64 {
         self.push_vectored(kind, synced_upto, payload, usize::MAX)
     }
@@ -79,7 +79,7 @@ impl Writer {
         uncopied_min: usize,
     ) -> u64 {
         let offset = self.end();
-        debug_assert!(synced_upto <= self.written, "nothing is synced before it is written");
+        debug_assert!(synced_upto <= self.written, "`synced_upto` must not exceed the written offset");
         let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
         frame::assemble(&mut self.buffer, &header, payload, |buffer, part| {
             match part.len() < uncopied_min {
@@ -121,7 +121,7 @@ impl Writer {
         &self.file
     }
 
-    /// The id mixed into the frames.
+    /// The file id, which is mixed into the checksums of the frames.
     #[must_use]
     pub fn id(&self) -> FileId {
         self.id
@@ -166,7 +166,7 @@ impl Writer {
     #[cold]
     fn parts<'a>(&'a self, uncopied: &[&'a [u8]]) -> Vec<&'a [u8]> {
         let sizes = self.gaps.iter().map(|(_, size)| *size);
-        assert!(sizes.eq(uncopied.iter().map(|part| part.len())), "these were not left out");
+        assert!(sizes.eq(uncopied.iter().map(|part| part.len())), "`uncopied` must match the payload parts that were not copied");
         let (mut parts, mut done) = (Vec::new(), 0);
         for (&(at, _), part) in self.gaps.iter().zip(uncopied) {
             parts.extend([&self.buffer[std::mem::replace(&mut done, at)..at], part]);

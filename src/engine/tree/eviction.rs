@@ -101,7 +101,8 @@ impl<T: Closable> EvictionQueue<T> {
     pub(crate) fn add(&self, new: &Arc<T>, is_over_limit: impl Fn(usize) -> bool) {
         let mut open = self.0.lock();
         open.push_back(Arc::downgrade(new));
-        // Remove dropped items, rarely enough that the cost is negligible.
+        // Remove the entries of dropped items. Doing so only when the length is a power of two
+        // keeps the cost negligible.
         if open.len().is_power_of_two() {
             open.retain(|one| one.strong_count() > 0);
         }

@@ -49,7 +49,8 @@ impl WriteFailure {
 /// Names, numbers and creates the files of an open store.
 #[derive(Debug)]
 pub(crate) struct FileManager {
-    /// Holds the directory open, so that renames do not affect the open store.
+    /// A file system that holds the store's directory open, so that renaming the directory does not
+    /// affect the open store.
     pub(crate) vfs: Arc<dyn Vfs>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) dir: PathBuf,
@@ -61,15 +62,16 @@ pub(crate) struct FileManager {
     pub(crate) promises: SyncedOffsets,
 }
 
-/// How far the WAL and the manifest are known to be durable, as (file, offset). A promise recorded
-/// here never becomes false.
+/// The offsets up to which the WAL and the manifest are known to be durable, as (file, offset).
+/// Each pair is called a promise, and never becomes false once it is recorded here.
 #[derive(Debug, Default)]
 pub(crate) struct SyncedOffsets {
-    /// The live WAL, once it and everything before it have been synced.
+    /// The live WAL and its synced offset. `None` until this WAL and all older WALs have been
+    /// synced.
     pub(crate) log: Mutex<Option<(FileNumber, u64)>>,
-    /// The manifest that CURRENT points to.
+    /// The manifest that CURRENT points to, and its synced offset.
     pub(crate) manifest: Mutex<(FileNumber, u64)>,
-    /// Set if the manifest was synced but the live WAL has no sync mark for that yet.
+    /// Whether the manifest has been synced further than the live WAL's last sync mark records.
     pub(crate) mark_due: AtomicBool,
 }
 
@@ -188,7 +190,8 @@ impl FileManager {
             file.sync()?;
             self.sync_dir()
         })();
-        // Nothing references the file yet. If removing it fails too, the next open removes it.
+        // On failure, remove the file, which nothing references yet. If the removal fails too, the
+        // next open removes the file.
         made.inspect_err(|_| drop(self.vfs.remove(&path)))?;
         Ok((meta, file))
     }
@@ -238,7 +241,7 @@ pub(crate) fn check_in_place(file: &dyn File, before: Option<WrittenFrame>) -> R
     if file.is_in_place()? && before.map_or(Ok(true), |trace| trace.is_there(file))? {
         return Ok(());
     }
-    let gone = "it was removed or replaced while the store was open";
+    let gone = "the file was removed or replaced while the store was open";
     Err(Error::io("write", file.path(), io::Error::other(gone)))
 }
 

@@ -24,8 +24,8 @@ pub(crate) struct LogHistory {
 }
 
 impl LogHistory {
-    /// Applies the next edit. If the edit follows a purge of the manifests, `encoded` also carries
-    /// hints about the purged history.
+    /// Applies the next edit. `encoded` is the edit's encoded form. If older manifests were removed
+    /// before this edit, `encoded` also has hints that summarize their history.
     pub(crate) fn apply(&mut self, edit: &Edit, encoded: &[u8]) {
         self.flushed = edit.last_seqno.unwrap_or(self.flushed);
         for DroppedLog { number, id, end, dropped_at } in
@@ -56,7 +56,8 @@ impl LogHistory {
         }
     }
 
-    /// Encodes the hints needed to resolve change feed positions from this sequence number on.
+    /// Appends the hints that a new manifest needs to resolve change feed positions at or after
+    /// `seqno`, once the older manifests are removed.
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
         let describe =
             |(&number, &LogStatus { id, end, dropped_at }): (&FileNumber, &LogStatus)| {

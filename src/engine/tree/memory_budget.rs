@@ -42,8 +42,8 @@ pub(crate) struct MemoryBudget {
 
 impl MemoryBudget {
     pub(crate) fn new(options: &Options, read_only: bool) -> MemoryBudget {
-        // The system's limit on open files is shared with the application, and with the files that
-        // read-only handles keep open.
+        // Use only a fraction of the process's limit on open files. The application needs some too,
+        // and so do the SSTables that read-only handles keep open.
         let share = limits::open_files_max() / if read_only { 8 } else { 4 };
         let files_max = usize::try_from(share).unwrap_or(usize::MAX);
         MemoryBudget {

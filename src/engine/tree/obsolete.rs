@@ -33,8 +33,9 @@ impl TableCache {
 /// Gives SSTables that are no longer live their obsolete file names. `tables` must be sorted oldest
 /// first. Stops at the first failure, and returns the number renamed.
 pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
-    // SSTables whose rename is not yet durable. A power loss must not restore one of them without
-    // the newer SSTable that deletes its keys.
+    // The SSTables whose rename is not yet durable. The directory is synced before an SSTable that
+    // deletes their keys is renamed. Otherwise a power loss could restore the data without its
+    // tombstones.
     let mut unsynced: Vec<&TableMeta> = Vec::new();
     // Rule 14: a tombstone is removed only after the data that it deletes.
     for (index, table) in tables.iter().enumerate() {

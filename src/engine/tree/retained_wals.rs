@@ -26,7 +26,7 @@ const COUNT_MAX: usize = 32;
 /// Retained WALs use at most 1/N of the free disk space.
 const FREE_SPACE_DIVISOR: u64 = 10;
 
-/// Unused space at the end of a retained WAL is released in chunks of this size.
+/// The size of the chunks in which unused space at the end of a retained WAL is released.
 const TRIM_SIZE: u64 = 64 << 10;
 
 /// A removed WAL is freed in chunks of this size, with a pause after each chunk for other I/O.
@@ -57,8 +57,8 @@ impl RetainedWals {
         RetainedWals { size_max, rename_lock: Mutex::new(()), removed: Mutex::default() }
     }
 
-    /// Retains the WALs that an edit has just dropped, even if they exceed the size limit, and as
-    /// many older WALs as fit.
+    /// Retains `logs`, the WALs that an edit has just dropped, even if they exceed the size limit.
+    /// Older retained WALs are kept as far as they fit into the limit, and the rest are removed.
     pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber]) {
         let vfs = &*files.vfs;
         for log in logs {
@@ -82,7 +82,8 @@ impl RetainedWals {
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();
         // Remove the oldest first, so that the remaining WALs have no gap.
         all[count..].iter().rev().for_each(|path| self.remove(files, path));
-        // Change feed consumers reach an ingest only through the WALs before it.
+        // Also remove the retained ingest SSTables that are older than the newest removed WAL. A
+        // change feed consumer reaches an ingest only by reading the WALs before it.
         self.trim_ingested(
             files,
             0,
@@ -116,12 +117,13 @@ impl RetainedWals {
     }
 
     fn remove(&self, files: &FileManager, path: &Path) {
-        // No writer waits for fsyncs, and data that is freed immediately may never have to be
-        // written to disk.
+        // If the live WAL has never been synced, no writer is waiting for fsyncs, so remove the
+        // file at once. Data that is freed immediately may never have to be written to disk.
         if files.promises.log.lock().is_none() {
             return drop(files.vfs.remove(path));
         }
-        // Closing the last handle blocks until the whole file is freed, which could stall a writer.
+        // Keep the removed file open, so that `shrink` can free it in chunks. Closing the last
+        // handle would block until the whole file is freed, which could stall a writer.
         if let Ok(Some(file)) = files.vfs.remove_open(path) {
             let mut logs = self.removed.lock();
             logs.push((file, TRIES_MAX));

@@ -60,7 +60,7 @@ impl SuperVersion {
         in_memory.or_else(|| self.version.ranges()?.over(key, seqno).map(make))
     }
 
-    /// Whether a range tombstone that is visible at `seqno` deletes this version.
+    /// Whether a range tombstone that is visible at `seqno` deletes the given version of `key`.
     #[inline]
     pub(crate) fn deletes(&self, key: &[u8], version: Trailer, seqno: SeqNo) -> bool {
         let newest = self.covering_tombstone(key, seqno, |covered| covered.seqno);

@@ -38,8 +38,8 @@ pub(crate) struct TableCache {
     pub(crate) dir: PathBuf,
     /// The store's memory budget and its limit on open SSTables.
     pub(crate) budget: MemoryBudget,
-    /// On a read-only handle, a missing SSTable means that the writer removed it. Otherwise it is
-    /// corruption.
+    /// Whether the handle is read-only. If so, a missing SSTable means that the writing process
+    /// removed it. Otherwise a missing SSTable is corruption.
     pub(crate) read_only: bool,
     /// Whether to read the Bloom filters of SSTables.
     filters: bool,
@@ -132,7 +132,7 @@ impl TableOnDisk {
                 Err(Error::Moved { path })
             }
             Err(error) if error.is_not_found() => {
-                Err(Error::corruption(path, None, "the table is missing"))
+                Err(Error::corruption(path, None, "the SSTable is missing"))
             }
             opened => opened,
         }
@@ -191,7 +191,7 @@ impl File for Arc<ClosableFile> {
     }
 
     fn read_at_once(&self, buffer: &mut [u8], offset: u64) -> usize {
-        // Opening the file would block on the disk.
+        // Read nothing if the file is closed, because opening it would block on the disk.
         let opened = self.file.get(|| Err(Error::NotInMemory), || ());
         opened
             .ok()
@@ -270,8 +270,8 @@ impl TableFile {
         let disk = &self.disk;
         let by_name = || disk.open().and_then(|file| disk.checked(file));
         let Some(PinnedFile(pinned)) = &self.pinned else { return by_name() };
-        // A file opened during a restore may be the wrong one. By now the path refers to the right
-        // file.
+        // If the file was pinned while the store was being restored, it may be a different SSTable
+        // with the same name. In that case, try the file that the path refers to now.
         disk.checked(Arc::clone(pinned)).or_else(|error| by_name().map_err(|_| error))
     }
 

@@ -1,4 +1,7 @@
 //! Versions: the set of SSTables that make up the tree at one point in time.
+//!
+//! There is no single counterpart of LevelDB's version set. This module builds each version from an
+//! edit, and `write::manifest` makes the edits durable.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -150,12 +153,12 @@ impl Version {
         (!ranges.is_empty()).then(|| Arc::new(ranges))
     }
 
-    /// Returns whether a range tombstone still deletes something, that is, whether it overlaps an
-    /// older SSTable to which it has not been applied.
+    /// Returns whether a range tombstone still deletes something. It does if it overlaps an older
+    /// SSTable from which its deleted entries have not been removed yet.
     ///
-    /// The compaction that applies a tombstone still writes it to its output. If the tombstone
-    /// disappeared with its SSTable, a crash could leave another input under its original name. A
-    /// repair without the manifest would then bring back that input's deleted data.
+    /// The compaction that removes those entries still writes the tombstone to its output. If the
+    /// tombstone disappeared with its SSTable, a crash could leave another input under its original
+    /// name. A repair without the manifest would then bring back that input's deleted data.
     pub(crate) fn is_needed(&self, tombstone: &RangeTombstone) -> bool {
         let is_older = |table: &TableMeta| {
             table.min_seqno < tombstone.seqno && table.ranges.applied_upto < tombstone.seqno
@@ -238,8 +241,8 @@ mod tests {
     use super::*;
     use crate::{Db, Durability, WriteBatch};
 
-    /// The range tombstones of a new version are collected before any reader needs them. They are
-    /// not collected again after a flush that cannot change them.
+    /// A version's range tombstones are collected before any reader needs them. A flush that adds
+    /// no range tombstone reuses the collection of the previous version.
     #[test]
     fn no_reader_collects_range_tombstones() -> Result<()> {
         let dir = tempfile::tempdir().unwrap();

@@ -5,8 +5,8 @@ use super::writer::StoreWriter;
 use crate::error::Result;
 use crate::runtime::Step;
 
-/// A handle that replayed more than this flushes when it closes, so that many short-lived processes in a
-/// row do not replay ever more.
+/// If opening the store replayed more than this many bytes of WAL, closing it flushes. Otherwise
+/// each of many short-lived processes would replay more than the previous process.
 const REPLAY_BYTES_MAX: u64 = 384 << 10;
 
 /// A handle that flushes at close also runs the pending compactions, if they read at most this many
@@ -53,8 +53,8 @@ impl StoreWriter {
         if flushes {
             self.flush()?;
         }
-        // After a background error, leave the compactions to the next handle instead of waiting for
-        // the retry.
+        // Wait for compactions only if no background job has failed. After a failure, leave them to
+        // the next handle instead of waiting for the retry.
         let is_healthy =
             self.counters.background_errors.get() == 0 && !self.compactions.is_closing();
         let has_flushed = flushes || self.counters.flushes.get() > 0;

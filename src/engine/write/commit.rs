@@ -30,7 +30,8 @@ use crate::format::frame::TimePayload;
 use crate::runtime::Step;
 use crate::types::{FileNumber, SeqNo};
 
-/// The maximum number of write-back rounds that a sync does before it blocks writers.
+/// The maximum number of times that a sync writes dirty pages back to disk before it takes the
+/// write lock.
 const WRITE_BACK_ROUNDS: u32 = 3;
 
 /// A batch of at least this size is written to the WAL from its own buffer, without a copy.
@@ -55,7 +56,7 @@ impl StoreWriter {
     pub(super) fn enqueue_write(&self, request: Request) -> Result<SeqNo> {
         if is_in_callback() {
             let detail =
-                "a submitted transaction's callback must not block: submit this write, too";
+                "a submitted transaction's callback must not block: use `Db::submit` for this write too";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
         let (leader, request) = match self.queue.enter(request)? {
@@ -261,8 +262,8 @@ impl StoreWriter {
     /// becomes immutable. Waits while the maximum number of immutable memtables is reached.
     pub(crate) fn rotate(&self, write_state: &mut WriteState, expected: u64) -> Result<()> {
         self.wait_for_memory()?;
-        // The WALs of flushed memtables no longer need a sync. The flush worker cannot forget them
-        // while the write lock is held, so do it here.
+        // Close the WALs of flushed memtables, which no longer need a sync. The flush worker cannot
+        // do that while this thread holds the write lock.
         let superversion = self.superversion.load_full();
         let logs = superversion
             .immutables
@@ -303,7 +304,7 @@ fn append(
     first: SeqNo,
     group: &[&mut Request],
 ) -> Result<u64, WriteFailure> {
-    // A transaction may have written nothing.
+    // Skip empty batches, which come from transactions that wrote nothing.
     let group = group.iter().filter(|request| !request.batch.is_empty());
     let size = group.clone().map(|request| Wal::record_size(request.batch.size_bytes() as u64));
     match size.sum::<u64>() {

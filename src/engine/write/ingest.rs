@@ -9,8 +9,8 @@
 //!   enough ahead, and the numbers in between are skipped.
 //! - When the edit is appended, every memtable has been flushed and the live WAL holds no record.
 //!   So the WAL continues where the SSTables end, whether or not the edit survives a crash.
-//! - For the same reason, an edit with an unknown outcome is resolved at once: by starting a new
-//!   manifest without the edit, or by poisoning the store.
+//! - The WAL must continue where the SSTables end, so an edit with an unknown outcome is resolved
+//!   at once: by starting a new manifest without the edit, or by poisoning the store.
 //! - The SSTables, the directory and the edit are made durable in that order. Then the new
 //!   superversion is published, and last the sequence number becomes visible. No compaction starts
 //!   in between. The superversion has a new memtable, so that a reader of the previous superversion
@@ -52,7 +52,8 @@ pub use builder::TableBuilder;
 /// The SSTable size, in bytes, for strategies in which each SSTable is a sorted run of its own.
 const RUN_SIZE: u64 = 1 << 30;
 
-/// Minimum number of sequence numbers to skip, when some have to be skipped.
+/// The minimum number of sequence numbers that an ingest skips after other writes have overtaken
+/// its number.
 const MARGIN_MIN: u64 = 1000;
 
 /// Writes ascending keys directly to SSTables, and adds them to the store atomically.
@@ -86,8 +87,8 @@ pub struct IngestWriter<'a> {
     /// compacted too.
     pending_delay: PendingDelay,
     open: Option<(FileNumber, TableWriter)>,
-    /// The finished and synced SSTables. They and `open` are removed on drop, unless an edit may
-    /// refer to them.
+    /// The finished and synced SSTables. Dropping the writer removes them and the SSTable in
+    /// `open`, unless an edit may refer to them.
     finished: Vec<TableMeta>,
     /// The first I/O error. The entry that caused it is missing from the SSTables.
     failed: Option<Error>,
@@ -168,7 +169,7 @@ impl<'a> IngestWriter<'a> {
             if last >= self.seqno {
                 self.renumber(last)?;
             }
-            // Flush now, while writers need not wait for it.
+            // Flush before taking the write lock, so that writers need not wait for this flush.
             self.store.flush()?;
             let mut write_state = self.store.write_state.lock();
             self.store.poison.check()?;
@@ -328,7 +329,7 @@ impl<'a> IngestWriter<'a> {
         let mut counters = state.counters;
         self.finished.iter().for_each(|table| count_new_table(&mut counters, table));
         let (mut timeline, now_ms) = (Timeline::default(), self.store.files.runtime.now_ms());
-        // The time mark also covers the sequence numbers that the ingest has skipped.
+        // The ingest's write time also applies to the sequence numbers that it skipped.
         timeline.mark(state.last_seqno.plus(1), now_ms);
         timeline.end_at(self.seqno);
         Edit {
@@ -395,7 +396,7 @@ impl StoreWriter {
             let [(one, _), (other, _)] = pair else { continue };
             if one.meta().largest.user >= other.meta().smallest.user {
                 let (one, other) = (one.path().display(), other.path().display());
-                return Err(Error::InvalidArgument(format!("{one} and {other} overlap")));
+                return Err(Error::InvalidArgument(format!("cannot ingest {one} and {other}: their key ranges overlap")));
             }
         }
         for (table, properties) in tables {
@@ -407,7 +408,7 @@ impl StoreWriter {
             })?;
             if entries != properties.entries {
                 let detail =
-                    format!("it has {entries} entries, its properties say {}", properties.entries);
+                    format!("the SSTable has {entries} entries, but its properties record {}", properties.entries);
                 return Err(Error::corruption(path, None, detail));
             }
         }
@@ -429,7 +430,8 @@ impl StoreWriter {
     fn flush_all_memtables(&self, write_state: &mut WriteState) -> Result<()> {
         self.begin_flush(write_state)?;
         self.wait_for_flushes()?;
-        // The flush worker cannot forget the flushed WALs while the write lock is held.
+        // Close the flushed WALs here. The flush worker cannot do that while this thread holds the
+        // write lock.
         if let Some(oldest) = write_state.memtable_logs.first() {
             write_state.wal.forget_before(*oldest);
         }

@@ -109,7 +109,7 @@ impl Manifest {
                 Err(poison) => return Err(poison),
             }
         }
-        // Stamp the edit only now, since a rollover uses a file number.
+        // Fill in the next file number only now, because a rollover uses up a number.
         let edit = stamped(&self.files, edit);
         let contradicted =
             |reason: String| WriteFailure::Poison(contradiction(&self.files, &reason));
@@ -137,24 +137,27 @@ impl Manifest {
         if self.broken { self.roll_over() } else { Ok(()) }
     }
 
-    /// Whether the encoded state alone would take less than half of the file. Without this check, a
-    /// state larger than the limit would be rewritten with every edit. The check encodes the whole
-    /// state, so it runs again only when the file has grown to twice the state's size.
+    /// Whether a new manifest that holds only the current state would be less than half as large as
+    /// this file. Without this check, a state larger than the size limit would be rewritten with
+    /// every edit. The check encodes the whole state, so it runs again only when the file has grown
+    /// to twice the state's size.
     fn is_mostly_obsolete(&mut self) -> bool {
         let size = 2 * self.state.to_edit().encode().len() as u64;
         self.roll_over_from = self.size_max.max(size);
         size < self.writer.end()
     }
 
-    /// Starts a new manifest with the whole state as its first edit; the old one becomes history.
+    /// Starts a new manifest with the whole state as its first edit. The old manifest is kept for
+    /// the history tools.
     fn roll_over(&mut self) -> Result<(), WriteFailure> {
         self.start_next(&[])?;
-        // History is a convenience: failing to trim it must not fail the edit.
+        // Old manifests are only a convenience, so a failure to remove some must not fail the edit.
         let _ = trim_history(&self.files, self.number);
         Ok(())
     }
 
-    /// Starts a new manifest with these encoded hints, and removes all older ones.
+    /// Starts a new manifest and removes all older manifests. `hints` holds the encoded facts from
+    /// the older manifests that readers still need.
     pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         self.roll_over_after_failure()?;
         self.start_next(hints)?;
@@ -164,7 +167,8 @@ impl Manifest {
         older.into_iter().try_for_each(remove).map_err(WriteFailure::Refused)
     }
 
-    /// Continues in a new manifest, whose first edit has the whole state and these encoded hints.
+    /// Switches to a new manifest. Its first edit holds the whole state, followed by the encoded
+    /// `hints`.
     fn start_next(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         // If another process has replaced the manifest, this handle must not change CURRENT either.
         check_in_place(&*self.file, None).map_err(WriteFailure::Poison)?;
@@ -264,15 +268,15 @@ fn stamped(files: &FileManager, edit: Edit) -> Edit {
     Edit {
         time_ms: files.runtime.now_ms(),
         next_file: Some(files.next_number()),
-        // If nothing in the live WAL is synced yet, a new manifest's first edit repeats the
-        // previous promise.
+        // Record how far the live WAL is synced. If it has not been synced yet, keep the edit's own
+        // value: the first edit of a new manifest repeats the value of the previous manifest.
         log_synced: files.promises.log.lock().or(edit.log_synced),
         ..edit
     }
 }
 
 pub(super) fn contradiction(files: &FileManager, reason: &str) -> Error {
-    Error::corruption(&files.dir, None, format!("an edit contradicts the tree: {reason}"))
+    Error::corruption(&files.dir, None, format!("a manifest edit is inconsistent with the LSM tree: {reason}"))
 }
 
 /// The manifests in the directory that are older than `current`, oldest first.

@@ -95,7 +95,7 @@ impl WriteNotifier {
 /// task of any async runtime awaits the handle. Created by
 /// [`Db::next_write`](crate::Db::next_write); it does not keep the store open.
 #[derive(Debug)]
-#[must_use = "it only waits when asked to"]
+#[must_use = "a `NextWrite` does nothing unless you call `wait` or await it"]
 pub struct NextWrite {
     notifier: Arc<WriteNotifier>,
     number: u64,

@@ -20,8 +20,8 @@ use crate::table::NoObserver;
 use crate::types::{FileNumber, SeqNo};
 use crate::vfs::open_if_exists;
 
-/// The number of most recent trees to remember, so that `rewind` still recognises the backups that
-/// were made from them.
+/// The number of past trees (sets of SSTables) to remember when the old manifests are removed.
+/// `rewind` needs them to recognise the backups that were made from those trees.
 const TREES_MAX: usize = 10_000;
 
 /// The successive trees that a sequence of edits produces.
@@ -61,7 +61,8 @@ impl StoreWriter {
     /// sequence number in SSTables when the compaction began. Change feed positions from there on
     /// stay valid.
     pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
-        // Reading keys takes time, so the first pass does not hold the lock.
+        // First look for a deleted key. That needs reads from the store, which take time, so this
+        // pass does not hold the manifest lock.
         let (current, mut has_deleted_key) = (self.manifest.lock().position(), false);
         self.for_each_edit(current, |edit, _| {
             for (_, table) in &edit.tables_added {
@@ -98,8 +99,8 @@ impl StoreWriter {
             || is_deleted(&table.largest.user)
     }
 
-    /// Calls `visit` with each readable edit of all manifests and its encoded form, oldest first.
-    /// Stops at offset `end` of the manifest `current`.
+    /// Calls `visit` for each readable edit in all manifests, oldest first, and passes both the
+    /// decoded and the encoded edit. Stops at offset `end` of the manifest `current`.
     fn for_each_edit(
         &self,
         (current, end): (FileNumber, u64),

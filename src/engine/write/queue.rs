@@ -32,15 +32,16 @@ pub enum Durability {
 /// Maximum size of a group, in encoded bytes: with more, the first writer would wait too long.
 const GROUP_SIZE_MAX: usize = 4 << 20;
 
-/// Maximum number of followers in a group. The size of a transaction is known only when it has run.
+/// Maximum number of followers in a group. The byte limit alone is not enough, because the size of
+/// a transaction is unknown until it has run.
 const FOLLOWERS_MAX: usize = 4096;
 
 /// How many times a writer spins before it sleeps. Spinning takes a few microseconds, about as long
 /// as committing a group without a sync. Sleeping and waking up would take longer.
 const SPINS_MAX: u32 = 100;
 
-/// Runs a transaction on a superversion that ends at the given read point. Takes an empty batch,
-/// and returns it filled with the transaction's writes.
+/// Runs a transaction against a superversion, at the given read point. Takes an empty batch, and
+/// returns it filled with the transaction's writes.
 pub(crate) type Evaluate =
     Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint, WriteBatch) -> WriteBatch + Send>;
 
@@ -245,7 +246,8 @@ impl QueuedWriter {
     }
 
     pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> WaitOutcome {
-        // If an inline worker is the leader, it has to run on this thread.
+        // An inline worker has no thread of its own. If the commit worker is inline and must lead a
+        // group, run it on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
         let mut spins = 0;
         while spins < SPINS_MAX && !self.is_notified.load(Ordering::Acquire) {

@@ -27,14 +27,16 @@ const PRESSURE_MAX: u64 = 4 * ONE;
 /// debt by a tenth of the limit.
 const PS_PER_BYTE: u64 = 60_000;
 
-/// Short delays accumulate until they are worth a sleep, and long delays are split.
+/// The shortest sleep. Shorter delays accumulate until they reach it. Delays above `SLEEP_US_MAX`
+/// are split into several sleeps.
 const SLEEP_US_MIN: u64 = 200;
 const SLEEP_US_MAX: u64 = 900;
 
 /// The current pressure on writers.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    /// The pressure from compaction debt and from immutable memtables, in units of 1/[`ONE`].
+    /// The pressure from compaction debt, in units of 1/[`ONE`]. `memory` is the pressure from
+    /// immutable memtables, in the same units.
     debt: AtomicU64,
     memory: AtomicU64,
     /// The outstanding delay that all writers share. Only one writer is active at a time.
@@ -68,7 +70,8 @@ impl Stalls {
 }
 
 impl Throttle {
-    /// Sets the pressure for a compaction debt of `part`. There is no delay up to half of `limit`.
+    /// Sets the pressure for a compaction debt of `part` bytes. There is no delay up to half of
+    /// `limit`.
     pub(super) fn set_debt(&self, part: u64, limit: u64) {
         self.debt.store(pressure(part, limit), Ordering::Relaxed);
     }

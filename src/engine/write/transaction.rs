@@ -55,12 +55,13 @@ pub struct Transaction {
     before: SeqNo,
     now_ms: u64,
     batch: WriteBatch,
-    /// The batch position of the last undo mark. `settled` is the position that this mark had at
+    /// The position in the batch of the last savepoint. `settled` is the value that `marked` had at
     /// the last undo.
     marked: BatchPosition,
     settled: BatchPosition,
-    /// The memtables for the writes before `settled` (`older`) and since then (`newer`), filled
-    /// only when a read needs them. An undo drops `newer`, so a write is inserted at most twice.
+    /// `older` holds the writes before `settled`, and `newer` holds the later writes. Both
+    /// memtables are filled only when a read needs them. An undo drops only `newer`, so a write is
+    /// inserted at most twice.
     older: Option<OwnWrites>,
     newer: Option<OwnWrites>,
     /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
@@ -227,24 +228,24 @@ impl Transaction {
         self.inner_mark()
     }
 
-    /// Creates a savepoint that does not replace the last `mark`. Rolling back to it costs as much
-    /// as the writes made since that last mark.
+    /// Creates a savepoint without changing `marked`. The cost of rolling back to it is
+    /// proportional to the writes made since the last call of `mark`.
     #[inline]
     pub(crate) fn inner_mark(&self) -> UndoMark {
         UndoMark { count: self.batch.end().count, is_refused: self.batch.check().is_err() }
     }
 
-    /// Discards the writes and the marks made since `mark`. Rolling back to the last mark is cheap,
-    /// however often it is done. After rolling back to an earlier mark, the next read costs as much
-    /// as all of the transaction's writes.
+    /// Discards the writes and the savepoints made since `mark`. Rolling back to the last savepoint
+    /// is cheap, however often it is done. After rolling back to an earlier savepoint, the next
+    /// read takes time proportional to all of the transaction's writes.
     pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
         if mark.count < self.marked.count {
             (self.older, self.marked) = (None, BatchPosition::default());
         }
         if mark.count < self.batch.end().count {
             if self.newer.take().is_some_and(|newer| Arc::strong_count(&newer.superversion) > 1) {
-                // An iterator is still using both memtables. It must not see new entries that reuse
-                // its sequence numbers.
+                // An iterator is still using both memtables. Drop `older` too, so that the iterator
+                // does not see new entries that reuse the undone sequence numbers.
                 self.older = None;
             }
             self.settled = self.marked;
@@ -256,7 +257,8 @@ impl Transaction {
         self
     }
 
-    /// Takes the writes so far out of the transaction, which then does not commit them. For use with consensus.
+    /// Removes the writes made so far from the transaction, and returns them. The transaction does
+    /// not commit them, so the caller can pass them through a consensus protocol first.
     pub fn take_batch(&mut self) -> WriteBatch {
         (self.older, self.newer, self.marked, self.settled) = Default::default();
         std::mem::take(&mut self.batch)
@@ -309,16 +311,17 @@ fn push_memtable(superversion: &mut Arc<SuperVersion>) -> MemtableWriter {
     writer
 }
 
-/// Inserts a batch that is known to be valid. The memtable's only readers are iterators, which are
-/// pinned, and future reads.
+/// Inserts a batch that is known to be valid into a memtable. Only iterators and future reads use
+/// this memtable, and iterators are registered in `snapshots`, so that list shows which range
+/// tombstones are still needed.
 fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
     let inserted = writer.insert_batch(first, batch.as_bytes());
     writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
     debug_assert!(inserted.is_ok(), "{inserted:?}");
 }
 
-/// Runs the transactions of a group, and replaces each with the batch that it wrote. The group
-/// directly follows the read point `before`.
+/// Runs the transactions of a group, and replaces each with the batch that it wrote. `before` is
+/// the sequence number and the time just before the group's first write.
 pub(super) fn evaluate_group(
     reader: &StoreReader,
     mut superversion: Arc<SuperVersion>,
@@ -333,7 +336,8 @@ pub(super) fn evaluate_group(
         if let Some(evaluate) = request.evaluate.take() {
             request.batch = evaluate(&superversion, before, spare.take().unwrap_or_default());
         }
-        // Only later transactions read these writes, so skip them from the last transaction on.
+        // Make these writes readable for the group's later transactions. After the last
+        // transaction, nothing reads them.
         if index + 1 < count && !request.batch.is_empty() {
             let queued = queued.get_or_insert_with(|| push_memtable(&mut superversion));
             insert(reader, queued, before.seqno.plus(1), &request.batch);
@@ -387,7 +391,7 @@ impl StoreWriter {
                 None => break,
             }
         }
-        Err(Error::Poisoned("a transaction never got its turn".to_owned()).into())
+        Err(Error::Poisoned("a transaction was queued but never ran".to_owned()).into())
     }
 
     /// Like `transact`, for a caller that never blocks; see [`crate::Db::submit`].
@@ -459,8 +463,8 @@ impl StoreWriter {
             let writes = matches!(done, Ok(Ok(_)));
             let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
             if let now_ms @ 1.. = TransactionScope::relied_on_ms() {
-                // Write the time even if the transaction failed: its error may reveal the expiry to
-                // the caller.
+                // The transaction found a value expired, so write the time at which it did. Do so
+                // even if the transaction failed: its error may reveal the expiry to the caller.
                 transaction.reader.add_time_to_batch(&mut batch, now_ms);
             }
             *end.lock() = Some((AttemptOutcome::Done(done, batch.size_bytes() as u64), work));

@@ -45,7 +45,7 @@ const ZEROS_STEP_MAX: u64 = 1 << 20;
 /// The assumed maximum lag of [`crate::runtime::Runtime::rough_ms`] behind the exact clock.
 const ROUGH_CLOCK_LAG_MS: u64 = 50;
 
-/// The size of a time mark in the WAL.
+/// The size of a time mark: a WAL frame that records when the following batches were written.
 pub(crate) const TIME_MARK_SIZE: u64 = frame::frame_size(16) as u64;
 
 #[derive(Debug)]
@@ -56,7 +56,8 @@ pub(crate) struct Wal {
     file: Arc<dyn File>,
     writer: Writer,
     synced_upto: u64,
-    /// The WAL's end offset at the last `check_in_place`. `checked_frame` was its last frame then.
+    /// The WAL's end offset when the file was last checked for removal or replacement.
+    /// `checked_frame` is the frame that was last at that time.
     checked_upto: u64,
     checked_frame: Option<WrittenFrame>,
     /// The number of syncs of this WAL, which decides whether zero-filling pays off.
@@ -69,7 +70,7 @@ pub(crate) struct Wal {
     /// The next WAL, if it is already in the manifest but there was no space to end the current
     /// WAL.
     next: Option<(LogMeta, Arc<dyn File>)>,
-    /// The time in this WAL's last time mark.
+    /// The timestamp that this WAL's last time mark records.
     last_time_mark_ms: Option<u64>,
     /// Whether frames were written since the WAL was opened.
     touched: bool,
@@ -84,9 +85,9 @@ pub(crate) struct ResumeState {
     pub(crate) end: u64,
     /// The offset up to which the WAL is synced, according to its frames.
     pub(crate) synced_upto: u64,
-    /// The time in the WAL's last time mark.
+    /// The timestamp that the WAL's last time mark records.
     pub(crate) last_time_mark_ms: Option<u64>,
-    /// Whether this WAL or an older WAL has records that no promise covers.
+    /// Whether this WAL or an older WAL has records that are not known to be synced.
     pub(crate) dirty: bool,
     /// Older WALs whose bytes may not be on stable storage, oldest first.
     pub(crate) unsynced: Vec<(FileNumber, Arc<dyn File>)>,
@@ -122,8 +123,8 @@ impl Wal {
             synced_upto: at.synced_upto,
             checked_upto: at.end,
             checked_frame: None,
-            // A WAL that was synced before is assumed to be synced often: most likely a series of
-            // short-lived processes uses it.
+            // If the WAL was synced before, start with a count that makes syncs look frequent. Most
+            // likely a series of short-lived processes is using the store.
             syncs: if at.synced_upto > 0 { at.end / BYTES_PER_SYNC + 1 } else { 0 },
             last_sync: None,
             unsynced: at.unsynced,
@@ -199,8 +200,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Overwriting zeros makes each sync about twice as fast, but the zeros have to be written
-    /// first: worth it if syncs are frequent, wasted on a bulk load.
+    /// Chooses how new space in the WAL is allocated. Filling it with zeros first makes each later
+    /// sync about twice as fast. That pays off if syncs are frequent, and is wasted on a bulk load.
     fn fill(&self) -> Fill {
         let frequent = self.syncs * BYTES_PER_SYNC >= self.writer.end();
         if frequent { Fill::Zeros } else { Fill::Reserve }
@@ -302,21 +303,23 @@ impl Wal {
             self.revoke_close();
             return Err(error);
         }
-        // Rule 2: a promise is true when it is made, and it includes the last record.
+        // Rule 2: record the synced offset only after the sync has succeeded. The offset includes
+        // the last record.
         self.record_synced();
         self.mark()
     }
 
     /// Keeps the WAL from counting as cleanly closed after a failed sync, because the next open
     /// must not rely on data that the kernel may have dropped. If the WAL still ends with the
-    /// previous handle's close frames, appends a sync mark that promises nothing new. Best effort.
+    /// previous handle's close frames, appends a sync mark with the unchanged synced offset. Best
+    /// effort.
     fn revoke_close(&mut self) {
         if !self.touched {
             let _ = self.mark();
         }
     }
 
-    /// Makes everything written durable, older WALs first, without recording a promise.
+    /// Makes everything written durable, older WALs first, but does not advance `synced_upto`.
     pub(crate) fn sync_written(&mut self) -> Result<()> {
         let started = self.files.runtime.monotonic_us();
         // Rule 4: a record in a new WAL is durable only once the older WALs are synced.
@@ -324,7 +327,7 @@ impl Wal {
             file.sync()?;
         }
         self.unsynced.clear();
-        // Rule 11: durable means synced.
+        // Rule 11: a write is durable only after its WAL has been synced.
         self.file.sync()?;
         let us = self.files.runtime.monotonic_us().saturating_sub(started);
         self.counters.sync(us);
@@ -371,8 +374,8 @@ impl Wal {
         self.writer.end()
     }
 
-    /// Ends this WAL and continues in a new one. The new WAL gets room for `expected` bytes, unless
-    /// it is zero-filled.
+    /// Ends this WAL and continues in a new WAL. Space for `expected` bytes is preallocated, unless
+    /// the new WAL is filled with zeros.
     pub(crate) fn rotate(
         &mut self,
         manifest: &Mutex<Manifest>,
@@ -425,7 +428,8 @@ impl Wal {
     }
 
     /// Writes two copies of the close frame, which records the end of the WAL and the length of the
-    /// manifest. If there is no space, the WAL stays as a kill would leave it.
+    /// manifest. If the disk is full, the WAL is left without them, as if the process had been
+    /// killed.
     pub(crate) fn close(&mut self) -> Result<()> {
         let (manifest, manifest_synced) = *self.files.promises.manifest.lock();
         let close = ClosePayload { log_end: self.writer.end(), manifest, manifest_synced };

@@ -165,7 +165,7 @@ impl StoreWriter {
             throttle: Throttle::default(),
             range_delete_check: RangeDeleteCheck::default(),
             notifier,
-            // Every job appends an edit, so the number of edits is above all job ids so far.
+            // Every job appends an edit, so no earlier job has an id above the number of edits.
             next_job: AtomicU64::new(edits.saturating_add(1)),
             reader: Arc::new(reader),
         }
@@ -245,7 +245,7 @@ impl StoreWriter {
         if actual == expected {
             return Ok(());
         }
-        let reason = format!("it has {actual} tables, the manifest {expected}");
+        let reason = format!("the new version has {actual} SSTables, but the manifest lists {expected}");
         Err(WriteFailure::Poison(contradiction(&self.files, &reason)))
     }
 
@@ -269,7 +269,8 @@ impl StoreWriter {
             Ok(done) => Ok(done),
             Err(WriteFailure::Refused(error)) => Err(error),
             Err(WriteFailure::Poison(error)) => {
-                // Rule 6: an unknown outcome stays unknown, so writing stops.
+                // Rule 6: the outcome on disk cannot be determined afterwards, so stop all further
+                // writes.
                 self.poison.set(&error);
                 Err(error)
             }

@@ -65,7 +65,8 @@ impl Builder {
         self.size_after(self.prefix_size_with(user), user.len(), value_size)
     }
 
-    /// Size that the content would have with one more entry of these sizes and this prefix length.
+    /// Size that the content would have with one more entry, given the sizes of the entry's key and
+    /// value and the resulting length of the common prefix.
     fn size_after(&self, prefix_size: usize, key_size: usize, value_size: usize) -> u64 {
         content_size(
             self.key_ends.len() + 1,
@@ -77,7 +78,7 @@ impl Builder {
 
     /// Appends an entry. The caller must add entries in ascending order.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) {
-        assert!(self.add_within(u64::MAX, user, trailer, value), "every entry fits");
+        assert!(self.add_within(u64::MAX, user, trailer, value), "an entry always fits when there is no size limit");
     }
 
     /// Like [`Builder::add`], but only if the content then has at most `size_max` bytes; the first
@@ -90,7 +91,7 @@ impl Builder {
         trailer: Trailer,
         value: &[u8],
     ) -> bool {
-        assert!(user.len() <= KEY_SIZE_MAX, "user key of {}", user.len());
+        assert!(user.len() <= KEY_SIZE_MAX, "user key is too long: {} bytes", user.len());
         let prefix_size = self.prefix_size_with(user);
         let size = self.size_after(prefix_size, user.len(), value.len());
         if size > size_max && !self.is_empty() {
@@ -109,7 +110,7 @@ impl Builder {
     pub fn finish(&mut self, out: &mut Vec<u8>) {
         assert!(!self.is_empty(), "a block has at least one entry");
         let size = self.size();
-        assert!(size <= u64::from(CONTENT_SIZE_MAX), "block of {size} bytes");
+        assert!(size <= u64::from(CONTENT_SIZE_MAX), "block is too large: {size} bytes");
         let wide = is_wide(self.keys.len() as u64 - self.prefix_bytes(), self.values.len() as u64);
         let start = out.len();
         out.reserve(size as usize);

@@ -8,14 +8,15 @@ use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
 use crate::format::key::{InternalKey, KEY_SIZE_MAX, Trailer};
 
-/// The entries of a data or index block, addressed by position and searched without decoding.
+/// The entries of a data or index block. They are accessed by index, and searched without decoding
+/// the block.
 #[derive(Debug)]
 pub struct Block {
     // Kept small, so that a cached block takes one cache line besides its content.
     content: Box<[u8]>,
     count: u32,
-    /// Offsets of the suffixes and the values. The offsets of the earlier regions are computed from
-    /// the count.
+    /// The offset of the key suffixes in `content`. `values` is the offset of the values. The
+    /// offsets of the earlier regions are computed from the count.
     suffixes: u32,
     values: u32,
     prefix_size: u16,
@@ -31,7 +32,7 @@ impl Block {
         let mut header = ByteReader::new(&content);
         let fields = (|| Some((header.u32()?, header.u8()?, header.u8()?, header.u16()?)))();
         let Some((count, flags, reserved, prefix_size)) = fields else {
-            return Err(format!("{} bytes of content, less than its header", content.len()));
+            return Err(format!("the content has {} bytes, less than its header", content.len()));
         };
         if content.len() > CONTENT_SIZE_MAX as usize {
             return Err(format!("{} bytes of content, limit is {CONTENT_SIZE_MAX}", content.len()));
@@ -106,7 +107,7 @@ impl Block {
             previous = end;
         }
         if previous > self.content.len() - data {
-            return Err(format!("the last {what} ends {previous} bytes after {data}, outside"));
+            return Err(format!("the last {what} ends {previous} bytes after offset {data}, past the end of the block"));
         }
         Ok(previous)
     }
@@ -142,12 +143,12 @@ impl Block {
         self.size() >= HUGE_SIZE && self.count == 1
     }
 
-    /// Returns a block with only the first entry's key and no value. This is enough to keep a
-    /// position in a merging iterator.
+    /// Returns a block with only the first entry's key and no value. A merging iterator can keep
+    /// its position with this block, without holding the value in memory.
     #[cold]
     pub(crate) fn key_only_placeholder(&self) -> Block {
         let content = Builder::head_of(&self.user_key(0), self.trailer(0), 0);
-        Block::new(content).expect("it was just built")
+        Block::new(content).expect("a block that was just built is valid")
     }
 
     /// The common prefix of all user keys in the block.
@@ -213,7 +214,7 @@ impl Block {
         user.strip_prefix(self.prefix()) == Some(self.suffix(index))
     }
 
-    /// Compares the key at `index` with the given one.
+    /// Compares the internal key at `index` with the key that consists of `user` and `trailer`.
     #[must_use]
     pub fn compare(&self, index: usize, user: &[u8], trailer: Trailer) -> Ordering {
         match self.place(user) {
@@ -228,7 +229,8 @@ impl Block {
     #[inline]
     pub fn touch_keys(&self) {
         const LINE: usize = 64;
-        // A search in a large block touches only a few of its lines.
+        // Touch at most 16 cache lines, because a search in a large block uses only a few of its
+        // lines.
         let keys = &self.content[self.key_ends()..self.values as usize];
         let lines = keys.iter().step_by(LINE).take(16);
         std::hint::black_box(lines.fold(0, |sum: u8, byte| sum | byte));
@@ -263,7 +265,8 @@ impl Block {
         start
     }
 
-    /// The position of a user key relative to all keys that begin with the prefix.
+    /// Returns whether `user` sorts before, after or among the keys that begin with the block's
+    /// prefix.
     #[must_use]
     pub fn place<'k>(&self, user: &'k [u8]) -> PrefixPlace<'k> {
         let prefix = self.prefix();
@@ -285,7 +288,7 @@ impl Block {
         for index in 1..self.count() {
             let ordering = self.compare_suffix(index - 1, self.suffix(index), self.trailer(index));
             if ordering != Ordering::Less {
-                return Err(format!("the key of entry {index} does not follow the one before it"));
+                return Err(format!("the key of entry {index} is not greater than the previous key"));
             }
         }
         Ok(())

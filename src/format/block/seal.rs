@@ -34,7 +34,8 @@ pub enum BlockKind {
     Filter = 3,
     /// The SSTable's origin and statistics.
     Properties = 4,
-    /// The locations and checksums of the parts of the Bloom filter and the index.
+    /// The root block, which holds the location and checksum of each part of the Bloom filter and
+    /// of the index.
     Root = 5,
 }
 
@@ -64,7 +65,8 @@ const SAMPLE_SIZE: usize = 128 << 10;
 pub struct Sealer {
     id: FileId,
     compression: Compression,
-    /// Reused from block to block, because creating it takes as long as compressing a block.
+    /// LZ4's hash table. It is reused from block to block, because creating it takes as long as
+    /// compressing a block.
     table: CompressTable,
     /// Reusable buffer for the content with rearranged columns.
     arranged: Vec<u8>,
@@ -82,7 +84,7 @@ impl Sealer {
     /// A data block is stored compressed only if that saves at least an eighth of its size. Other
     /// kinds of blocks are read once, when the SSTable is opened, and are never compressed.
     pub fn seal(&mut self, out: &mut Vec<u8>, kind: BlockKind, content: &[u8], offset: u64) -> u32 {
-        assert!(content.len() <= CONTENT_SIZE_MAX as usize, "block of {} bytes", content.len());
+        assert!(content.len() <= CONTENT_SIZE_MAX as usize, "block is too large: {} bytes", content.len());
         let start = out.len();
         let try_lz4 = kind == BlockKind::Data && self.compression == Compression::Lz4;
         let compressed = if try_lz4 { self.compress(out, content) } else { None };
@@ -131,8 +133,8 @@ impl Sealer {
     }
 
     /// Copies a sealed block, including its trailer, from `from_offset` in the file `from` to
-    /// `offset` in this file. Only the checksum changes: it is re-mixed for the new location.
-    /// Returns the block's size, like [`Sealer::seal`].
+    /// `offset` in this file. Only the checksum changes, because it depends on the file id and the
+    /// offset. Returns the block's size, like [`Sealer::seal`].
     pub fn copy(
         &self,
         out: &mut Vec<u8>,
@@ -222,7 +224,7 @@ pub struct Sealed<'a> {
 /// can be trusted until then.
 pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String> {
     let Some((stored, trailer)) = bytes.split_last_chunk::<TRAILER_SIZE>() else {
-        return Err(format!("{} bytes, less than a block's trailer", bytes.len()));
+        return Err(format!("the block has {} bytes, less than a block's trailer", bytes.len()));
     };
     let (described, crc) = trailer.split_at(8);
     let found = ByteReader::new(crc).u32().unwrap_or_default();
@@ -246,14 +248,14 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
     if content_size > CONTENT_SIZE_MAX || !plausible {
         let size = stored.len();
         return Err(format!(
-            "{size} stored bytes cannot hold {content_size} of content ({compression})"
+            "{size} stored bytes cannot hold {content_size} bytes of content (compression: {compression})"
         ));
     }
     Ok(Sealed { kind, compression, is_arranged, content_size, stored })
 }
 
-/// Recovers the mix (see `coding::mix`) from the checksum at the end of `bytes`, assuming that the
-/// bytes are intact.
+/// Returns the value that was XORed into the checksum at the end of `bytes` to bind it to a file
+/// and an offset (see `coding::mix`). Assumes that the bytes are intact.
 pub(crate) fn mix_of(bytes: &[u8]) -> Option<u32> {
     let (checked, stored) = bytes.split_last_chunk()?;
     Some(coding::crc32(&[checked]) ^ u32::from_le_bytes(*stored))
@@ -342,7 +344,7 @@ fn decompress(
     sealed: &Sealed<'_>,
     content: &mut Vec<u8>,
 ) -> Result<(), String> {
-    // Not cleared first, since bytes that are overwritten need not be zeroed.
+    // Resize without clearing first: the old bytes are overwritten, so they need not be zeroed.
     content.resize(sealed.content_size as usize, 0);
     match decompress_into(sealed.stored, content) {
         Ok(size) if size == content.len() => match sealed.is_arranged && !columns::restore(content)
@@ -351,8 +353,8 @@ fn decompress(
             false => Ok(()),
         },
         Ok(size) => {
-            Err(format!("{expected} block: {size} bytes unpacked, expected {}", content.len()))
+            Err(format!("{expected} block: {size} bytes decompressed, expected {}", content.len()))
         }
-        Err(error) => Err(format!("{expected} block: could not be unpacked: {error}")),
+        Err(error) => Err(format!("{expected} block: could not be decompressed: {error}")),
     }
 }

@@ -74,8 +74,8 @@ fn a_search_finds_the_first_entry_not_less() {
     assert!(!block.key_is(0, b"appl") && !block.key_is(0, b"apples") && !block.key_is(0, b"a"));
 }
 
-/// Builds blocks just below and above the size at which offsets become wide, once with large values
-/// and once with large keys.
+/// Builds blocks just below and above the size at which end offsets grow from two to four bytes,
+/// once with large values and once with large keys.
 #[test]
 fn wide_offsets_begin_where_narrow_ones_end() {
     for (size, wide) in [(65_530, 0), (65_535, 0), (65_536, 1), (200_000, 1)] {

@@ -8,8 +8,8 @@ const DROPPED_LOGS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 
-/// The removed manifests' record of a dropped WAL. A change feed position may still refer to that
-/// WAL.
+/// The facts about a dropped WAL that the removed manifests recorded. They are kept because a
+/// change feed position may still refer to that WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedLog {
     pub(crate) number: FileNumber,
@@ -51,8 +51,8 @@ pub(crate) struct IngestId {
     /// The WAL that was live at the time of the ingest.
     pub(crate) log: FileNumber,
     pub(crate) seqno: SeqNo,
-    /// The low bits of the id of the first ingested SSTable. They distinguish this ingest from one
-    /// with the same sequence number in a diverged history.
+    /// The low bits of the id of the first ingested SSTable. They distinguish this ingest from
+    /// another ingest with the same sequence number, for example in a restored copy of the store.
     pub(crate) checksum: u32,
 }
 
@@ -74,7 +74,7 @@ impl IngestId {
 /// such set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PastTree {
-    /// The number of the edit, and its time in milliseconds since 1970.
+    /// The number of the edit. `time_ms` is the edit's time in milliseconds since 1970.
     pub(crate) edit: u64,
     pub(crate) time_ms: u64,
     /// The XOR of the SSTables' ids.

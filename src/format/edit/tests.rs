@@ -91,7 +91,8 @@ fn a_truncated_edit_never_decodes_to_the_original() {
     }
 }
 
-/// A field from a later format version is an error, unless it is a hint.
+/// An unknown field, as a later format version may write, is an error unless its tag marks it as a
+/// skippable hint.
 #[test]
 fn unknown_fields_are_errors_and_unknown_hints_are_not() {
     let mut bytes = full().encode();

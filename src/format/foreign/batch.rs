@@ -40,8 +40,9 @@ pub enum BatchItem<'a> {
     Note(&'a [u8]),
     /// The operations of a transaction follow.
     Begin {
-        /// Whether the transaction writes before its commit. Such a store gives one sequence number
-        /// to a whole batch, so all sequence numbers in its WALs are uncertain.
+        /// Whether the transaction writes its data to the store before it commits. In that mode,
+        /// RocksDB gives one sequence number to a whole batch, so all sequence numbers in the
+        /// store's WALs are uncertain.
         is_early: bool,
     },
     /// Ends the prepared operations of the named transaction.
@@ -94,8 +95,8 @@ impl<'a> ForeignBatch<'a> {
         first
     }
 
-    /// Returns only the operations. Operations that follow a commit marker get sequence numbers
-    /// that are too low.
+    /// Returns only the operations. This skips the calls of `commit`, so operations that follow a
+    /// commit marker get sequence numbers that are too low.
     pub fn ops(self) -> impl Iterator<Item = ForeignOp<'a>> {
         self.filter_map(|item| if let BatchItem::Op(op) = item { Some(op) } else { None })
     }
@@ -134,12 +135,12 @@ impl<'a> ForeignBatch<'a> {
         };
         let kind = match (*dialect, byte, dialect.kind(byte)) {
             (LevelDb, 2.., _) => {
-                Err(Unknown(format!("an operation of RocksDB or Pebble (type {byte})")))
+                Err(Unknown(format!("a RocksDB or Pebble operation (type {byte})")))
             }
             (Pebble, 22 | 26, _) => {
-                Err(Unknown("a table that Pebble ingested through its log".into()))
+                Err(Unknown("an SSTable that Pebble ingested through its WAL".into()))
             }
-            (Pebble, 24, _) => Err(Unknown("a range that Pebble cut out of its tables".into())),
+            (Pebble, 24, _) => Err(Unknown("a key range that Pebble excised from its SSTables".into())),
             (_, _, Err(Malformed)) => Err(Unknown(format!("an operation of type {byte}"))),
             (_, _, kind) => kind,
         }?;

@@ -86,7 +86,7 @@ impl Dialect {
             (RocksDb, 22) => ForeignKind::Columns,
             (RocksDb, 24) => ForeignKind::TimedValue,
             (Pebble, 19..=21) => {
-                return Err(ForeignDecodeError::Unknown("a range key of Pebble".into()));
+                return Err(ForeignDecodeError::Unknown("a Pebble range key".into()));
             }
             _ => return Err(ForeignDecodeError::Malformed),
         })

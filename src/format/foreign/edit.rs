@@ -8,13 +8,13 @@ use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::coding::ByteReader;
 
-/// A reader may skip RocksDB tags that have the `SKIPPABLE_TAG` bit. It must not skip fields that
-/// have the `NEEDED_FIELD` bit.
+/// A RocksDB tag with this bit may be skipped by a reader that does not recognize it.
+/// `NEEDED_FIELD` is the opposite for custom fields: a field with that bit must not be skipped.
 const SKIPPABLE_TAG: u64 = 1 << 13;
 const NEEDED_FIELD: u64 = 1 << 6;
 
-const VIRTUAL: &str = "virtual tables of Pebble";
-const BLOBS: &str = "blob files of Pebble";
+const VIRTUAL: &str = "Pebble virtual SSTables";
+const BLOBS: &str = "Pebble blob files";
 
 /// A number of values in a blob file, and their size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,17 +38,17 @@ pub struct ForeignEdit {
     pub group_rest: Option<u64>,
     /// The database id.
     pub id: Option<String>,
-    /// See [`ForeignFamily`].
+    /// The name of the column family's comparator; see [`ForeignFamily`].
     pub comparator: Option<String>,
-    /// See [`ForeignFamily`].
+    /// The number of the column family's first live WAL; see [`ForeignFamily`].
     pub log: Option<u64>,
-    /// See [`ForeignState`].
+    /// The number of an earlier WAL that is still live; see [`ForeignState`].
     pub previous_log: Option<u64>,
-    /// See [`ForeignState`].
+    /// The number of the oldest WAL that RocksDB still needs; see [`ForeignState`].
     pub log_to_keep: Option<u64>,
-    /// See [`ForeignState`].
+    /// The first unused file number; see [`ForeignState`].
     pub next_file: Option<u64>,
-    /// See [`ForeignState`].
+    /// The last sequence number when the edit was written; see [`ForeignState`].
     pub last_seqno: Option<u64>,
     /// The level and file number of each removed SSTable.
     pub tables_removed: Vec<(u8, u64)>,
@@ -97,7 +97,7 @@ impl ForeignEdit {
             }
             (_, 9) => self.previous_log = Some(number(reader)?),
             (LevelDb, _) => {
-                return Err(Unknown(format!("an edit of RocksDB or Pebble (tag {tag})")));
+                return Err(Unknown(format!("a RocksDB or Pebble version edit (tag {tag})")));
             }
             (Pebble, 10) => {
                 // An excised range: two keys and two numbers. The edit lists the affected SSTables
@@ -199,8 +199,8 @@ fn skip(field: u64, reader: &mut ByteReader<'_>) -> Result<(), ForeignDecodeErro
     }
 }
 
-/// Reads a blob file's number and amount. Then skips `skipped` length-prefixed checksum strings and
-/// the custom fields.
+/// Reads a blob file's number, value count and size. Then skips `skipped` length-prefixed checksum
+/// strings and the custom fields.
 fn blobs(
     reader: &mut ByteReader<'_>,
     skipped: usize,
@@ -219,7 +219,7 @@ fn tracked_log(reader: &mut ByteReader<'_>) -> Result<(u64, Option<u64>), Foreig
         match number(reader)? {
             1 => return Ok((log, synced)),
             2 => synced = Some(number(reader)?),
-            field => return Err(Unknown(format!("a tracked log with field {field}"))),
+            field => return Err(Unknown(format!("a tracked WAL with field {field}"))),
         }
     }
 }
@@ -235,7 +235,7 @@ pub struct ForeignFamily {
     pub log: Option<u64>,
     /// The SSTables by level and file number.
     pub tables: BTreeMap<(u8, u64), NamedTable>,
-    /// The total content and the garbage of each blob file.
+    /// For each blob file, by number: the amount of all its values, and the amount that is garbage.
     blobs: BTreeMap<u64, (BlobAmount, BlobAmount)>,
 }
 

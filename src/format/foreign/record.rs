@@ -149,8 +149,8 @@ pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
 /// Repairs the fragment at the start of `bytes`, the rest of a block, if a single flipped bit made
 /// it invalid. Returns the byte and bit index of the flip.
 ///
-/// Two flipped bits are never mistaken for one. Other corruption is mistaken for a single flip once
-/// in 2²⁹ ÷ the fragment's size, at worst once in 16,000 cases.
+/// Two flipped bits are never mistaken for one. The chance that other corruption is mistaken for a
+/// single flip is the fragment's size divided by 2²⁹, at worst 1 in 16,000.
 pub fn repair_bit_flip(bytes: &mut [u8]) -> Option<(usize, u8)> {
     let [sum @ .., low, high, kind] = *bytes.first_chunk::<HEADER_SIZE>()?;
     // The size and type determine which bytes the checksum covers, so try flipping each of their

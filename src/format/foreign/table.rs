@@ -27,9 +27,9 @@ const MAGIC: [(u64, Result<Dialect, &str>); 6] = [
     (0xdb47_7524_8b80_fb57, Ok(Dialect::LevelDb)),
     (0x88e2_41b7_85f4_cff7, Ok(Dialect::RocksDb)),
     (0xb3aa_9ff0_b3aa_9ff0, Ok(Dialect::Pebble)),
-    (0x8242_2296_63bf_9564, Err("the plain format of RocksDB")),
-    (0x4f34_18eb_7a8f_13b8, Err("the plain format of RocksDB")),
-    (0x9267_89d0_c5f1_7873, Err("the cuckoo format of RocksDB")),
+    (0x8242_2296_63bf_9564, Err("RocksDB's PlainTable format")),
+    (0x4f34_18eb_7a8f_13b8, Err("RocksDB's PlainTable format")),
+    (0x9267_89d0_c5f1_7873, Err("RocksDB's CuckooTable format")),
 ];
 
 /// The magic number that follows the checksum kind in the footer, from RocksDB's format 6 on.
@@ -88,8 +88,8 @@ impl ForeignFormat {
 pub struct ForeignFooter {
     /// The footer's offset in the file.
     pub offset: u64,
-    /// The format. Its dialect comes from the magic number alone, and later engines also write the
-    /// magic numbers of earlier engines.
+    /// The format. Its dialect comes from the magic number alone, so it may be wrong: newer engines
+    /// also write the magic numbers of older engines.
     pub format: ForeignFormat,
     /// The meta index.
     pub meta: ForeignHandle,
@@ -111,10 +111,10 @@ impl ForeignFooter {
         let version = if is_short { Some(0) } else { ByteReader::new(&bytes[41..]).u32() };
         match (dialect, version.ok_or(Malformed)?) {
             (Dialect::Pebble, version @ 5..=255) => {
-                Err(Unknown(format!("a table of Pebble in columns (format {version})")))
+                Err(Unknown(format!("a columnar Pebble SSTable (format {version})")))
             }
             (Dialect::RocksDb, version @ 8..=255) => {
-                Err(Unknown(format!("a table of RocksDB in format {version}")))
+                Err(Unknown(format!("a RocksDB SSTable in format {version}")))
             }
             (_, 256..) => Err(Malformed),
             (_, version) => {

@@ -27,7 +27,7 @@ pub struct BlobReference<'a> {
     pub expires: Option<u64>,
     /// The location of the value, or `None` if the value is in `inline`.
     pub place: Option<BlobPlace>,
-    /// The rest of the reference.
+    /// The remaining bytes of the reference. They are the value itself if `place` is `None`.
     pub inline: &'a [u8],
 }
 
@@ -43,7 +43,7 @@ pub fn blob_reference(bytes: &[u8]) -> Result<BlobReference<'_>, ForeignDecodeEr
     if kind != 0 {
         let (file, offset, size) = (number()?, number()?, number()?);
         if file == 0 {
-            return Err(Unknown("a blob inside a table".into()));
+            return Err(Unknown("a blob stored inside an SSTable".into()));
         }
         place = Some(BlobPlace { file, offset, size, compression: reader.u8().ok_or(Malformed)? });
     }

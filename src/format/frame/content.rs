@@ -38,7 +38,7 @@ impl<'a> LogRecord<'a> {
                 let decoded = BatchPayload::decode(payload)?;
                 let count = u64::from(batch::validate(decoded.batch)?);
                 if decoded.first.0 + count > SeqNo::MAX.0 {
-                    return Err("its sequence numbers pass the largest there is".to_owned());
+                    return Err("the batch's sequence numbers exceed the maximum".to_owned());
                 }
                 Ok(LogRecord::Batch(decoded, count))
             }
@@ -47,20 +47,20 @@ impl<'a> LogRecord<'a> {
                 let close = ClosePayload::decode(payload)?;
                 let second = close.log_end.checked_add(frame_size(payload.len()) as u64);
                 if close.log_end != offset && second != Some(offset) {
-                    return Err(format!("it says that the log ended at {:#x}", close.log_end));
+                    return Err(format!("the close frame records a wrong WAL end offset, {:#x}", close.log_end));
                 }
                 Ok(LogRecord::Close(close))
             }
             FrameKind::End => {
                 let end = EndPayload::decode(payload)?;
                 if end.log_end != offset {
-                    return Err(format!("it says that the log ended at {:#x}", end.log_end));
+                    return Err(format!("the end frame records a wrong WAL end offset, {:#x}", end.log_end));
                 }
                 Ok(LogRecord::End(end))
             }
             FrameKind::Gap => GapPayload::decode(payload).map(LogRecord::Gap),
             FrameKind::Time => TimePayload::decode(payload).map(LogRecord::Time),
-            FrameKind::Edit => Err("an edit does not belong in a log".to_owned()),
+            FrameKind::Edit => Err("a manifest edit does not belong in a WAL".to_owned()),
         }
     }
 

@@ -23,7 +23,7 @@ impl<'a> BatchPayload<'a> {
         };
         let first = SeqNo(u64::from_le_bytes(*first));
         if first == SeqNo::ZERO || first > SeqNo::MAX {
-            return Err(format!("batch begins with sequence number {first}"));
+            return Err(format!("batch begins with invalid sequence number {first}"));
         }
         Ok(BatchPayload { first, batch })
     }
@@ -165,7 +165,7 @@ impl TimePayload {
     pub fn decode(payload: &[u8]) -> Result<TimePayload, String> {
         let [first, time_ms] = split("time", payload)?;
         if !(1..=SeqNo::MAX.0).contains(&first) {
-            return Err(format!("it is the time of sequence number {first}"));
+            return Err(format!("time frame has invalid sequence number {first}"));
         }
         Ok(TimePayload { first: SeqNo(first), time_ms })
     }

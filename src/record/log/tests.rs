@@ -124,7 +124,8 @@ fn an_intact_log_is_summed_up() {
 }
 
 /// Flips every bit of a WAL: header, frames and unused space. Each flip is detected and located. It
-/// invalidates its own frame but no earlier frame, and hides no later promise.
+/// invalidates its own frame but no earlier frame, and the synced offsets in later frames are still
+/// found.
 #[test]
 fn every_flipped_bit_of_a_log_is_noticed() {
     let bytes = mixed().allocated(600);
@@ -313,8 +314,8 @@ fn intact_frames_with_invalid_payloads_are_corruption() {
     }
 }
 
-/// Promises are collected from frames before, between and after bad regions. The promise about the
-/// newest manifest wins, even if its offset is smaller.
+/// Synced offsets (promises) are collected from frames before, between and after bad regions. The
+/// offset recorded for the newest manifest wins, even if an older manifest has a larger offset.
 #[test]
 fn promises_after_bad_regions_are_collected() {
     let mut log = Log::new();

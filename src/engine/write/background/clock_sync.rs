@@ -1,5 +1,6 @@
-//! Persists the time that reads have relied on, before the next commit group or a second later. See
-//! `read::clock` for the reasons.
+//! Persists the time at which a read found a value expired, so that the value stays expired. The
+//! time is written before the next commit group, or after one second. See `read::clock` for the
+//! reasons.
 
 use std::sync::atomic::Ordering;
 
@@ -32,8 +33,8 @@ impl StoreWriter {
         self.commit_group(&mut [&mut time]).map(drop)
     }
 
-    /// One step of the clock worker: persists the time and checks range deletes, each after its
-    /// delay of one second.
+    /// One step of the clock worker. It has two tasks, each due one second after it was scheduled:
+    /// persisting the store's time, and checking whether range deletes justify a flush.
     pub(crate) fn clock_step(&self) -> Step {
         let panic_guard = PoisonOnPanic(self);
         let step = match (self.time_step(), self.range_delete_step()) {
@@ -57,8 +58,8 @@ impl StoreWriter {
         if self.check_may_wait().is_err() {
             return Step::Idle;
         }
-        // On a full disk, expired values are only guaranteed to stay expired for this handle. The
-        // next write tries again, when there may be room.
+        // Do not report a full disk. Expired values are then only guaranteed to stay expired for
+        // this handle. The next write tries again, when there may be room.
         if let Err(error) = self.persist_time()
             && !self.poison.is_set()
             && !vfs::is_refusal(&error)
@@ -68,11 +69,13 @@ impl StoreWriter {
         Step::Idle
     }
 
-    /// Makes the time that reads have relied on durable, if it is not durable yet.
+    /// Makes the latest time at which a read found a value expired durable, if it is not durable
+    /// yet.
     fn persist_time(&self) -> Result<()> {
         let durable_ms = self.clock.durable_ms.load(Ordering::Acquire);
         let is_durable = self.clock.relied_ms.load(Ordering::SeqCst) <= durable_ms;
-        // Leave an unreported background error to the next write, which also writes the time.
+        // If a background error is waiting to be reported, do nothing. The next write reports the
+        // error, and also writes the time.
         if is_durable || self.has_background_error() {
             return Ok(());
         }

@@ -35,7 +35,8 @@ const SYNC_BYTES: u64 = 8 << 20;
 /// With this many SSTables in L0, ingests stall.
 const L0_STALL_TABLES: usize = 128;
 
-/// The maximum time to sleep until an expiry time, in case the system clock is changed.
+/// The maximum sleep while waiting for an expiry time. The sleep is limited because the system
+/// clock may be changed meanwhile.
 const EXPIRY_WAIT_MAX_MS: u64 = 60_000;
 const EXPIRY_WAIT_MIN_MS: u64 = 1000;
 
@@ -57,7 +58,8 @@ impl StoreWriter {
                 self.estimate_garbage(&version, tables).map_err(WriteFailure::Refused)
             }
         };
-        // This may be the last version that refers to the inputs.
+        // Drop the version before removing obsolete files: it may hold the last references to the
+        // job's inputs.
         drop(version);
         self.tables.collect_garbage();
         let step = self.job_ended(done);
@@ -151,8 +153,9 @@ impl StoreWriter {
             .inspect(|_| state.ran_optional_job |= !may_run_optional)
     }
 
-    /// Returns the microseconds until half of some SSTable has expired. Values that expired after
-    /// `horizon_ms` can be removed only once a snapshot is released.
+    /// Returns the microseconds until the next time at which half of an SSTable's data has expired.
+    /// Ignores times up to `horizon_ms`, which compactions already take into account. Values that
+    /// expired after `horizon_ms` can be removed only once a snapshot is released.
     fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Option<u64> {
         let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
         match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
@@ -287,7 +290,8 @@ impl StoreWriter {
         let runs = runs_of(job, version)?;
         // Rule 13: for each snapshot, the newest version that it sees is kept.
         let snapshots = self.snapshots.seqnos();
-        // Rule 14: there may be older versions outside the inputs.
+        // Rule 14: a tombstone must be kept if an SSTable outside the job may hold an older version
+        // of its key.
         let (in_l0, levels) = older_tables(job, version);
         let older = OlderTables::new(in_l0, levels.iter().map(Vec::as_slice).collect());
         let below = usize::from(job.output.0) + 1;
@@ -324,7 +328,8 @@ impl StoreWriter {
             }
         };
         let table_size = if is_single_output { u64::MAX } else { self.options.table_size };
-        // This includes the range tombstones that have nothing left to delete.
+        // Compute `applied_upto` from the range tombstones of all SSTables, including the
+        // tombstones that have nothing left to delete.
         let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
         let applied = applied.map(|tombstone| tombstone.seqno);
         let oldest = snapshots.first().copied().unwrap_or(SeqNo::MAX);
@@ -425,7 +430,7 @@ impl StoreWriter {
             self.report_background_error()?;
             self.poison.check()?;
             if damaged() {
-                let detail = "a compaction found damage; check the store to see where";
+                let detail = "a compaction found corruption; run `beach check` to locate it";
                 return Err(Error::corruption(&self.files.dir, None, detail));
             }
         }
@@ -500,9 +505,9 @@ fn job_range(job: &Job, version: &Version) -> JobRange {
     }
 }
 
-/// The error of a cancelled job, also for the threads that wait for it.
+/// The error that a cancelled job returns. Threads that wait for the job get it too.
 fn stopped_error() -> Error {
-    Error::Poisoned("the compactions of this handle were stopped".to_owned())
+    Error::Poisoned("compactions were stopped on this handle".to_owned())
 }
 
 fn count_merge(counters: &mut Counters, merged: &Merged) {
@@ -517,8 +522,8 @@ fn count_merge(counters: &mut Counters, merged: &Merged) {
 mod tests {
     use crate::{Db, Error};
 
-    /// After the stop, manual compactions and waits for compactions fail, but writes, flushes and reads
-    /// work, and a close marks the store as closed.
+    /// After `stop_compactions`, manual compactions and waits for compactions fail. Writes, flushes
+    /// and reads still work, and the store still closes cleanly.
     #[test]
     fn a_handle_keeps_working_after_compactions_are_stopped() -> crate::Result<()> {
         let dir = tempfile::tempdir().unwrap();

@@ -181,9 +181,9 @@ impl StoreWriter {
         write_state.wal.mark().map_err(WriteFailure::Poison)
     }
 
-    /// Writes the sync mark that a flush had to leave to a writer, if that writer has appended
-    /// nothing. Change feed consumers in other processes wait for this mark. Returns `None` if no
-    /// mark is pending.
+    /// Writes the sync mark for the last flush, if the flush could not take the write lock and no
+    /// writer has written the mark since. Change feed consumers in other processes wait for this
+    /// mark. Returns `None` if no mark is pending.
     fn pending_mark_step(&self) -> Option<Step> {
         let is_due = self.files.promises.mark_due.load(Ordering::Acquire);
         if !(self.has_pending_mark.swap(false, Ordering::Relaxed) && is_due) {
@@ -305,7 +305,8 @@ impl FileManager {
     ) -> Result<Option<TableMeta>> {
         let options = WriterOptions { compression, ..WriterOptions::default() };
         let upto = readers.last().copied().unwrap_or(SeqNo::MAX);
-        // Clone the `Arc` and release the lock, which would block the next range delete.
+        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
+        // next range delete.
         let ranges = memtable.ranges().map(|ranges| Arc::clone(&ranges.read()));
         let mut tombstones = ranges.iter().flat_map(|it| RangeTombstones::iter(it)).peekable();
         let (mut table, mut number) = (None, None);
@@ -319,7 +320,8 @@ impl FileManager {
                     self.create_table(origin, Level(0), logs, options.clone())?;
                 writer.timeline = Arc::new(memtable.timeline(upto));
                 if ranges.is_some() {
-                    // Range tombstones of later memtables were not applied.
+                    // Record up to which sequence number the entries that range tombstones delete
+                    // are left out. This does not include the tombstones of later memtables.
                     let oldest = readers.first().copied().unwrap_or_default();
                     writer.applied_upto = oldest.min(memtable.max_seqno());
                 }

@@ -82,7 +82,8 @@ impl StoreWriter {
         {
             return false;
         }
-        // Clone the `Arc` and release the lock, which would block the next range delete.
+        // Clone the `Arc` so that the lock is released at once. Holding the lock would block the
+        // next range delete.
         let ranges = Arc::clone(&ranges.read());
         let mut freed = deleted_in_memory(&superversion.memtable, &ranges);
         for file in superversion.version.tables() {

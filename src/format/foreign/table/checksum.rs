@@ -59,8 +59,8 @@ impl BlockChecksum {
         if self.context == 0 { 0 } else { self.context ^ folded(offset) }
     }
 
-    /// Derives the context from one block: returns the checksum of this kind under which `sealed`,
-    /// a block with its trailer, verifies at `offset`.
+    /// Infers the checksum's context from a single block. Returns the checksum of this kind under
+    /// which `sealed`, a block with its trailer, verifies at `offset`.
     #[must_use]
     pub fn fitted(kind: ChecksumKind, sealed: &[u8], offset: u64) -> Option<BlockChecksum> {
         let (block, stored) = sealed.split_last_chunk()?;
@@ -142,7 +142,7 @@ impl BlockChecksum {
     }
 }
 
-/// Whether a trailer may begin with this byte.
+/// Whether this byte is a known compression type, which is the first byte of a block trailer.
 #[must_use]
 pub fn is_compression(byte: u8) -> bool {
     byte <= 7 || byte == 0x40

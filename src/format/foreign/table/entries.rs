@@ -5,7 +5,8 @@ use std::ops::Range;
 use super::ForeignHandle;
 use crate::format::coding::ByteReader;
 
-/// Flags in the high bits of the restart count. Bit 29 is only a search hint.
+/// Flags in the high bits of a block's restart count. Bit 29 has no constant, because it is only a
+/// search hint.
 const HAS_HASH: u32 = 1 << 31;
 const RESERVED: u32 = 1 << 30;
 const VALUES_APART: u32 = 1 << 28;
@@ -58,7 +59,8 @@ impl ForeignEntries {
     /// A constant-time check of whether `bytes` ends like a non-empty block.
     #[must_use]
     pub fn may_be(bytes: &[u8]) -> bool {
-        // Pebble uses the highest bit of a restart point, so check only the low three bytes.
+        // The first restart point must be 0. Pebble uses its highest bit as a flag, so check only
+        // the low three bytes.
         layout(bytes).is_some_and(|(it, _)| it.start > 0 && bytes[it].starts_with(&[0; 3]))
     }
 

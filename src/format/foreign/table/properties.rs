@@ -127,7 +127,8 @@ impl ForeignProperties {
     /// Whether these properties could only have been written by Pebble.
     #[must_use]
     pub fn is_of_pebble(&self) -> bool {
-        // RocksDB leaves the column family unknown only in SSTables built for ingestion.
+        // RocksDB leaves the column family unknown only in SSTables built for ingestion. Any other
+        // SSTable with an unknown column family is therefore from Pebble.
         let has_no_family =
             self.0.contains_key("rocksdb.column.family.id") && self.family().is_none();
         has_no_family && !self.0.contains_key(FIXED[1])

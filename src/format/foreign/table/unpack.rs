@@ -45,7 +45,8 @@ impl ForeignCompression {
         Ok(match (dialect, *number) {
             (_, 0) => ForeignCompression::None,
             (_, 1) => ForeignCompression::Snappy,
-            // Google's 2 is Zstandard. Mojang's 2 is zlib, its 3 Zstandard, its 4 raw deflate.
+            // In Google's LevelDB, type 2 is Zstandard. In Mojang's fork, 2 is zlib, 3 is
+            // Zstandard, and 4 is raw deflate.
             (Dialect::LevelDb, 2 | 3) if packed.starts_with(ZSTD_MAGIC) => ForeignCompression::Zstd,
             (Dialect::LevelDb, 2) => ForeignCompression::Zlib,
             (Dialect::LevelDb, 4) => ForeignCompression::Deflate,
@@ -55,7 +56,7 @@ impl ForeignCompression {
             (_, 4 | 5) => ForeignCompression::Lz4,
             (_, 6) => return refused("Xpress"),
             (_, 7 | 0x40) => ForeignCompression::Zstd,
-            (_, 0x80..) => return refused(&format!("{number}, which is its program's own")),
+            (_, 0x80..) => return refused(&format!("{number} (application-defined)")),
             _ => return refused(&number.to_string()),
         })
     }
