@@ -51,7 +51,7 @@ byte_uses! {
     Unknown = "files of others";
 }
 
-/// A byte count, and the number of key versions or files that it covers.
+/// A byte count, and the number of key versions or files that occupy those bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Sum {
     /// Bytes.

@@ -108,7 +108,8 @@ pub fn code_of(vfs: &dyn Vfs, damage: &Corruption) -> Option<Code> {
     let (view, logs) = logs::read_until_stable(vfs, damage.path.parent()?).ok()?;
     let found = view.findings.iter().chain(&logs.findings);
     let found = found.filter(|it| it.severity() == Severity::Damage);
-    // If two files are inconsistent with each other, the finding may name either file.
+    // Prefer the finding with the same path and offset, but accept any other: an inconsistency
+    // between two files may be reported for either file.
     let nearest = found.min_by_key(|it| (it.path != damage.path, it.offset != damage.offset));
     nearest.map(|it| it.code)
 }
@@ -186,7 +187,8 @@ impl<E: From<Error>> Check<'_, E> {
         // A manifest newer than the current one is still being written, or was never finished.
         let mut older = manifest_numbers(&view.names);
         older.retain(|number| *number < current);
-        // Also skip manifests that their successor does not reference: they were never current.
+        // Each manifest records its predecessor. Skip manifests outside that chain, because they
+        // were never current.
         let previous = |state: &State| state.lineage.map(|lineage| lineage.previous);
         let mut expected = view.state.as_ref().and_then(previous);
         for number in older.into_iter().rev() {
@@ -211,7 +213,7 @@ impl<E: From<Error>> Check<'_, E> {
             self.report.count_file(log.file.size()?);
             let read = record::none_if_damaged(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
             if read.is_none_or(|totals| totals.damaged > 0) {
-                let what = "an old log is damaged; the store does not need it";
+                let what = "a retained WAL is damaged; the store does not need it";
                 found.push(Finding::new(Code::OldLogDamaged, log.file.path(), what));
             }
         }

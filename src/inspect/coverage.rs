@@ -150,7 +150,7 @@ impl FileAccounting {
             }
         };
         match laid_out {
-            // The content does not match the name: the rest stays unexplained.
+            // If the content does not match the file name, the remaining bytes stay unexplained.
             Ok(()) | Err(Error::NotOurs { .. } | Error::Unsupported { .. }) => Ok(kind),
             Err(error) => Err(error),
         }
@@ -158,11 +158,11 @@ impl FileAccounting {
 
     fn add_region(&mut self, region: &Region) {
         if region.offset > self.at {
-            self.unexplained(region.offset, "no part of the file claims it");
+            self.unexplained(region.offset, "no structure in the file accounts for these bytes");
         }
         let end = region.offset.saturating_add(region.size);
         if region.offset < self.at && region.size > 0 {
-            let what = format!("{} of {} claims bytes of what is before", region.name, region.part);
+            let what = format!("{} of {} overlaps the preceding region", region.name, region.part);
             let finding = Finding::new(Code::Unexplained, &self.path, what);
             self.findings.push(finding.at(region.offset, region.size));
         }
@@ -178,7 +178,7 @@ impl FileAccounting {
         }
     }
 
-    /// Assigns everything up to `end` to this purpose.
+    /// Counts the bytes from `self.at` to `end` under `purpose`.
     fn put(&mut self, end: u64, purpose: Purpose) {
         *self.bytes.of(purpose) += end - self.at;
         self.at = end;
@@ -202,7 +202,7 @@ impl FileAccounting {
 
     fn end(mut self) -> (Bytes, Vec<Finding>) {
         if self.at < self.size {
-            self.unexplained(self.size, "no part of the file claims it");
+            self.unexplained(self.size, "no structure in the file accounts for these bytes");
         }
         self.end_unexplained_run();
         (self.bytes, self.findings)
@@ -215,7 +215,8 @@ fn purpose_of(name: FileName, bytes: &[u8]) -> Option<Purpose> {
     Some(match name {
         FileName::Current if filename::decode_current(bytes).is_ok() => Purpose::Field,
         FileName::Lock => {
-            // The last writer's process id. It is never synced, so a crash can leave anything.
+            // LOCK holds the last writer's process id. It is never fsynced, so it can contain
+            // anything after a crash.
             let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit()).count();
             // In a backup, a second line records the source store.
             let is_whole = bytes[digits..] == *b"\n" || bytes[digits..].starts_with(b"\nsource ");

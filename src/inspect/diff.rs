@@ -26,9 +26,9 @@ pub enum DiffItem<'a> {
     Key {
         /// The key as it is stored.
         key: &'a [u8],
-        /// The first side's value, if it has one, and its attributes.
+        /// The key's value and attributes on the first side, or `None` if the key is absent there.
         old: Option<(&'a [u8], Attributes)>,
-        /// The second side's value, if it has one, and its attributes.
+        /// The key's value and attributes on the second side, or `None` if the key is absent there.
         new: Option<(&'a [u8], Attributes)>,
     },
     /// A corrupt region. Any keys in it are treated as absent.
@@ -50,7 +50,7 @@ pub struct DiffTotals {
     pub equal: u64,
     /// The number of findings that are corruption.
     pub damaged: u64,
-    /// Keys that were not compared, or only in part.
+    /// Keys that were not compared, or were compared only in part.
     #[serde(flatten)]
     pub left_out: LeftOut,
     /// Bytes read from the SSTables of both sides.
@@ -104,8 +104,8 @@ pub fn side(vfs: &dyn Vfs, path: &Path, range: &KeyRange, now_ms: u64) -> Result
 
 /// Compares two sides and adds to the totals. The stores' internal keys are left out.
 ///
-/// Both sides must be in the same order: by keyspace, then by key. Set `is_one_keyspace` if each
-/// side has the keys of one keyspace, whose numbers may differ.
+/// Both sides must be sorted by keyspace, then by key. Set `is_one_keyspace` if each side holds a
+/// single keyspace. The keyspace numbers are then ignored, so they may differ.
 pub fn diff<E: From<Error>>(
     (a, b): (Versions, Versions),
     is_one_keyspace: bool,

@@ -65,7 +65,7 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
 
 /// Checks that a live file's number is below the manifest's next file number.
 fn check_number_allocated(state: &State, file: &dyn File) -> Option<Finding> {
-    let what = format!("the manifest names it, and says that {} is next", state.next_file);
+    let what = format!("the manifest references this file, but its next unused file number is {}", state.next_file);
     let is_unused = number_of(file.path()) >= state.next_file;
     is_unused.then(|| Finding::new(Code::FileNumberReused, file.path(), what))
 }
@@ -89,7 +89,7 @@ fn check_header(
 ///
 /// Without a reliable manifest, only non-BeachDB files and temporary files are reported.
 pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Finding>> {
-    let removed = "a crash leaves this; the next writer that opens the store removes it";
+    let removed = "a crash can leave this behind; the next writer that opens the store removes it";
     let mut findings: Vec<Finding> = Vec::new();
     for (name, path) in view.others() {
         let leftover = match name {
@@ -102,17 +102,17 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Findi
             // The Raft log of a server in a cluster.
             FileName::Other if path.file_name().is_some_and(|it| it == CLUSTER_LOG) => continue,
             FileName::Other if path.file_name().is_some_and(|it| it == CLUSTER_INCOMING) => {
-                "a store that was on its way from another server"
+                "an unfinished transfer of a store from another server"
             }
             FileName::Other => {
-                let what = "its name is none that BeachDB gives";
+                let what = "this is not a BeachDB file name";
                 let why = "BeachDB never reads or removes it";
                 findings.push(Finding::new(Code::UnknownFile, path, what).because(why));
                 continue;
             }
-            FileName::CheckpointTemp => "the mark of a checkpoint that was begun",
-            FileName::CurrentTemp => "a CURRENT that was not put in place",
-            FileName::TableAside(_) => "a table that is not finished, or obsolete and still read",
+            FileName::CheckpointTemp => "the marker file of an unfinished checkpoint",
+            FileName::CurrentTemp => "a temporary CURRENT that was never renamed",
+            FileName::TableAside(_) => "an SSTable that is unfinished, or is obsolete but still being read",
         };
         findings.push(Finding::new(Code::Leftover, path, leftover).because(removed));
     }
@@ -128,7 +128,7 @@ fn check_unreferenced_file(
 ) -> Result<Option<Finding>> {
     let Some(state) = &view.state else { return Ok(None) };
     let current = view.manifest_number();
-    // An older manifest, which is kept for the history tools.
+    // An older manifest is not an orphan: it is kept for the history tools.
     let is_history = matches!(name, FileName::Manifest(number)
         if current.is_some_and(|current| number < current) && state.lineage.is_some());
     let kind = match name {
@@ -138,8 +138,8 @@ fn check_unreferenced_file(
     let Some(file) = open_if_exists(vfs, &path)? else { return Ok(None) };
     let own = state.store.as_ref().map(|store| store.id);
     if let Some(owner) = kind.map_or(Ok(None), |kind| other_owner(&*file, kind, own))? {
-        let what = format!("it is of store {owner}, and the manifest does not name it");
-        let why = "somebody put it here: no crash leaves this";
+        let what = format!("it belongs to store {owner}, and the manifest does not reference it");
+        let why = "a crash cannot explain this, so the file was copied or moved here";
         return Ok(Some(Finding::new(Code::FileOfAnotherStore, path, what).because(why)));
     }
     Ok((!is_history).then(|| orphan(path, name, state, current)))
@@ -149,18 +149,18 @@ fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumb
     let number = name.number().unwrap_or_default();
     let (what, why) = match name {
         FileName::Manifest(_) if current.is_some_and(|current| number > current) => {
-            ("a manifest that CURRENT never came to name", "a crash during a rollover leaves this")
+            ("a manifest that CURRENT never pointed to", "a crash during a manifest rollover can leave this behind")
         }
         FileName::Log(_) if number <= state.logs_dropped_upto => {
-            ("a log that was dropped", "everything in it is in tables")
+            ("an obsolete WAL", "all its data is in SSTables")
         }
         _ if number >= state.next_file => (
-            "no edit names it, and its number is beyond those that the manifest knows",
-            "a job that was interrupted leaves this, or a writer is at work on it",
+            "no manifest edit references it, and its file number is not yet recorded as used",
+            "a job was interrupted, or is still writing it",
         ),
         _ => (
-            "no edit names it any more, or none ever did",
-            "it was replaced, or a job was interrupted; or a writer is at work on it",
+            "the manifest no longer references it, or never did",
+            "it was replaced, or a job was interrupted or is still writing it",
         ),
     };
     let why = format!("{why}; the next writer that opens the store removes it");

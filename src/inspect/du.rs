@@ -197,8 +197,8 @@ struct DuCounter {
     /// The prefixes that may still get more keys. Each is a prefix of the next, and the last
     /// belongs to the current key.
     prefixes: Vec<PrefixSum>,
-    /// The key of the previous version. `decided` is set once the key's visible version has been
-    /// seen.
+    /// The key of the previous version. `decided` below is whether the version that a read of this
+    /// key returns has been seen.
     key: LastKey,
     decided: bool,
 }
@@ -233,14 +233,16 @@ impl DuCounter {
         }
     }
 
-    /// Returns one prefix per call that is complete before `key`. When none is left, starts the
-    /// prefix of `key` if it is new, and returns `None`.
+    /// Pops and returns a prefix that can get no more keys now that the scan is at `key`. Call this
+    /// until it returns `None`. That last call starts the sums for the prefix of `key`, if it is
+    /// new.
     fn advance_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
         let cut = self.by_prefix.as_ref()?;
         let prefix = cut.of(key);
         match self.prefixes.last() {
             Some(last) if last.prefix == prefix => return None,
-            // Keys with fewer separators come before and after those with more.
+            // With a separator, keep a prefix open while longer prefixes extend it: its own keys
+            // can sort both before and after theirs.
             Some(last)
                 if matches!(cut, PrefixCut::Bytes(_)) || !prefix.starts_with(&last.prefix) =>
             {
@@ -264,7 +266,8 @@ impl Du {
             let what = match name {
                 FileName::Manifest(_) => ByteUse::History,
                 FileName::OldLog(_) => ByteUse::OldLogs,
-                // While the table is in the tree, its second name takes no space.
+                // An `.ingest.old` file is a second link to an ingested SSTable, so it takes no
+                // extra space while that SSTable is live.
                 FileName::TableAside(number) if is_table_kept(&path) => {
                     match view.state.as_ref().and_then(|state| state.tree.table(number)) {
                         Some(_) => continue,

@@ -75,7 +75,7 @@ pub enum VersionFate {
     /// The value has expired.
     Expired,
     /// The SSTable's Bloom filter wrongly excludes the key, so no read sees this version.
-    #[strum(to_string = "hidden by the table's filter")]
+    #[strum(to_string = "hidden by the SSTable's Bloom filter")]
     Hidden,
     /// The version is in a location that reads do not search.
     #[strum(to_string = "dead: {0}")]
@@ -104,7 +104,7 @@ impl TableProducer {
 /// The result of a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FindTotals {
-    /// Distinct keys.
+    /// The number of distinct keys found.
     pub keys: u64,
     /// The number of versions found.
     pub versions: u64,
@@ -183,8 +183,8 @@ pub fn find_among<E: From<Error>>(
 /// Information about an SSTable that is collected before its versions are read.
 #[derive(Debug, Default)]
 struct TableNotes {
-    /// Whether the Bloom filter wrongly excludes the key. `is_reported` is set once that was
-    /// reported.
+    /// Whether the Bloom filter wrongly excludes the key. `is_reported` below is whether a finding
+    /// has been emitted for that.
     filter_hides_key: bool,
     is_reported: bool,
     producer: Option<TableProducer>,
@@ -199,7 +199,7 @@ struct Search {
     key: LastKey,
     /// The sequence number and kind of the previous version.
     last: Option<(SeqNo, ValueKind)>,
-    /// The read rank of the version that a read returns.
+    /// The `rank` of the file with the version that a read returns. Reads search lower ranks first.
     visible_rank: Option<(u8, usize)>,
     /// Whether a read of the current key has encountered a merge operand.
     is_merging: bool,
@@ -296,7 +296,7 @@ impl Search {
 
 fn inverted(version: &KeyVersion<'_>) -> Finding {
     let what = format!(
-        "version {} of \"{}\" lies above a newer one, and a read finds it first",
+        "version {} of \"{}\" hides a newer version, because a read finds it first",
         version.seqno,
         Keyspace::split(version.key).1.escape_ascii()
     );
@@ -304,7 +304,7 @@ fn inverted(version: &KeyVersion<'_>) -> Finding {
 }
 
 fn hidden(path: &Path, version: &KeyVersion<'_>) -> Finding {
-    let what = format!("the filter hides \"{}\"", Keyspace::split(version.key).1.escape_ascii());
+    let what = format!("the Bloom filter wrongly excludes \"{}\"", Keyspace::split(version.key).1.escape_ascii());
     with_location(Finding::new(Code::FilterHides, path, what), version)
 }
 

@@ -35,7 +35,7 @@ pub struct Finding {
     pub keys: Option<(Vec<u8>, Vec<u8>)>,
     /// What was found and what was expected.
     pub what: String,
-    /// Why this is corruption, or what explains it; empty if the code needs no explanation.
+    /// The reason why this is corruption, or why it is harmless. Empty if no explanation is needed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// Whether the finding is about another engine's files.
@@ -104,7 +104,7 @@ impl Finding {
     }
 
     /// Whether the finding is about another engine's block or record that was read after correcting
-    /// a flipped bit. No other foreign finding has a reason.
+    /// a flipped bit. Among the findings about other engines, only these have a non-empty `why`.
     pub(crate) fn is_bit_corrected(&self) -> bool {
         self.is_foreign && !self.why.is_empty()
     }
@@ -126,15 +126,16 @@ impl Finding {
         })
     }
 
-    /// Whether the finding is about a cluster member's Raft log. A repaired Raft log may lack
-    /// entries that the member has acknowledged to its peers.
+    /// Whether the finding is about a cluster member's Raft log. Repair is not advised there,
+    /// because a repaired Raft log may lack entries that the member has acknowledged to its peers.
     fn is_in_cluster_log(&self) -> bool {
         let log = self.store_dir();
         let store = log.parent().filter(|_| log.file_name().is_some_and(|it| it == CLUSTER_LOG));
         store.is_some_and(|store| OsVfs.exists(&store.join(CURRENT)).unwrap_or(false))
     }
 
-    /// The store's directory: the path itself unless it has the name of a store file.
+    /// Returns the store's directory: the parent of `path` if `path` names a store file, and
+    /// otherwise `path` itself.
     fn store_dir(&self) -> &Path {
         let name = self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match filename::parse(name) {
@@ -147,7 +148,8 @@ impl Finding {
     }
 }
 
-/// `db/000013.sst@0x1271: data block 7: checksum mismatch: one flipped bit explains it`.
+/// Formats a finding, as in `db/000013.sst@0x1271: data block 7: checksum mismatch; one flipped bit
+/// explains it`.
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.path.display())?;
@@ -239,60 +241,60 @@ codes! {
     ManifestFlip = "BM002", Damage, Repair, "one flipped bit in a manifest";
     ManifestZeros = "BM003", Damage, Repair, "zeros in a manifest";
     ManifestHole = "BM004", Damage, Repair, "invalid bytes in a manifest";
-    ManifestForeign = "BM005", Damage, Repair, "a manifest holds an edit of another file";
+    ManifestForeign = "BM005", Damage, Repair, "a manifest holds an edit from another file";
     ManifestMisplaced = "BM006", Damage, Repair, "a manifest holds a misplaced edit";
     ManifestCut = "BM007", Damage, Repair, "a manifest is truncated";
     EditUnreadable = "BM008", Damage, Repair, "an edit cannot be read";
-    EditContradicts = "BM009", Damage, Repair, "an edit contradicts those before it";
-    ManifestStranger = "BM010", Damage, Repair, "a manifest of another store";
+    EditContradicts = "BM009", Damage, Repair, "an edit contradicts earlier edits";
+    ManifestStranger = "BM010", Damage, Repair, "a manifest belongs to another store";
     ManifestTorn = "BM011", Notice, Nothing, "the torn tail of a manifest";
     ManifestMissing = "BM012", Damage, Repair, "the manifest is missing";
     ManifestEmpty = "BM013", Damage, Repair, "a manifest without an edit";
-    ManifestOlder = "BM014", Damage, Repair, "an older manifest than the store had";
+    ManifestOlder = "BM014", Damage, Repair, "the manifest is out of date";
 
-    FooterDamaged = "BT001", Damage, Doctor, "a table's footer is damaged";
-    PropertiesDamaged = "BT002", Damage, Doctor, "a table's properties are damaged";
-    FilterDamaged = "BT003", Damage, Doctor, "a table's filter is damaged";
-    IndexDamaged = "BT004", Damage, Doctor, "a table's index is damaged";
+    FooterDamaged = "BT001", Damage, Doctor, "an SSTable's footer is damaged";
+    PropertiesDamaged = "BT002", Damage, Doctor, "an SSTable's properties are damaged";
+    FilterDamaged = "BT003", Damage, Doctor, "an SSTable's Bloom filter is damaged";
+    IndexDamaged = "BT004", Damage, Doctor, "an SSTable's index is damaged";
     BlockDamaged = "BT005", Damage, Doctor, "a data block is damaged";
     BlockMalformed = "BT006", Damage, Repair, "an intact data block has invalid content";
     KeysDescend = "BT007", Damage, Repair, "keys are out of order";
     IndexDisagrees = "BT008", Damage, Repair, "the index does not match the data";
-    FilterHides = "BT009", Damage, Repair, "a filter hides a key that is there";
+    FilterHides = "BT009", Damage, Repair, "a Bloom filter excludes a key that exists";
     PropertiesDisagree = "BT010", Damage, Repair, "the properties do not match the data";
-    TableCut = "BT011", Damage, Repair, "a table has the wrong size";
-    TableForeign = "BT012", Damage, Repair, "a table is not the one the manifest names";
-    TableMissing = "BT013", Damage, Repair, "a table is missing";
-    TableDisagrees = "BT014", Damage, Repair, "a table does not match the manifest";
-    TableUnchecked = "BT015", Notice, Nothing, "a table has no checksums";
+    TableCut = "BT011", Damage, Repair, "an SSTable has the wrong size";
+    TableForeign = "BT012", Damage, Repair, "an SSTable is not the file that the manifest references";
+    TableMissing = "BT013", Damage, Repair, "an SSTable is missing";
+    TableDisagrees = "BT014", Damage, Repair, "an SSTable does not match the manifest";
+    TableUnchecked = "BT015", Notice, Nothing, "an SSTable has no checksums";
 
-    LogHeader = "BW001", Damage, Salvage, "a log's header is damaged";
-    LogFlip = "BW002", Damage, Repair, "one flipped bit in a log";
-    LogZeros = "BW003", Damage, Salvage, "zeros in a log where a frame was";
-    LogHole = "BW004", Damage, Salvage, "invalid bytes in a log";
-    LogForeign = "BW005", Damage, Salvage, "a log holds a frame of another file";
-    LogMisplaced = "BW006", Damage, Salvage, "a log holds a misplaced frame";
-    LogCut = "BW007", Damage, Salvage, "a log is truncated";
+    LogHeader = "BW001", Damage, Salvage, "a WAL's header is damaged";
+    LogFlip = "BW002", Damage, Repair, "one flipped bit in a WAL";
+    LogZeros = "BW003", Damage, Salvage, "zeros in place of a frame in a WAL";
+    LogHole = "BW004", Damage, Salvage, "invalid bytes in a WAL";
+    LogForeign = "BW005", Damage, Salvage, "a WAL holds a frame from another file";
+    LogMisplaced = "BW006", Damage, Salvage, "a WAL holds a misplaced frame";
+    LogCut = "BW007", Damage, Salvage, "a WAL is truncated";
     RecordUnreadable = "BW008", Damage, Salvage, "an intact frame has an invalid record";
     RecordOutOfOrder = "BW009", Damage, Salvage, "sequence numbers are not consecutive";
-    LogStranger = "BW010", Damage, Repair, "a log is not the one the manifest names";
-    LogTorn = "BW011", Notice, Nothing, "the torn tail of a log";
+    LogStranger = "BW010", Damage, Repair, "a WAL is not the file that the manifest references";
+    LogTorn = "BW011", Notice, Nothing, "the torn tail of a WAL";
     LogGap = "BW012", Notice, Nothing, "a gap left by a salvage";
-    LogMissing = "BW013", Damage, Repair, "a log is missing";
-    LogsGap = "BW014", Damage, Repair, "operations are missing between two logs";
-    OldLogDamaged = "BW015", Notice, Nothing, "an old log is damaged";
+    LogMissing = "BW013", Damage, Repair, "a WAL is missing";
+    LogsGap = "BW014", Damage, Repair, "operations are missing between two WALs";
+    OldLogDamaged = "BW015", Notice, Nothing, "a retained WAL is damaged";
 
-    TablesOverlap = "BS001", Damage, Repair, "two tables of a level overlap";
-    SeqnoBeyond = "BS002", Damage, Repair, "sequence numbers beyond what the manifest says";
+    TablesOverlap = "BS001", Damage, Repair, "two SSTables in a level overlap";
+    SeqnoBeyond = "BS002", Damage, Repair, "sequence numbers exceed the manifest's last sequence number";
     LevelsInverted = "BS003", Damage, Repair, "an older version of a key hides a newer one";
-    FileOfAnotherStore = "BS004", Damage, Repair, "a file of another store";
+    FileOfAnotherStore = "BS004", Damage, Repair, "a file belongs to another store";
     FileNumberReused = "BS005", Damage, Repair, "a file has a number that is not assigned yet";
-    Orphan = "BS006", Notice, Nothing, "a file that the manifest does not name";
+    Orphan = "BS006", Notice, Nothing, "a file that the manifest does not reference";
     UnknownFile = "BS007", Notice, Nothing, "a file that does not belong to BeachDB";
     Leftover = "BS008", Notice, Nothing, "a temporary file was left over";
     Unexplained = "BS009", Damage, Check, "unexplained bytes";
     Moved = "BS010", Notice, Check, "the store changed while it was read";
-    Uncertain = "BS011", Notice, Nothing, "only the store's own program can tell what counts";
+    Uncertain = "BS011", Notice, Nothing, "only the store's own application can determine the live data";
     BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is damaged or missing";
 }
 
@@ -352,7 +354,7 @@ impl std::str::FromStr for Code {
 
     fn from_str(text: &str) -> Result<Code, String> {
         let found = Code::ALL.iter().copied().find(|code| code.id().eq_ignore_ascii_case(text));
-        found.ok_or_else(|| format!("there is no code \"{}\"", text.escape_debug()))
+        found.ok_or_else(|| format!("unknown finding code \"{}\"", text.escape_debug()))
     }
 }
 
@@ -360,7 +362,7 @@ impl std::str::FromStr for Code {
 mod tests {
     use super::*;
 
-    /// Every code has a page with the three expected parts, and no page is left over.
+    /// Every code has a page with the three expected parts, and every page belongs to a code.
     #[test]
     fn every_code_has_a_page() {
         for code in Code::ALL {
@@ -377,7 +379,7 @@ mod tests {
     }
 
     /// Each page includes the commands that it recommends, although `docs/findings.md` lists them
-    /// only once.
+    /// in one shared section.
     #[test]
     fn a_page_has_the_commands_that_it_advises() {
         let commands = [

@@ -1,9 +1,9 @@
 //! Tails a WAL while it is being written.
 //!
 //! Invariant: an incomplete frame is not immediately treated as corruption. At the end of the WAL,
-//! the reader waits for the frame to be completed. If complete frames follow it, it is reported as
-//! a hole only if a later poll still finds it, because the first poll may have raced with the
-//! writer.
+//! the reader waits for the frame to be completed. If complete frames follow an incomplete frame,
+//! that frame is reported as a hole (an unreadable region) only when a later poll still finds it,
+//! because the first poll may have raced with the writer.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub struct Follower<'f> {
 type LogVisitor<'v, E> = dyn FnMut(LogItem<'_>) -> Result<(), E> + 'v;
 
 impl<'f> Follower<'f> {
-    /// Starts before the file's header.
+    /// Creates a follower at the start of the file. The first poll reads the header.
     #[must_use]
     pub fn begin(file: &'f dyn File, expect: &FileExpectation) -> Follower<'f> {
         let reader = LogReader::begin(file, expect);
@@ -108,7 +108,8 @@ impl<'f> Follower<'f> {
         })
     }
 
-    /// Returns the file id that verifies the frames, or `None` if the header is not written yet.
+    /// Returns the file id that is needed to verify frame checksums, or `None` if the header is not
+    /// written yet.
     fn header<E: From<Error>>(
         &mut self,
         visit: &mut LogVisitor<'_, E>,
@@ -128,7 +129,8 @@ impl<'f> Follower<'f> {
     }
 }
 
-/// Whether a WAL has a frame, which means that the previous WAL is no longer being written.
+/// Whether this WAL has at least one frame. If it does, the previous WAL is no longer being
+/// written.
 pub fn has_frame(file: &dyn File) -> Result<bool> {
     let header = frames::read_header(file, FileKind::Wal, &FileExpectation::default());
     let Some(id) = header.ok().and_then(|header| header.id) else { return Ok(false) };

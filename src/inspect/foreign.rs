@@ -5,8 +5,8 @@
 //! - Keys are returned in the keyspace of their column family, in bytewise order. An SSTable is
 //!   merged directly only if the manifest or a full scan shows that it is in that order. All other
 //!   input is sorted first.
-//! - Intact bytes that cannot be decoded are [`Error::Unsupported`], because they may change the
-//!   meaning of other bytes.
+//! - Bytes that pass their checksum but use an unknown feature cause [`Error::Unsupported`]. They
+//!   are not skipped, because they may change the meaning of other bytes.
 //! - Without a reliable manifest every file is read, and the version with the highest sequence
 //!   number wins.
 
@@ -207,7 +207,8 @@ impl ForeignStore {
         &self.findings
     }
 
-    /// Returns the number of files, and the sizes of the files that hold no live versions.
+    /// Starts the disk usage report with the total number of files, and the sizes of the files that
+    /// hold no live key versions.
     pub(super) fn files(&self) -> Result<Du> {
         let files = self.tables.len() + self.logs.len() + self.blobs.len() + self.others.len();
         let mut du = Du { files: files as u64, ..Du::default() };
@@ -218,7 +219,8 @@ impl ForeignStore {
         Ok(du)
     }
 
-    /// Returns the SSTables, WALs and blob files that are live, or those that are not.
+    /// Returns the SSTables, WALs and blob files that are live if `is_live` is set, and the
+    /// obsolete ones otherwise.
     fn data_files(&self, is_live: bool) -> impl Iterator<Item = &Arc<dyn File>> {
         let tables = self.tables.iter().map(|it| (&it.table.file.file, it.table.file.is_live));
         let logs = self.logs.iter().map(|it| (&it.file, it.is_live));
@@ -231,7 +233,7 @@ impl ForeignStore {
     fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
         let mut what = "it is missing, but the store needs it".to_owned();
         for line in self.dir_options.iter().filter(|line| line.contains(option)) {
-            what += &format!("; the options say {line}");
+            what += &format!("; the OPTIONS file has {line}");
         }
         finding(code, &self.dir.join(name), what)
     }
@@ -245,12 +247,12 @@ impl ForeignStore {
 #[derive(Debug, Default)]
 struct ForeignNotes {
     findings: Vec<Finding>,
-    /// Bytes that hold no versions, by use.
+    /// The sizes of everything other than key versions, by usage category.
     overhead: ByteSums,
     /// The number of SSTable bytes that were read.
     read: u64,
-    /// Maps the offset of each block that has a single flipped bit to the byte offset and number of
-    /// that bit.
+    /// The single-bit flips found so far. Maps a block's offset to (file offset of the corrupt
+    /// byte, bit number).
     flips: BTreeMap<u64, (u64, u8)>,
 }
 

@@ -1,8 +1,9 @@
 //! Reads a file of frames from end to end: the common part of WAL and manifest reports.
 //!
-//! The file is read twice. The first pass collects the sync promises (`synced_upto` in every intact
-//! frame, even after an unreadable region). The second pass visits each part and uses the promises
-//! to classify unreadable regions. So memory use does not grow with the file.
+//! The file is read twice. The first pass collects the sync promises: each intact frame records in
+//! `synced_upto` how far the file had been fsynced. Frames after an unreadable region are included.
+//! The second pass visits each part and uses the promises to classify unreadable regions. Two
+//! passes keep memory use independent of the file's size.
 //!
 //! An unreadable region is corruption if a promise covers it, if a single flipped bit explains it,
 //! or if it follows the end frame of a WAL. Any other unreadable region can be the result of a
@@ -47,7 +48,7 @@ pub struct FileExpectation {
     pub first_seqno: Option<SeqNo>,
 }
 
-/// The start of a report: the file and its header.
+/// The first item of a WAL or manifest report: the file and its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileHeader {
     /// The path that the file was opened with.
@@ -60,8 +61,8 @@ pub struct FileHeader {
     pub header: Option<Header>,
     /// A problem with the header or with the file as a whole.
     pub damage: Option<Finding>,
-    /// The file id for verifying frames. Without a header, this is an equivalent id from another
-    /// source.
+    /// The file id that is needed to verify frame checksums. If the header is lost, the id comes
+    /// from the manifest or is derived from the first frame.
     pub(super) id: Option<FileId>,
 }
 
@@ -120,7 +121,7 @@ pub enum HoleClass {
     /// A frame with one flipped bit.
     #[strum(to_string = "one flipped bit")]
     FlippedBit,
-    /// A whole frame from another file: foreign, or stale.
+    /// A complete frame that was written to another file, or is stale data from an earlier file.
     #[strum(to_string = "foreign or stale frame")]
     Foreign,
     /// A whole frame from another offset of this file.
@@ -236,12 +237,13 @@ pub(super) fn walk_from<E: From<Error>>(
     offset: u64,
     visit: &mut dyn FnMut(RawPart<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
-    // A frame's promise never extends past its own start, so earlier frames are irrelevant.
+    // A frame records only fsyncs of bytes before it, so frames before `offset` cannot affect how
+    // later bytes are classified.
     let extent = (offset, file.size()?);
     FrameWalk::begin(file, kind, id, extent, &FileExpectation::default())?.run(offset, visit)
 }
 
-/// Creates a hole whose finding is corruption.
+/// Creates a [`Hole`] that is reported as corruption rather than as the result of a crash.
 pub(super) fn hole(
     file: &dyn File,
     kind: FileKind,
@@ -349,14 +351,14 @@ impl<'f> FrameWalk<'f> {
         Scanner::new(self.file, self.id, from, Some(self.end))
     }
 
-    /// Classifies trailing zeros: they are unused space, unless a promise or the recovered end
-    /// covers them.
+    /// Classifies trailing zeros. They are unused space, unless they lie before an offset that is
+    /// recorded as fsynced, or before the end that recovery determined.
     fn zeros(&self, offset: u64, end: u64) -> RawPart<'static> {
         if self.promised <= offset && !self.has_recovered_end {
             return RawPart::Unused { offset, size: end - offset };
         }
         let end_of =
-            if self.has_recovered_end { "its recovered end" } else { "the end of what was synced" };
+            if self.has_recovered_end { "the end offset recorded by recovery" } else { "the end of the fsynced data" };
         let mut hole =
             hole(self.file, self.kind, HoleClass::ZeroFilled, (offset, end - offset), "zeros");
         let upto = if self.has_recovered_end { self.end } else { self.promised };
@@ -374,8 +376,9 @@ impl<'f> FrameWalk<'f> {
         } else if data_end <= offset {
             HoleClass::ZeroFilled
         } else if let Some(mixed) = foreign_mix(self.file, offset, end)? {
-            // The mix value of a frame from this file reveals its original offset. For a frame from
-            // another file, the result is random.
+            // Checksums are mixed with the file id and the frame's offset. Removing this file's id
+            // gives the frame's original offset if the frame is from this file, and a random number
+            // otherwise.
             let own_offset = u64::from(mixed ^ mix(self.id, 0));
             let is_own = own_offset < self.end && own_offset >= HEADER_SIZE as u64;
             if is_own { HoleClass::Misplaced } else { HoleClass::Foreign }
@@ -386,23 +389,23 @@ impl<'f> FrameWalk<'f> {
         };
         let mut why = Vec::new();
         if self.promised > offset {
-            why.push(format!("everything before {:#x} was synced", self.promised));
+            why.push(format!("everything before {:#x} was fsynced", self.promised));
         }
         if flipped.is_some() {
-            why.push("a crash flips no bits".to_owned());
+            why.push("a crash does not flip bits".to_owned());
         }
         if self.finished {
-            why.push("it lies after the end of a finished log".to_owned());
+            why.push("it follows the end frame of the WAL".to_owned());
         }
         if self.has_recovered_end {
-            why.push(format!("recovery found the log whole up to {:#x}", self.end));
+            why.push(format!("recovery found the WAL intact up to {:#x}", self.end));
         }
         let end = if is_last { data_end.max(offset) } else { end };
         let mut hole = hole(self.file, self.kind, class, (offset, end - offset), detail);
         hole.flipped = flipped;
         if why.is_empty() {
             hole.finding.code = of_kind(self.kind, Code::LogTorn, Code::ManifestTorn);
-            why.push("nobody promised that it was synced: a crash may leave this".to_owned());
+            why.push("no fsync is recorded for these bytes, so a crash can explain this".to_owned());
         }
         hole.finding.why = why.join("; ");
         self.finished = false;
@@ -433,7 +436,7 @@ pub(super) fn foreign_mix(file: &dyn File, offset: u64, end: u64) -> Result<Opti
     let (payload_crc, header_crc) =
         (stored.u32().unwrap_or_default(), stored.u32().unwrap_or_default());
     let mixed = crc32(&[&bytes[..CHECKED_SIZE]]) ^ header_crc;
-    // An id that produces this mix at this offset.
+    // Construct a file id that yields `mixed` at this offset, so that the header can be decoded.
     let id = FileId(u64::from(mixed ^ mix(FileId(0), offset)));
     let Some(head) = frame::head(&bytes, id, offset) else { return Ok(None) };
     let frame_end = offset.saturating_add(head.size() as u64);

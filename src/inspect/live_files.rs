@@ -34,7 +34,7 @@ const HEADER_BYTES: u64 = HEADER_SIZE as u64;
 pub struct LiveFiles {
     /// The current manifest; the newest one if CURRENT is unreadable.
     pub manifest: Option<PathBuf>,
-    /// The WALs' sync promises about the manifest.
+    /// How far the manifest was fsynced, according to the WALs.
     pub manifest_expect: FileExpectation,
     /// The WALs, oldest first, each with the manifest's record of it.
     pub logs: Vec<(PathBuf, FileExpectation)>,
@@ -83,7 +83,8 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
 /// # Errors
 /// [`Error::NoStore`] if the creation was interrupted; [`Error::Io`].
 pub fn expect_created(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
-    // Creation writes a WAL first, so a manifest without a WAL must be part of a copy.
+    // Creation writes a WAL first. So a directory without any WAL is not an interrupted creation:
+    // its manifest must have been copied there.
     let is_log = |name: &String| matches!(filename::parse(name), FileName::Log(_));
     if was_created(vfs, dir)? || !list(vfs, dir)?.iter().any(is_log) {
         return Ok(());
@@ -142,7 +143,7 @@ pub(super) fn retry_until_stable<T>(
             return Ok(found);
         }
         if before.is_some() {
-            // The writer may be waiting for this CPU.
+            // Sleep, so that a writer that is waiting for this CPU can finish its change.
             ThreadRuntime::default().sleep_us(PAUSE_US);
         }
         before = Some(findings.to_vec());
@@ -157,11 +158,11 @@ fn read_live_files(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
         Ok(None)
             if found.manifest.is_none() && found.logs.is_empty() && found.tables.is_empty() =>
         {
-            let detail = "there is no CURRENT, and no log, manifest or table".to_owned();
+            let detail = "there is no CURRENT, and no WAL, manifest or SSTable".to_owned();
             Err(Error::NoStore { path: dir.to_owned(), detail })
         }
         Ok(None) => {
-            let what = "it is missing, but there are files of a store";
+            let what = "it is missing, but other store files exist";
             Ok(found.with_finding(Finding::new(
                 Code::CurrentMissing,
                 dir.join(filename::CURRENT),
@@ -230,7 +231,7 @@ pub(super) fn from_manifest(
     };
     let (mut read, mut findings) = read_totals(&*file, &FileExpectation::default())?;
     if let Some(header) = read.header.filter(|header| header.number != number) {
-        let what = format!("its header says that it is manifest {}", header.number);
+        let what = format!("its header identifies it as manifest {}", header.number);
         return Ok(
             found.with_finding(Finding::new(Code::ManifestOlder, path, what).at(0, HEADER_BYTES))
         );
@@ -241,17 +242,18 @@ pub(super) fn from_manifest(
     let promise = read.header.and_then(|header| WalEvidence::promise(&logs, header.store));
     if let Some((newer, _)) = promise.filter(|(newer, _)| *newer > number) {
         let (path, what) = if vfs.exists(&dir.join(filename::manifest(newer)))? {
-            let what = format!("it names manifest {number}, but a log knows of the newer {newer}");
+            let what = format!("it names manifest {number}, but a WAL references the newer manifest {newer}");
             (dir.join(filename::CURRENT), what)
         } else {
-            (path, format!("a log knows of the newer manifest {newer}"))
+            (path, format!("a WAL references the newer manifest {newer}"))
         };
         return Ok(found.with_finding(Finding::new(Code::ManifestOlder, path, what)));
     }
     let promised = promise.filter(|(manifest, _)| *manifest == number).map_or(0, |(_, upto)| upto);
     let expect = FileExpectation { promised, size: promised, ..FileExpectation::default() };
     if promised > read.state_end {
-        // The promised edits were either written after the first read or lost, so read again.
+        // A WAL records more of the manifest as fsynced than was just read. Those edits were either
+        // written after the read or lost, so read again.
         (read, findings) = read_totals(&*file, &expect)?;
     }
     let live = match read.damaged {
@@ -274,7 +276,7 @@ fn missing_manifest_finding(
         && vfs.exists(&dir.join(filename::manifest(known)))?
     {
         let name = path.file_name().unwrap_or_default().display();
-        let what = format!("it names {name}, which is missing; a log knows of manifest {known}");
+        let what = format!("it names {name}, which is missing; a WAL references manifest {known}");
         let finding = Finding::new(Code::CurrentDamaged, dir.join(filename::CURRENT), what);
         return Ok(finding.at(0, filename::CURRENT_SIZE));
     }
@@ -300,13 +302,14 @@ fn check_manifest_owner(
         let (footer, _) = table::read_footer(&*file).ok()?;
         (footer.id == table.id).then_some(())
     };
-    // Without an SSTable to compare with, the WAL could equally be the file from another store.
+    // If the manifest lists no SSTable, it is unclear whether the manifest or the WALs come from
+    // another store, so report nothing.
     let mut tables = read.state.tables().peekable();
     tables.peek()?;
     if tables.any(|(_, table)| is_present(table).is_some()) {
         return None;
     }
-    let what = format!("it is of store {}, the logs of {other}", header.store);
+    let what = format!("the manifest belongs to store {}, but the WALs belong to store {other}", header.store);
     Some(Finding::new(Code::ManifestStranger, path, what).at(0, HEADER_BYTES))
 }
 
@@ -341,7 +344,8 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> LiveFiles {
 /// may be an outdated copy. An unreadable WAL is skipped, and its problems are reported elsewhere.
 pub(super) struct WalEvidence {
     pub(super) store: StoreId,
-    /// The newest manifest that the WAL's sync marks mention, and its largest promised offset.
+    /// The newest manifest that the WAL records an fsync of, and the largest offset recorded as
+    /// fsynced.
     promise: Option<(FileNumber, u64)>,
     /// The number and length of the manifest at the time when the WAL was closed.
     pub(super) closed: Option<(FileNumber, u64)>,
@@ -361,7 +365,8 @@ impl WalEvidence {
         logs.iter().filter_map(evidence).collect()
     }
 
-    /// Returns the largest manifest promise in the WALs of `store`.
+    /// Returns the latest manifest fsync that the WALs of `store` record, as (manifest number,
+    /// fsynced offset).
     pub(super) fn promise(logs: &[WalEvidence], store: StoreId) -> Option<(FileNumber, u64)> {
         logs.iter().filter(|log| log.store == store).filter_map(|log| log.promise).max()
     }

@@ -33,11 +33,14 @@ pub struct PastLog {
     /// The WAL. If recovery determined its end, `log.expect.end` holds that offset, even for a
     /// retained WAL. Bytes after the end are ignored.
     pub log: StoreLog,
-    /// The operations up to the WAL's end or first hole, which are known to have taken effect.
-    /// `None` for a retained WAL that a crash truncated, once the manifest that records its end is
-    /// gone. Sequence numbers between two WALs were lost, or skipped by an ingest.
+    /// The sequence numbers of the operations up to the WAL's end or first unreadable region. These
+    /// operations are known to have taken effect.
+    ///
+    /// `None` for a retained WAL that a crash truncated, if the manifest that recorded its end is
+    /// gone. A gap between the ranges of two WALs means that operations were lost, or that an
+    /// ingest used those numbers.
     pub seqnos: Option<RangeInclusive<SeqNo>>,
-    /// Whether the WAL has a known end, and no hole before that end.
+    /// Whether the WAL has a known end, and no unreadable region before that end.
     pub is_whole: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Reads a manifest edit by edit, and computes the resulting state.
 //!
-//! The state covers only the edits before the first hole, because later edits may depend on missing
-//! ones.
+//! The state covers only the edits before the first hole (unreadable region), because later edits
+//! may depend on the missing edits.
 
 pub mod file_history;
 pub mod history;
@@ -28,11 +28,13 @@ pub struct ManifestEdit {
     pub offset: u64,
     /// The frame's size in bytes.
     pub size: u64,
-    /// The frame's sync promise: the file was synced up to this offset. 0 means no promise.
+    /// The offset up to which the file had been fsynced when this frame was written, or 0 if the
+    /// frame does not record that.
     pub synced_upto: u64,
     /// The edit; none if the frame cannot be decoded.
     pub edit: Option<Edit>,
-    /// The edit's number in the store's history, from 1; `None` after a hole.
+    /// The edit's number in the store's history, from 1. `None` if an earlier part of the manifest
+    /// is unreadable.
     pub number: Option<u64>,
     /// The problem with this edit, if any.
     pub damage: Option<Finding>,
@@ -55,7 +57,7 @@ pub struct ManifestTotals {
     pub header: Option<Header>,
     /// Number of edits.
     pub edits: u64,
-    /// Holes that a crash explains.
+    /// The number of unreadable regions that a crash can explain.
     pub torn: u64,
     /// The number of corrupt holes, edits and headers.
     pub damaged: u64,
@@ -63,8 +65,8 @@ pub struct ManifestTotals {
     pub state: State,
     /// The offset after the last edit in `state`.
     pub state_end: u64,
-    /// Whether the state lacks edits, because of a hole or an edit that is inconsistent with the
-    /// state.
+    /// Whether some edits were not applied to `state`, because of an unreadable region or an edit
+    /// that contradicts the state.
     pub is_partial: bool,
 }
 
@@ -91,7 +93,7 @@ pub fn read_manifest<E: From<Error>>(
                 let contradiction = folded.err().map(|reason| (Code::EditContradicts, reason));
                 let damage = damage.or(contradiction).or_else(|| {
                     let (owner, found) = (totals.header?.store, edit.as_ref()?.store.as_ref()?.id);
-                    let reason = format!("it is of store {found}, the header of {owner}");
+                    let reason = format!("the edit belongs to store {found}, but the manifest header names store {owner}");
                     (found != owner).then_some((Code::ManifestStranger, reason))
                 });
                 let damage = damage
@@ -142,7 +144,7 @@ pub(super) fn read_totals(
 /// becomes current only after its first edit is durable.
 fn no_edits(file: &dyn File) -> Hole {
     let place = (HEADER_SIZE as u64, 0);
-    let what = "there is no edit that says which store this is";
+    let what = "the manifest has no edit that identifies the store";
     let mut hole = frames::hole(file, FileKind::Manifest, HoleClass::TornTail, place, what);
     hole.finding.code = Code::ManifestEmpty;
     hole

@@ -8,8 +8,8 @@
 //!   one frame or block at a time.
 //! - Files are identified by their content. For a file of another kind, the error names the right
 //!   tool.
-//! - A possible result of a crash (a tail that no sync promise covers) is shown, but is not
-//!   corruption. Wrong bytes that no crash explains are corruption.
+//! - Bad bytes that a crash can explain (a tail that is not recorded as fsynced) are shown, but are
+//!   not corruption. Bad bytes that no crash explains are corruption.
 //!
 //! # Errors
 //! Every reader can return its visitor's errors; [`Error::NotOurs`] for a file of another kind,

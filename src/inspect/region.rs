@@ -19,7 +19,7 @@ pub struct Region {
     pub purpose: Purpose,
     /// The part of the file it belongs to: `footer`, `data block 7`, `frame`, `header`.
     pub part: String,
-    /// What it is: `checksum`, `trailer of entry 3`.
+    /// The name of the field: `checksum`, `trailer of entry 3`.
     pub name: String,
     /// The value in human-readable form; may be empty.
     pub value: String,

@@ -8,19 +8,20 @@
 //!   WAL was closed with it. Its SSTables keep their levels, and referenced files that do not exist
 //!   are lost.
 //! - *Without a trusted manifest, an SSTable is live if it has its final file name*. The engine
-//!   assigns that name right before the edit that adds the SSTable, and removes it after the edit
-//!   that drops the SSTable. It starts with the SSTables whose entries are older, so that no
-//!   tombstone disappears before the values that it hides. So these SSTables, read with the newest
-//!   version of each key first, hold the store's contents. SSTables that a readable edit removed
-//!   are not needed.
+//!   gives an SSTable that name right before the edit that adds it, and takes the name away after
+//!   the edit that drops it. The engine removes SSTables with older entries first, so that no
+//!   tombstone disappears before the values that it hides. So the SSTables with final names, read
+//!   with the newest version of each key first, hold the store's contents. SSTables that a readable
+//!   edit removed are not needed.
 //! - *An ingest is kept completely or not at all*. It is discarded if any of its SSTables lacks its
 //!   final name.
 //! - *All operations up to the newest one in any SSTable have been flushed*. Memtables are flushed
 //!   oldest first, and the SSTables of an ingest are renamed only after all older operations are
 //!   flushed.
-//! - *A WAL is replayed to its end*. Every record that verifies is kept, even after a hole. It is
-//!   no longer known which records recovery would have dropped, and some data is better than none.
-//!   If two WALs have the same sequence number, the newer WAL wins, since recovery wrote it there.
+//! - *A WAL is replayed to its end*. Every record with a valid checksum is kept, even after an
+//!   unreadable region. It is no longer known which records recovery would have dropped, and some
+//!   data is better than none. If two WALs have the same sequence number, the newer WAL wins, since
+//!   recovery reused the number there.
 //! - *Range tombstones recorded in the manifest are kept*, even if their SSTable is gone, so that
 //!   the keys they deleted do not reappear.
 //! - *"Nothing is lost"* is claimed only if the manifest is trusted, every file that it references
@@ -119,7 +120,8 @@ pub struct Loss {
     pub what: String,
     /// Whether data is certainly lost. If false, a loss is possible but not proven.
     pub is_certain: bool,
-    /// The bounds of the lost keys. If the first is `None`, there is no lower bound.
+    /// The lower and upper bound of the lost keys, if known. The lower bound is `None` if the range
+    /// is open at the start.
     pub keys: Option<(Option<Vec<u8>>, Vec<u8>)>,
     /// The sequence numbers of the last operation before the loss and the first operation after it.
     pub seqnos: (Option<SeqNo>, Option<SeqNo>),
@@ -243,18 +245,19 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
         losses: inventory.losses(),
         build_plan: std::mem::take(&mut inventory.build_plan),
     };
-    // Only CURRENT and manifests have no extension.
+    // Rebuild CURRENT and the manifests if they are corrupt. They are the only store files without
+    // an extension.
     let damaged = inventory.view.findings.iter().filter(|found| found.is_damage());
     let paths = damaged.map(|found| &found.path).filter(|path| *path != dir);
     for path in paths.filter(|path| path.extension().is_none()).collect::<BTreeSet<_>>() {
-        let why = "from the tables and what edits can be read";
+        let why = "from the SSTables and the readable manifest edits";
         plan.step(RepairAction::Rebuild, path, None, why);
     }
     plan.tables(&inventory, progress)?;
     let has_state = inventory.has_state();
     plan.logs(inventory.logs, has_state, progress)?;
     for path in inventory.strays {
-        plan.step(RepairAction::LeaveOut, &path, None, "it does not count");
+        plan.step(RepairAction::LeaveOut, &path, None, "it is not a live file");
     }
     plan.build_plan.view = Some(plan.as_repaired(inventory.view));
     Ok(plan)
@@ -301,11 +304,11 @@ impl RepairPlan {
                 let (action, why) = match unit.tables.len() {
                     1 if *is_intact && *is_patched => (
                         RepairAction::Copy,
-                        "mended: its checksums prove what was there".to_owned(),
+                        "corrected, as verified by its checksums".to_owned(),
                     ),
                     1 if *is_intact => (RepairAction::Copy, String::new()),
-                    1 => (RepairAction::Rewrite, "from what can be read of it".to_owned()),
-                    count => (RepairAction::Merge, format!("{count} tables share keys and times")),
+                    1 => (RepairAction::Rewrite, "from its readable blocks".to_owned()),
+                    count => (RepairAction::Merge, format!("{count} SSTables overlap in keys and sequence numbers")),
                 };
                 let (path, level) = (table.path().to_owned(), Some(unit.level));
                 self.steps.push(RepairStep { action, path, level, why });
@@ -320,7 +323,7 @@ impl RepairPlan {
         for table in surveyed {
             let why = if inventory.history.removed.contains(&table.meta.number) {
                 self.build_plan.in_tables = self.build_plan.in_tables.max(table.meta.max_seqno);
-                "an edit removed it"
+                "a manifest edit removed it"
             } else if table.ingest.is_some_and(|ingest| inventory.unfinished.contains(&ingest)) {
                 "it was not committed"
             } else {
@@ -374,7 +377,7 @@ impl RepairPlan {
             self.findings.extend(survey.findings);
             self.losses.extend(survey.losses);
             let (action, level, why) = match survey.ops {
-                0 => (RepairAction::LeaveOut, None, "everything in it is in tables".to_owned()),
+                0 => (RepairAction::LeaveOut, None, "all its data is in SSTables".to_owned()),
                 ops => (
                     RepairAction::Replay,
                     Some(Level(0)),

@@ -65,8 +65,8 @@ pub enum RewindItem<'a> {
     /// A key whose state at the target time cannot be determined. Carries the key's last known
     /// value before that time, if it differs from the current value.
     UnknownKey(&'a [u8], Uncertainty, Option<(&'a [u8], Attributes)>),
-    /// A key range that may have held keys at the target time that no file shows. The start is
-    /// inclusive and the end is exclusive; an empty end means unbounded.
+    /// A key range in which keys may have existed at the target time without leaving a trace in any
+    /// file. The start is inclusive and the end is exclusive; an empty end means unbounded.
     UnknownRange(&'a [u8], &'a [u8], Uncertainty),
     /// A corrupt region.
     Finding(&'a Finding),
@@ -79,13 +79,13 @@ pub enum RewindItem<'a> {
 #[serde(rename_all = "snake_case")]
 pub enum Uncertainty {
     /// A flush or a compaction may have dropped the version.
-    #[strum(to_string = "a flush or a merge may have dropped what was there")]
+    #[strum(to_string = "a flush or a compaction may have dropped the data from that time")]
     Dropped,
     /// A write may have happened either just before or just after the target time.
-    #[strum(to_string = "writes may have come just before that time, or just after")]
+    #[strum(to_string = "writes may have happened just before or just after that time")]
     Timing,
     /// A file that may hold the version is corrupt.
-    #[strum(to_string = "a file is damaged there")]
+    #[strum(to_string = "a file that may hold the data is damaged")]
     Damaged,
 }
 
@@ -137,7 +137,7 @@ pub fn rewind<E: From<Error>>(
     let logs = TrustedLogs::read(view, log_history, &tree_history, &query.range)?;
     let (early, late) = (query.upto.0, query.upto.1.min(logs.last).max(query.upto.0));
     if early > logs.last {
-        let what = format!("there is no seqno {early} yet; the last is {}", logs.last);
+        let what = format!("seqno {early} does not exist yet; the last seqno is {}", logs.last);
         return Err(Error::InvalidArgument(what).into());
     }
     let mut sets = copies::nearest(
@@ -179,8 +179,8 @@ struct Rewinder<'a> {
     contexts: Vec<RewindContext>,
     /// The range tombstones that are in effect now.
     deleted_now: KeyMarks,
-    /// The unreported corruption in live WALs, and whether there was any. If there was, the current
-    /// value of every key is unknown.
+    /// The findings about corrupt live WALs that are still to be reported, and whether any live WAL
+    /// is corrupt. If one is, the current value of every key is unknown.
     log_damage: (Vec<Finding>, bool),
     totals: RewindTotals,
 }
@@ -252,8 +252,8 @@ impl<'a> Rewinder<'a> {
         self.log_damage.1 || self.sets[0].is_damaged(key)
     }
 
-    /// Returns the key's state at the target time, if it is proven to be the same between both
-    /// bounds of that time.
+    /// Returns the key's state at the target time. That time lies between two sequence numbers, and
+    /// the state must be proven and constant between them.
     fn value_at_target<'v>(
         &self,
         key: &[u8],
@@ -271,8 +271,9 @@ impl<'a> Rewinder<'a> {
         (proven(early)?.value.is_none() && is_quiet).then_some(last).ok_or(Uncertainty::Timing)
     }
 
-    /// Reports the ranges in which a key without any version cannot be proven absent. The result
-    /// can change only where one of the `KeyMarks` changes.
+    /// Reports the key ranges in which a key that appears in no file may still have existed at the
+    /// target time. The answer is constant between the boundaries of the `KeyMarks`, so only those
+    /// boundaries are tested.
     fn ranges<E>(&mut self, visit: &mut RewindVisitor<'_, E>) -> Result<(), E> {
         let range = &self.query.range;
         let marks = self.contexts.iter().flat_map(RewindContext::marks);

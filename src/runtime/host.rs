@@ -55,7 +55,7 @@ impl Runtime for HostRuntime {
     }
 }
 
-/// A stream to the page, by its number.
+/// An output stream to the web page, identified by its number: 1 is stdout and 2 is stderr.
 #[derive(Clone, Copy, Debug)]
 pub struct HostStream(pub u32);
 
@@ -83,7 +83,8 @@ pub fn stderr() -> HostStream {
     HostStream(2)
 }
 
-/// Always true. Files never grow in the browser, so a command must not wait for more to print.
+/// Whether the output's reader is gone. Always true in the browser: files never grow there, so a
+/// command must not wait for more data to print.
 #[must_use]
 pub fn is_deserted(_: &impl Write) -> bool {
     true
@@ -101,5 +102,5 @@ pub fn open_files_max() -> u64 {
     u64::MAX
 }
 
-/// There is no limit to raise.
+/// Does nothing, because the browser has no limit on open files.
 pub fn raise_open_files() {}

@@ -26,7 +26,8 @@ pub struct InlineRuntime {
 
 #[derive(Debug)]
 struct InlineShared {
-    /// Number of calls to either clock; each call advances the time by a millisecond.
+    /// The simulated time in milliseconds. Each call to `now_ms` or `monotonic_us` advances it by
+    /// one.
     ticks: Arc<AtomicU64>,
     random: Mutex<SplitMix64>,
     /// The workers in spawn order. Workers whose handle was dropped are removed at the next spawn.
@@ -214,7 +215,8 @@ impl Drop for Running<'_> {
             }
             Some(Step::Idle) | None => None,
         };
-        // Keep any wake that arrived during the step.
+        // A wake during the step has set `due`. Take the earlier time, so that the wake is not
+        // lost.
         state.due = state.due.into_iter().chain(again).min();
         state.step = self.step.take();
         state.running = None;

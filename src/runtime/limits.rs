@@ -14,8 +14,9 @@ pub fn open_files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Raises the limit of open files as far as allowed: the tools open all files of a store at once,
-/// so that none can be removed in the meantime, and the usual limit is 1024.
+/// Raises the limit on open files to the hard limit. The tools open all files of a store at once,
+/// so that a writer cannot remove any of them mid-read, and the usual limit of 1024 may be too low
+/// for that.
 ///
 /// If the system refuses, the limit stays, and opening a store that is too large for it fails.
 pub fn raise_open_files() {

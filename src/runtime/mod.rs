@@ -67,14 +67,16 @@ pub trait Worker: Send + Sync + fmt::Debug {
     /// Notifies the worker that there may be work. Never blocks, and never runs a step on the caller's thread.
     fn wake(&self);
 
-    /// Lets the worker run while the caller waits for it. An inline worker runs one step on the
-    /// caller's thread and returns `true` if it did any work. A worker with its own thread does
-    /// nothing and returns `false`, and the caller then waits on a condition variable. Must be
-    /// called without locks held.
+    /// Gives the worker a chance to run while the caller waits for it. Must be called without locks
+    /// held.
+    ///
+    /// An inline worker runs one step on the caller's thread and returns `true` if it did any work.
+    /// A worker with its own thread does nothing and returns `false`, and the caller then waits on
+    /// a condition variable.
     fn help(&self) -> bool;
 
-    /// Lets a running step finish and runs no more; returns when the worker has stopped and its
-    /// closure is dropped. Called from within the worker's own step, it only requests the stop.
+    /// Stops the worker. Blocks until a running step has finished and the step function is dropped.
+    /// If called from the worker's own step, it only requests the stop and returns at once.
     fn stop(&self);
 }
 

@@ -14,7 +14,7 @@ const QUEUE_SIZE: usize = 64;
 /// Maximum number of tasks that may be started while the caller is still draining an earlier queue.
 const QUEUES_MAX: usize = 16;
 
-/// The caller wants no more results, so the task should end.
+/// The error that tells a task to stop, because the caller accepts no more results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
@@ -46,14 +46,14 @@ pub fn in_order<T: Send, E>(
             });
         }
         let taken = take_all(results, take);
-        // After an error the receivers have been dropped, so no sender is still blocked on a full
-        // queue.
+        // Stop handing out tasks. After an error, `take_all` has dropped the receivers, so no
+        // thread stays blocked on a full queue.
         claims.lock().queues = None;
         taken
     })
 }
 
-/// Empties the queues in order; an error drops all of them.
+/// Passes the results of each queue to `take`, in task order. On an error, drops all queues.
 fn take_all<T, E>(
     results: Receiver<Receiver<T>>,
     take: &mut dyn FnMut(T) -> Result<(), E>,

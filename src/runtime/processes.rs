@@ -37,7 +37,8 @@ pub fn signal_process(id: u32, order: ProcessSignal) {
     let Some(process) = i32::try_from(id).ok().and_then(Pid::from_raw) else { return };
     // This fails if the process has exited.
     if kill_process(process, signal).is_ok() && order == ProcessSignal::Pause {
-        // Wait until all its threads have stopped. Not possible for processes that are not children.
+        // Wait until all its threads have stopped. The call fails, and does not wait, if the
+        // process is not our child.
         let _ = waitid(WaitId::Pid(process), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT);
     }
 }
@@ -73,7 +74,7 @@ impl ChildProcess {
     /// Waits for the next line of the child's output. Returns an error if the output has ended.
     pub fn line(&mut self) -> io::Result<String> {
         let line = self.output.as_mut().and_then(|output| output.lines().next());
-        line.unwrap_or_else(|| Err(io::Error::other("the process has ended; see its error above")))
+        line.unwrap_or_else(|| Err(io::Error::other("the child process has exited; see its error above")))
     }
 
     /// Whether the child has not exited yet.
@@ -118,7 +119,7 @@ impl Drop for ChildProcess {
 pub struct SystemCall {
     /// The kernel's name for the call.
     pub name: &'static str,
-    /// The file that the call acts on, if known. An unnamed file appears as `pipe:[7]` or similar.
+    /// The file that the call acts on, if known. A pipe or socket appears as `pipe:[7]` or similar.
     pub file: Option<PathBuf>,
 }
 
@@ -168,16 +169,16 @@ impl Supervisor {
         Supervisor { is_tracing: has_seen, adopts }
     }
 
-    /// Returns a supervisor without tracing, unless tracing is the only way to find all
-    /// descendants.
+    /// Returns this supervisor with tracing turned off. If it is not a subreaper, tracing stays on,
+    /// because that is then the only way to find all descendants.
     #[must_use]
     pub fn untraced(self) -> Supervisor {
         Supervisor { is_tracing: self.is_tracing && !self.adopts, ..self }
     }
 
     /// Runs a command until its process exits or either callback returns false. All processes that
-    /// it started then get SIGKILL, and have exited when this returns. Without tracing or Linux,
-    /// only the command's process group is killed.
+    /// it started then get SIGKILL, and have exited when this returns. If the supervisor is neither
+    /// tracing nor a subreaper (Linux only), it kills only the command's process group.
     ///
     /// `at_call` is called before each [`SystemCall`], and returning false prevents the call. It is
     /// also called with `None` after every system call of any kind. The traced thread is stopped
@@ -219,8 +220,8 @@ impl Supervisor {
         if self.adopts {
             trace::end_orphans();
         }
-        // Zombies stay in their process group until they are reaped, which may never happen, so
-        // limit the wait.
+        // Wait about a second at most for the process group to become empty. A zombie stays in the
+        // group until it is reaped, which may never happen.
         for _ in (0..1000).take_while(|_| group.is_some_and(kill_group)) {
             ThreadRuntime::default().sleep_us(1000);
         }

@@ -9,7 +9,8 @@ use std::ptr;
 #[must_use]
 pub fn is_ignored(signal: i32) -> bool {
     let mut found = MaybeUninit::<libc::sigaction>::zeroed();
-    // SAFETY: without a new action, the call only writes the current one into `found`, which is valid with all bytes zero.
+    // SAFETY: the new action is null, so the call only writes the current action into `found`. A
+    // zeroed `sigaction` is valid, so `found` is always initialized.
     unsafe {
         libc::sigaction(signal, ptr::null(), found.as_mut_ptr()) == 0
             && found.assume_init().sa_sigaction == libc::SIG_IGN

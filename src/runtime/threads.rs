@@ -65,7 +65,8 @@ impl Runtime for ThreadRuntime {
     }
 
     fn machine_started_ms(&self) -> Option<u64> {
-        // Both clocks keep running while the machine is suspended.
+        // Get the uptime. On each platform, this clock keeps running while the machine is
+        // suspended.
         #[cfg(target_os = "linux")]
         let up = clock_gettime(ClockId::Boottime);
         #[cfg(not(target_os = "linux"))]
@@ -209,7 +210,7 @@ fn start(name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
     }
 }
 
-/// What a worker's thread and its handle share.
+/// The state that a worker's thread shares with its handle.
 #[derive(Debug, Default)]
 struct WorkerShared {
     state: Mutex<WakeState>,
@@ -268,7 +269,7 @@ fn run(shared: &WorkerShared, mut step: StepFn) {
     }
 }
 
-/// Reports the end of the thread, even after a panic.
+/// Sets `has_exited` when the worker's thread ends, even after a panic.
 struct ExitGuard<'a>(&'a WorkerShared);
 
 impl Drop for ExitGuard<'_> {
@@ -473,7 +474,7 @@ mod tests {
         worker.stop();
     }
 
-    /// Dropping the only handle ends the thread, which drops what the closure holds.
+    /// Dropping the only handle ends the thread, which drops the values that the closure captured.
     #[test]
     fn dropping_the_handle_stops_the_worker() {
         let held = Arc::new(());

@@ -36,9 +36,9 @@ enum FileArgument {
     Nothing,
 }
 
-/// The system calls that change a file or a directory, or send output. Killing a process at any
-/// other call leaves the same state as killing it at the next of these calls, unless the process
-/// writes to a mapped file.
+/// The system calls that change a file or a directory, or send output. Only these are worth killing
+/// a process at: other calls have no visible effect. Writes to a mapped file are an exception, as
+/// they need no call.
 const CALLS: &[(c_long, &str, FileArgument)] = &[
     (libc::SYS_write, "write", FileArgument::Descriptor(0)),
     (libc::SYS_writev, "writev", FileArgument::Descriptor(0)),
@@ -116,8 +116,8 @@ pub(super) fn follow(
                 ended = ended.or((thread == root).then(|| ExitStatus::from_raw(status.as_raw())));
                 is_over |= ended.is_some();
             }
-            // A thread's first stop is caused by the tracing itself. The thread's descendants
-            // inherit the options.
+            // A thread's first stop comes from the start of tracing. Use it to set the ptrace
+            // options, which the thread's descendants inherit.
             Some(_) if threads.insert(id) => {
                 drop(request_with_int(libc::PTRACE_SETOPTIONS as c_long, id, OPTIONS))
             }
@@ -136,7 +136,8 @@ pub(super) fn follow(
             Some(_) if status.as_raw() >> 16 != 0 => {}
             Some(stop) => signal = stop,
         }
-        // These fail only for a thread that has been killed meanwhile.
+        // Kill or resume the threads. Errors are ignored: they occur only for a thread that has
+        // already been killed.
         match (was_over, is_over) {
             (false, true) => threads.iter().for_each(|id| kill(*id)),
             _ if !status.stopped() => {}
@@ -154,7 +155,8 @@ pub(super) fn adopt_orphans() -> bool {
         && process::set_child_subreaper(Some(process::getpid())).is_ok()
 }
 
-/// Kills and reaps the children of this process, including the orphans that it adopts from them.
+/// Kills and reaps the children of this process. Repeats until none is left, because this process
+/// adopts the children of each killed process.
 pub(super) fn end_orphans() {
     while let Some(children) = children().filter(|children| !children.is_empty()) {
         for child in children {

@@ -17,7 +17,7 @@ pub struct Usage {
     pub rss_peak_bytes: Option<u64>,
     /// Bytes read from disks.
     pub disk_read_bytes: Option<u64>,
-    /// Bytes written to disks, or about to be.
+    /// Bytes written to disks, including dirty pages that await writeback.
     pub disk_written_bytes: Option<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Usage {
     }
 }
 
-/// Current memory, including mapped files.
+/// Current resident memory, including mapped files.
 #[must_use]
 pub fn rss_bytes() -> Option<u64> {
     status("VmRSS:")
@@ -86,7 +86,7 @@ fn read(path: &str) -> Option<String> {
     fs::read_to_string(path).ok()
 }
 
-/// The number after a name at the start of a line.
+/// Finds the line that starts with `name`, and parses the number that follows.
 fn field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()

@@ -63,8 +63,8 @@ fn read(vfs: &dyn Vfs, view: &StoreView) -> Result<LogsReport> {
         report.findings.extend(check_continuity(&all, state));
     }
     report.findings.extend(view.unnamed_logs(vfs)?.into_iter().map(|log| {
-        let what = "it holds records of this store, but no edit ever named it";
-        let why = "the manifest is older than the store, or the log is of another copy of it";
+        let what = "the WAL holds records of this store, but no manifest edit ever referenced it";
+        let why = "the manifest is out of date, or the WAL comes from another copy of the store";
         Finding::new(Code::ManifestOlder, log.path(), what).because(why)
     }));
     Ok(report)
@@ -86,7 +86,7 @@ impl CheckedLog<'_> {
 fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut last = state.last_seqno;
-    let mut before = "the tables".to_owned();
+    let mut before = "the SSTables".to_owned();
     let endings: Vec<_> = logs.iter().map(|it| it.totals.ending(&it.log.expect)).collect();
     for (index, log) in logs.iter().enumerate() {
         if let Some((first, last_in_it, (offset, size))) = log.totals.prefix.seqnos {
@@ -97,7 +97,7 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
                 found.push(log.finding(Code::LogsGap, what).at(offset, size).because(why));
             }
             last = last_in_it;
-            before = format!("the operations up to log {}", log.log.number);
+            before = format!("the operations up to WAL {}", log.log.number);
         }
         let continuity = record::continuity(&endings, index);
         if continuity == LogContinuity::Complete {
@@ -112,16 +112,16 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             continue;
         }
         if let LogContinuity::Contradicted(next) = continuity {
-            let what = "the log breaks off here".to_owned();
+            let what = "the WAL is truncated here".to_owned();
             let why =
-                format!("log {} promises that it was synced to its end", logs[next].log.number);
+                format!("WAL {} records that this WAL was fsynced to its end", logs[next].log.number);
             found.push(log.finding(Code::LogsGap, what).at(log.totals.prefix.end, 0).because(why));
             continue;
         }
         for next in logs[index + 1..].iter().filter(|next| next.totals.frames > 0) {
             let (start, end) = (HEADER_SIZE as u64, next.totals.prefix.end);
-            let what = format!("nothing in it counts, because log {} breaks off", log.log.number);
-            let why = "nobody promised that it was synced: a crash may leave this";
+            let what = format!("recovery ignores this WAL, because WAL {} is truncated", log.log.number);
+            let why = "no fsync is recorded for these bytes, so a crash can explain this";
             let torn = next.finding(Code::LogTorn, what).at(start, end - start);
             found.push(torn.because(why));
         }

@@ -26,7 +26,7 @@ pub(super) fn problems(view: &StoreView, facts: &[TableFacts]) -> Vec<Finding> {
         let (_, high) = facts.seqnos.filter(|(_, high)| *high > last)?;
         let what = format!("its highest sequence number is {high}, the manifest's last is {last}");
         let finding = Finding::new(Code::SeqnoBeyond, table.path(), what).in_level(table.level);
-        Some(finding.because("the next operations would be given numbers that are taken"))
+        Some(finding.because("new operations would reuse existing sequence numbers"))
     });
     let mut found: Vec<Finding> = beyond.collect();
     // The SSTable with the largest end key so far. A wide SSTable may overlap several later ones.
@@ -37,7 +37,7 @@ pub(super) fn problems(view: &StoreView, facts: &[TableFacts]) -> Vec<Finding> {
         if let Some((before, upto)) = reach.filter(|_| table.level > Some(Level(0)))
             && first.user.as_slice() <= upto
         {
-            let what = format!("it overlaps table {}", before.number);
+            let what = format!("it overlaps SSTable {}", before.number);
             let finding = Finding::new(Code::TablesOverlap, table.path(), what);
             let end = last.user.as_slice().min(upto);
             found.push(finding.in_level(table.level).of_keys(&first.user, end));
@@ -60,7 +60,7 @@ fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
         })
         .collect();
     by_key.sort_unstable();
-    // The SSTables whose key range extends to the start of the current one.
+    // The SSTables seen so far whose key range reaches the current SSTable's first key.
     let mut open: Vec<(&[u8], usize)> = Vec::new();
     for (first, last, table) in by_key {
         open.retain(|(upto, _)| *upto >= first);
@@ -93,7 +93,8 @@ pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<F
         .map(|((table, facts), _)| with_observed_bounds(table, facts));
     let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
     let mut key = Vec::new();
-    // The key's versions by read rank: (newest seqno, oldest seqno, position of the SSTable).
+    // The current key's versions in each SSTable, in the order in which a read searches the
+    // SSTables: (newest seqno, oldest seqno, index in `view.tables`).
     let mut seen: BTreeMap<(u8, usize), (SeqNo, SeqNo, usize)> = BTreeMap::new();
     let mut count = 0;
     loop {
@@ -119,7 +120,7 @@ pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<F
     }
     if count > REPORTED_MAX {
         let more = count - REPORTED_MAX;
-        let what = format!("{more} more keys of which an older version hides a newer");
+        let what = format!("{more} more keys have an older version that hides a newer version");
         found.push(Finding::new(Code::LevelsInverted, &view.dir, what));
     }
     Ok(found)
@@ -140,7 +141,7 @@ fn inverted(
 ) -> Finding {
     let (above, below) = (&view.tables[above], &view.tables[below]);
     let what = format!(
-        "a key has seqno {lower} here, and {upper} in table {}, which is read first",
+        "a key has seqno {lower} here, and {upper} in SSTable {}, which is read first",
         above.number
     );
     let finding = Finding::new(Code::LevelsInverted, below.path(), what);

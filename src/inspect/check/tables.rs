@@ -14,7 +14,8 @@ use crate::types::{SeqNo, StoreId};
 /// How many bytes of blocks to read between progress reports.
 const PROGRESS_STEP: u64 = 1 << 20;
 
-/// The input to the overlap check for one SSTable, taken from its content rather than its metadata.
+/// The key range and sequence numbers of one SSTable, for the overlap check. They come from the
+/// SSTable's entries rather than its metadata.
 #[derive(Clone, Debug, Default)]
 pub(in crate::inspect) struct TableFacts {
     /// The footer, if it is usable.
@@ -60,7 +61,7 @@ pub(super) fn read<E: From<Error>>(
     }
     let work = |index: usize, emit: &mut ResultSink<'_, TableEvent>| {
         let table = &view.tables[index];
-        // If the receiver is gone, there is nothing left to do.
+        // Ignore `Stopped`: it only means that the caller accepts no more events.
         let _ = match known.binary_search(&table.number) {
             Ok(_) => {
                 emit(TableEvent::Done(Box::new(facts(table, &VerifiedTable::default())), 0, 0))
@@ -170,7 +171,7 @@ fn contradictions(
     let mut wrong = Vec::new();
     let mut differs = |what: &str, found: String, recorded: String| {
         if found != recorded {
-            let what = format!("{what}: it has {found}, the manifest says {recorded}");
+            let what = format!("{what}: the SSTable has {found}, the manifest records {recorded}");
             wrong.push(Finding::new(Code::TableDisagrees, table.path(), what));
         }
     };

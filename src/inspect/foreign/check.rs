@@ -54,7 +54,7 @@ impl ForeignStore {
                 && table.keys.as_ref().is_some_and(|it| *it != keys)
                 && table.head(&mut notes)?.ranges().is_none()
             {
-                let what = "its first or last key is not what the manifest says";
+                let what = "its first or last key does not match the manifest";
                 notes.findings.push(table.finding(Code::TableDisagrees, what));
             }
             table.check_filters(&mut notes)?;
@@ -84,7 +84,7 @@ impl ForeignStore {
             self.data_files(true).map(|file| file.size()).collect::<Result<Vec<_>>>()?;
         sizes.extend(self.others.iter().filter(|it| it.0 == ByteUse::Manifest).map(|it| it.1));
         let what =
-            format!("the manifest does not name it; {} would remove it", self.dialect.name());
+            format!("the manifest does not reference it; {} would remove it", self.dialect.name());
         notes
             .findings
             .extend(self.data_files(false).map(|file| finding(Code::Orphan, file.path(), &what)));

@@ -33,7 +33,7 @@ const DIR_OPTIONS: [&str; 4] = ["wal_dir", "db_paths", "cf_paths", "blob_dir"];
 
 type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
-/// The files with data, by their numbers.
+/// The SSTables, WALs and blob files in a directory, by file number.
 #[derive(Default)]
 struct DataFiles {
     tables: NumberedFiles,
@@ -78,7 +78,7 @@ pub(super) fn manifest(
     };
     read(&*file, notes)?;
     if !notes.findings.iter().any(is_unrecoverable) && !state.is_complete(dialect) {
-        let what = "it ends before it says which files count";
+        let what = "the manifest ends before its list of live files is complete";
         notes.findings.push(finding(Code::ManifestCut, file.path(), what));
     }
     Ok((state, Some(file.path().to_owned())))
@@ -99,7 +99,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         };
         let current = vfs::read_all(&*current, foreign::HEAD_SIZE)?;
         if !foreign::is_plain_current(&current) {
-            return Ok(Err(finding(Code::CurrentDamaged, &path, "it names no manifest")));
+            return Ok(Err(finding(Code::CurrentDamaged, &path, "it does not contain a manifest name")));
         }
         (String::from_utf8_lossy(&current).trim_end().to_owned(), filename::CURRENT)
     };
@@ -134,12 +134,14 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
         let mut missing = store.missing_tables(&state, &files);
         let logs = store.missing_logs(&state, &files.logs, was_opened)?;
-        // A running store also has newer SSTables, and may keep its WALs in another directory.
+        // Newer SSTables alone do not prove that the manifest is out of date, since a running store
+        // has them too. A referenced file must also be missing. Having no WALs at all is not
+        // enough, except in LevelDB, because they may be in another directory.
         let is_gone = !missing.is_empty()
             || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
         missing.extend(logs);
         if is_gone && files.tables.keys().next_back().copied() >= state.next_file {
-            let what = "it names files that are gone, and does not know later tables";
+            let what = "the manifest references missing files, and newer SSTables exist that it does not reference";
             missing.push(finding(Code::ManifestOlder, &manifest, what));
             store.last_seqno = None;
         }
@@ -222,8 +224,8 @@ impl ForeignStore {
     ) -> Result<Vec<Finding>> {
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         let newest = self.families.values().map(|it| it.log).max().unwrap_or(0);
-        // RocksDB may record a number that is lower than that of its actual WAL. That WAL must then
-        // continue at the sequence number where the SSTables end.
+        // RocksDB may record a WAL number below that of the actual WAL. In that case nothing is
+        // missing if the next WAL starts at the sequence number where the SSTables end.
         let is_missing = match logs.range(newest..).next() {
             Some((number, _)) if *number == newest => false,
             _ if self.dialect == Dialect::LevelDb => newest > 0,
@@ -242,7 +244,7 @@ impl ForeignStore {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
                     let (size, what) =
-                        (file.size()?, format!("the manifest says that it had {synced} bytes"));
+                        (file.size()?, format!("the manifest records that {synced} bytes were fsynced"));
                     found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
                 }
                 _ => {}

@@ -13,7 +13,7 @@ use crate::inspect::table::doctor::{BytePatch, DamageCause, Diagnosis, copy_chan
 use crate::vfs::{File, Vfs};
 
 /// Diagnoses an SSTable of another engine. Only a single flipped bit in checksummed data can be
-/// corrected. The results include notices.
+/// corrected. The results include notices as well as corruption.
 ///
 /// # Errors
 /// As [`super::ForeignStore::open`].

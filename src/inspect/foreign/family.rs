@@ -1,4 +1,5 @@
-//! Column families: their keyspaces, their key orders, and range deletions in these orders.
+//! Column families: their mapping to keyspaces, their key order, and the tracking of range
+//! deletions.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -48,8 +49,8 @@ pub(super) fn keyspace(family: u32) -> Keyspace {
     Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NONEXISTENT.0 - 2) + 1 })
 }
 
-/// Describes the keys of one column family in one file, so that they can be converted to
-/// bytewise-ordered stored keys.
+/// The key format of one column family in one file. It is used to convert the keys to BeachDB's
+/// stored form, which sorts bytewise.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeyFormat {
     pub(super) keyspace: Keyspace,
@@ -123,7 +124,8 @@ impl DeletionSweep {
 mod tests {
     use super::*;
 
-    /// Checks every pair of deletions over four keys, in both orders, against the definition.
+    /// For every pair of range deletions over four keys, in bytewise and in reversed order,
+    /// compares the sweep with a brute-force check.
     #[test]
     fn the_newest_deletion_over_a_key_is_found_in_both_orders() {
         for (order, ends) in [KeyOrder::Bytes, KeyOrder::Reversed]

@@ -115,11 +115,12 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     Some(detected.unwrap_or_else(by_manifest))
 }
 
-/// How many of the files that are opened on demand stay open after a read.
+/// The number of on-demand files that stay open after a read. The oldest is closed first.
 const RECENT_MAX: usize = 32;
 
-/// Opens files for reading. Files are held open, so that a running engine cannot delete them during
-/// the read, up to a quarter of the limit on open files. The remaining files are opened on demand.
+/// Opens files for reading. Files are held open, so that they stay readable if a running engine
+/// deletes them. Once a quarter of the open-file limit is used, the remaining files are opened on
+/// demand instead.
 #[derive(Debug)]
 pub(super) struct FileOpener {
     vfs: Arc<dyn Vfs>,

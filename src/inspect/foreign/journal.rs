@@ -33,7 +33,8 @@ pub struct ForeignJournal {
     /// The engines that may have written the file. Simple records have the same format in all
     /// engines.
     pub engines: Vec<Dialect>,
-    /// False only if the store's metadata shows that the file is obsolete.
+    /// Whether the file is live. It is assumed to be, unless the store's metadata shows that it is
+    /// obsolete.
     pub is_live: bool,
 }
 
@@ -142,7 +143,7 @@ impl ForeignJournal {
             number = number.or(record.log);
             narrow(&|it| it != LevelDb || record.log.is_none());
             let is_edit = |it| ForeignEdit::decode(it, record.bytes).is_ok();
-            // The highest byte of a sequence number is zero.
+            // A batch starts with an 8-byte sequence number, whose highest byte is zero.
             let is_batch =
                 || record.bytes.get(7) == Some(&0) && !is_edit(RocksDb) && !is_edit(Pebble);
             match (role, *is_log.get_or_insert_with(|| role.is_some() || is_batch())) {
@@ -182,8 +183,8 @@ impl ForeignJournal {
         for (position, engine) in self.engines.iter().enumerate() {
             match decode(*engine) {
                 Ok(content) => return Ok(Some(content)),
-                // Keep the earlier error unless it is LevelDB's, which reports everything unknown
-                // as a feature of another engine.
+                // Keep the previous engine's error, unless that engine is LevelDB. Its decoder
+                // reports anything unknown as another engine's feature, so its error says little.
                 Err(ForeignDecodeError::Malformed)
                     if position > 0 && self.engines[position - 1] != LevelDb => {}
                 failed => found = failed,

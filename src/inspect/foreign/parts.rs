@@ -22,7 +22,7 @@ pub use crate::format::foreign::table::ForeignHandle;
 /// range deletions last.
 #[derive(Debug)]
 pub enum ForeignItem<'a> {
-    /// The SSTable's metadata, and all problems found outside the blocks that follow.
+    /// The SSTable's metadata, and the problems found outside the data and range deletion blocks.
     Head(&'a ForeignHead, &'a [Finding]),
     /// A data block, or the block of range deletions.
     Block(&'a ForeignBlock),
@@ -30,10 +30,11 @@ pub enum ForeignItem<'a> {
     Entry(ForeignEntry<'a>),
 }
 
-/// A block with entries.
+/// A data block, or the block of range deletions.
 #[derive(Debug, Default)]
 pub struct ForeignBlock {
-    /// The block's position among the data blocks, or `None` for the block of range deletions.
+    /// The block's number among the data blocks, from 0, or `None` for the block of range
+    /// deletions.
     pub position: Option<u64>,
     /// The block's offset and size.
     pub handle: ForeignHandle,
@@ -48,10 +49,10 @@ pub struct ForeignBlock {
     pub findings: Vec<Finding>,
 }
 
-/// A version, or a range deletion.
+/// An entry of a block: a version of a key, or a range deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct ForeignEntry<'a> {
-    /// The entry's position in its block.
+    /// The entry's index in its block.
     pub position: u64,
     /// The user key, including its timestamp if it has one.
     pub key: &'a [u8],
@@ -95,9 +96,10 @@ pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<For
     Ok(walk)
 }
 
-/// Reads a whole SSTable. With a `key`, reads only the blocks that may contain it and only its
-/// versions, at any timestamp. Entries are visited only if `with_entries` is set. Only the numbers
-/// of blocks, entries, tombstones and corrupt regions are set in the returned totals.
+/// Reads a whole SSTable. If `key` is given, reads only the blocks that may contain that key, and
+/// reports only its versions, at any timestamp. Entries are visited only if `with_entries` is set.
+///
+/// The returned totals count only blocks, entries, tombstones and corrupt regions.
 ///
 /// # Errors
 /// [`Error::Unsupported`], [`Error::Io`], and the errors of `visit`.
@@ -113,7 +115,8 @@ pub fn read_foreign_table<E: From<Error>>(
         Ok(walk)
     };
     let (notes, ignored) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
-    // A block's summary is visited before its entries, so a second iterator follows the first.
+    // A block's summary is visited before its entries. So the first iterator computes the summary,
+    // and a second iterator reads the block again for the entries.
     let (mut walk, mut second) = (open(notes)?, with_entries.then(|| open(ignored)).transpose()?);
     let is_timed = walk.head.properties.has_timestamps();
     let is_wanted = |entry: &ForeignEntry<'_>| {

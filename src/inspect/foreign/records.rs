@@ -1,9 +1,9 @@
 //! Reads the records of a foreign WAL or manifest, and continues past corruption. After a bad
 //! fragment, it searches for the next offset with a valid header and checksum.
 //!
-//! A WAL whose fragments carry its log number may be in a recycled file, and then ends where the
-//! remains of an older WAL begin. In such a file, bad bytes are reported as corruption only if
-//! there is evidence that they are not such remains.
+//! If a WAL's fragments carry its log number, the file may be recycled: the WAL's records may be
+//! followed by the remains of an older WAL. In such a file, bad bytes are reported as corruption
+//! only if they cannot be such remains.
 
 use super::{ForeignNotes, finding, none_if_malformed};
 use crate::error::{Error, Result};
@@ -64,7 +64,7 @@ pub enum ForeignPart<'a> {
     /// The remains of an older WAL in a recycled file: offset, size, and the older WAL's number if
     /// a whole fragment is left.
     Remains(u64, u64, Option<u32>),
-    /// Zeros up to the end: offset and size.
+    /// Trailing zeros, as (offset, size).
     Unused(u64, u64),
 }
 
@@ -136,7 +136,7 @@ pub(super) fn read(
         match found {
             Some(found) if notes.findings.len() < limit => notes.findings.push(found),
             Some(Finding { code, offset, .. }) if notes.findings.len() == limit => {
-                let what = "the places from here on are too many to list";
+                let what = "too many problems to list from this offset on";
                 notes.findings.push(Finding { offset, ..finding(code, file.path(), what) });
             }
             _ => {}
@@ -161,21 +161,22 @@ struct WalkState {
     log: Option<u32>,
     /// The largest header size seen. It exceeds LevelDB's header size if the file may be recycled.
     header: usize,
-    /// The records carry no log number, so bytes that look like a numbered fragment are just part
-    /// of a user's value.
+    /// Whether the records carry no log number. If so, bytes that look like a fragment with a log
+    /// number are just part of a user's value.
     is_plain: bool,
     is_compressed: bool,
     is_skipped: bool,
-    /// Three end offsets. `done`: the last complete record. `used`: the data before the
-    /// preallocated zeros. `own`: the data that does not belong to an older WAL.
+    /// The end offset of the last complete record. Below, `used` is the end of the data before the
+    /// preallocated zeros, and `own` is the end of the data that does not belong to an older WAL.
     done: u64,
     used: u64,
     own: u64,
-    /// The most severe anomaly and the first older WAL number seen since the last complete record.
+    /// The most severe anomaly since the last complete record. `older` below is the first number of
+    /// an older WAL seen since that record.
     anomaly: WalkAnomaly,
     older: Option<u32>,
-    /// The record being assembled: its offset, whether the engine would skip it, its bytes, and its
-    /// corrected bit flips.
+    /// The offset of the record being assembled, and whether the engine would skip it. `bytes` and
+    /// `flips` below hold its content and its corrected bit flips.
     begun: Option<(u64, bool)>,
     bytes: Vec<u8>,
     flips: Vec<Hole>,
@@ -244,8 +245,9 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let anomaly = match end {
             _ if is_truncated => WalkAnomaly::Truncated,
-            // This is not a recycled file's remains: an older WAL would have left data after this
-            // fragment, and a fragment at the start of every block.
+            // The next two cases cannot be the remains of an older WAL in a recycled file. An older
+            // WAL would have left data after this fragment, and a fragment at the start of every
+            // block.
             Some(end) if end == self.size => WalkAnomaly::Damage,
             None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
                 WalkAnomaly::Damage
@@ -272,14 +274,15 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             None
         };
         if self.source.dialect == Dialect::LevelDb && (part.is_none() || log.is_some()) {
-            return self.unsupported("a record of RocksDB or Pebble".into());
+            return self.unsupported("a RocksDB or Pebble record".into());
         }
         let (at, size) = (&mut self.at, header + data.len());
         if !at.is_plain {
             (at.log, at.header) = (at.log.or(log), at.header.max(header));
             at.is_plain = part.is_some() && at.header == HEADER_SIZE;
         }
-        // A fragment that cannot be split moves to the next block if it does not fit.
+        // The most padding that can precede this fragment. A control record cannot be split, so it
+        // moves to the next block if it does not fit.
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
         let follows = at.used == offset
             || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
@@ -335,7 +338,8 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
         match role {
             PieceRole::Part { .. } => {
-                // The control record that names the compression may have been lost.
+                // After corruption, try decompressing the first record anyway: the control record
+                // that enables compression may have been lost.
                 let may_be_packed =
                     is_first && is_after_damage && source.dialect == Dialect::RocksDb;
                 let is_unpacked = (at.is_compressed || may_be_packed)
@@ -399,7 +403,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             HoleClass::TornTail => {
                 ([Code::ManifestTorn, Code::LogTorn], "it ends inside a record, as after a crash")
             }
-            _ => ([Code::ManifestHole, Code::LogHole], "no intact record is here"),
+            _ => ([Code::ManifestHole, Code::LogHole], "no intact record at this offset"),
         };
         let why = flipped.map_or(String::new(), |(offset, bit)| {
             format!("one flipped bit explains it (bit {bit} at {offset:#x}), so nothing is lost; test the memory and the disk")

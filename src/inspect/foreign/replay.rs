@@ -21,16 +21,16 @@ use crate::inspect::versions::DeadReason;
 pub(super) struct LoggedAt {
     /// The index of the WAL in the store's list of WALs.
     pub(super) log: usize,
-    /// The offset and size of the record, the operation's position in the record, and its share of
-    /// the record's size.
+    /// The offset of the record. Below, `size` is the record's size, `position` is the operation's
+    /// index in the record, and `bytes` is the operation's share of `size`.
     pub(super) offset: u64,
     pub(super) size: u64,
     pub(super) position: u64,
     pub(super) bytes: u64,
 }
 
-/// A buffered operation of a prepared transaction: the operation without key and value, the key,
-/// the value, and the location.
+/// A buffered operation of a prepared transaction, as (operation with an empty key and value, key,
+/// value, location).
 type PreparedOp = (ForeignOp<'static>, Vec<u8>, Vec<u8>, LoggedAt);
 
 type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<DeadReason>) + 'v;
@@ -39,7 +39,7 @@ struct LogReplay<'r> {
     store: &'r ForeignStore,
     visit: &'r mut OpVisitor<'r>,
     prepared: BTreeMap<Vec<u8>, Vec<PreparedOp>>,
-    /// The first WAL that contains a transaction that writes its data before it commits.
+    /// The index of the first WAL in which a transaction writes its data before it commits.
     early: Option<usize>,
     /// Whether the engine would skip the current record because of earlier corruption.
     is_skipped: bool,
@@ -75,7 +75,7 @@ impl ForeignStore {
             replay.visit_uncommitted(ops, DeadReason::Pending);
         }
         notes.findings.extend(replay.early.map(|log| {
-            let what = "transactions write before they commit: the order of versions is uncertain, and tables may have some that do not count";
+            let what = "transactions write before they commit, so the order of versions is uncertain and SSTables may contain uncommitted versions";
             finding(Code::Uncertain, self.logs[log].file.path(), what)
         }));
         Ok(total)

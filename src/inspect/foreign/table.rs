@@ -60,7 +60,7 @@ impl ForeignTable {
             (self.size, self.keys) = (named.size, is_bytewise.then_some(keys));
             return Ok(None);
         }
-        let what = format!("it has {} bytes, the manifest says {}", self.size, named.size);
+        let what = format!("it has {} bytes, but the manifest records {}", self.size, named.size);
         Ok(Some(self.finding(Code::TableCut, what).of_keys(&keys.0, &keys.1)))
     }
 

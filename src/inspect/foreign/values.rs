@@ -116,9 +116,9 @@ impl ValueReader {
             let found = |what| finding(Code::BlobDamaged, file.path(), what);
             notes.findings.push(match *count {
                 ..=FINDINGS_MAX => {
-                    found("no intact value is here").at(offset, size).of_keys(it.key, it.key)
+                    found("no intact value at this offset").at(offset, size).of_keys(it.key, it.key)
                 }
-                _ => found("more of its values are damaged than are listed"),
+                _ => found("more values in this file are damaged than are listed"),
             });
         }
         set(it, is_read.then_some(&self.blob));

@@ -25,8 +25,8 @@ use crate::inspect::versions::{
 };
 use crate::types::{SeqNo, ValueKind};
 
-/// The memory budget in bytes for sorting, and the overhead of each version beyond its key and
-/// value.
+/// The memory budget for sorting, in bytes. `VERSION_SIZE` below is the cost of each version in
+/// addition to its key and value.
 const BUDGET: u64 = 96 << 20;
 const VERSION_SIZE: u64 = 320;
 
@@ -37,11 +37,12 @@ pub(in crate::inspect) struct ForeignVersions {
     runs: Vec<ForeignRun>,
     /// The indexes of the runs that are not exhausted, ordered by their next version.
     order: VecDeque<usize>,
-    /// The SSTables that must be sorted, and whether each was read before.
+    /// The indexes of the SSTables that are not in bytewise order and must be sorted, each with
+    /// whether it was already read once.
     unordered: Vec<(usize, bool)>,
     window: SortWindow<VersionOrder, (VersionMeta, Vec<u8>)>,
-    /// Whether the last version came from the first run rather than the window. `None` before the
-    /// first version and after the last.
+    /// Whether the last version came from a sorted run rather than from the sort window. `None`
+    /// before the first version and after the last.
     is_from_run: Option<bool>,
     has_begun: bool,
     values: ValueReader,
@@ -88,7 +89,7 @@ struct VersionAge {
     seqno: SeqNo,
     /// The index of the file, counting the store's SSTables first and then its WALs.
     file: usize,
-    /// The offset of the version's block or record, and the version's position in it.
+    /// The offset of the version's block or record. `position` below is the version's index in it.
     offset: u64,
     position: u64,
 }
@@ -349,7 +350,8 @@ impl ForeignVersions {
         self.runs[run].advance(&mut self.reading)?;
         let Some(head) = self.runs[run].head() else { return Ok(()) };
         let is_before = |other: &usize| self.runs[*other].head() < Some(head);
-        // Fast path: the run usually stays in first place.
+        // Fast path: the advanced run usually still has the smallest key, so it goes back to the
+        // front.
         match self.order.front().is_some_and(is_before) {
             true => self.order.insert(self.order.partition_point(is_before), run),
             false => self.order.push_front(run),
@@ -357,7 +359,7 @@ impl ForeignVersions {
         Ok(())
     }
 
-    /// Reads the files that must be sorted.
+    /// Fills the sort window from the WALs and from the SSTables that are not in bytewise order.
     fn fill(&mut self, is_first: bool) -> Result<()> {
         let ForeignVersions { reading, unordered, window, .. } = self;
         let query = reading.query.clone();
@@ -390,8 +392,8 @@ impl ForeignVersions {
                 };
                 return offer(window, shape.keyspace.key(key).into_stored(), age, meta, op.value);
             }
-            // `find` shows the engine's own behaviour, and the engine stops replaying at
-            // corruption.
+            // The engine stops replaying at corruption, and `find` (which sets `dead_files`)
+            // mirrors that. So `find` does not apply range deletions that follow corruption.
             let applies = |dead: DeadReason| {
                 dead == DeadReason::NoManifest || dead.is_read_if_foreign() && !query.dead_files
             };

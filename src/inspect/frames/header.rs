@@ -33,7 +33,7 @@ pub(in crate::inspect) fn read_header(
             (corrected.map(|(header, _)| header), Some(detail))
         }
         Err(HeaderError::TooShort) if is_truncated_header(bytes, kind) => {
-            let detail = format!("the file has {read} bytes, its header alone {HEADER_SIZE}");
+            let detail = format!("the file has {read} bytes, but its header needs {HEADER_SIZE}");
             (None, Some(detail))
         }
         Err(HeaderError::TooShort) => return Err(wrong_kind(file, kind.name())?),
@@ -41,7 +41,7 @@ pub(in crate::inspect) fn read_header(
             if identify(file)? != FileType::Unknown || guess_id(file, kind)?.is_none() {
                 return Err(wrong_kind(file, kind.name())?);
             }
-            (None, Some(format!("this is no header, but a {kind}'s frames follow")))
+            (None, Some(format!("the header is not valid, but {kind} frames follow it")))
         }
     };
     let id = match (header, expect.id) {

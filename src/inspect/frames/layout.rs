@@ -26,8 +26,8 @@ pub fn layout<E: From<Error>>(
     walk(file, kind, expect, &mut |part| regions(file, kind, &part, visit))
 }
 
-/// Returns up to `most` leading regions of the header, record or hole that contains `offset`. The
-/// result is empty past the end of the file.
+/// Finds the header, record or hole that contains `offset`, and returns its first regions, at most
+/// `most` of them. The result is empty if `offset` is past the end of the file.
 pub fn regions_at(
     file: &dyn File,
     kind: FileKind,
@@ -210,7 +210,7 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Resul
             Op::DeleteRange { to, .. } => Some(("end", to)),
         };
         for (what, bytes) in [("key", op.key())].into_iter().chain(value) {
-            // A varint has seven bits of the length in each byte.
+            // A length is a varint, which stores seven bits per byte.
             let bits = usize::BITS - (bytes.len() | 1).leading_zeros();
             let length = format!("{what} length of #{seqno}");
             regions.field(bits.div_ceil(7) as usize, length, bytes.len())?;

@@ -58,8 +58,8 @@ pub enum FileEventKind {
         /// The input files: WALs for a flush, SSTables for a compaction.
         from: Vec<FileNumber>,
     },
-    /// The file already existed at the start of the remaining history, or at the end of a gap in
-    /// it.
+    /// The edit that created the file is no longer available. The file first appears at the start
+    /// of the remaining history, or after a gap in it.
     Known,
     /// An SSTable moved to another level without being rewritten.
     Moved {
@@ -97,7 +97,7 @@ pub enum FileEventKind {
         /// The SSTables that hold the WAL's contents.
         into: Vec<FileNumber>,
     },
-    /// A manifest was created, with this as its first edit.
+    /// The file is a manifest, and this edit is its first.
     Manifest,
 }
 
@@ -110,10 +110,10 @@ pub struct Descendant {
     pub level: Level,
     /// Its size in bytes.
     pub size: u64,
-    /// The edit that added it.
+    /// The number of the edit that added the SSTable.
     #[serde(rename = "edit")]
     pub made: u64,
-    /// The edit that dropped it, if one did.
+    /// The number of the edit that dropped the SSTable, or `None` if it was not dropped.
     pub dropped: Option<u64>,
 }
 

@@ -3,8 +3,8 @@
 //! Invariants:
 //! - Edits are numbered from 1 over the store's lifetime. Missing edits are always reported as a
 //!   gap.
-//! - An edit in an older manifest is applied only if the next manifest's edit count includes it.
-//!   Any later edits had an unknown outcome, and the rollover discarded them.
+//! - A manifest's first edit records how many edits preceded it. Edits in the previous manifest
+//!   beyond that count are skipped: their outcome was unknown, and the rollover discarded them.
 //! - Only one state and one edit are in memory at a time, however long the history is.
 
 use std::collections::BTreeMap;
@@ -44,8 +44,8 @@ pub struct Link {
     pub file: Arc<dyn File>,
     /// The facts that other files record about this manifest.
     pub expect: FileExpectation,
-    /// The record of earlier manifests in the first edit; `None` if that edit is unreadable, or if
-    /// this is the store's first manifest.
+    /// The predecessor and edit count that the manifest's first edit records. `None` if that edit
+    /// is unreadable, or if this is the store's first manifest.
     pub lineage: Option<Lineage>,
 }
 
@@ -84,8 +84,9 @@ pub struct AppliedEdit<'a> {
     pub size: u64,
     /// The edit.
     pub edit: &'a Edit,
-    /// The edit's changes to the tree. The first edit of a manifest repeats the whole state, so
-    /// only its differences are listed. There are none unless earlier edits are missing.
+    /// The edit's changes to the tree. The first edit of a manifest repeats the whole state, so for
+    /// that edit this is the difference from the previous state. It is empty unless earlier edits
+    /// are missing.
     pub change: &'a TreeChange,
     /// The state after the edit.
     pub state: &'a State,
@@ -117,7 +118,7 @@ pub struct HistoryTotals {
     pub numbers: Option<(u64, u64)>,
     /// The number of findings that are corruption.
     pub damaged: u64,
-    /// Places where edits are missing.
+    /// The number of gaps where edits are missing.
     pub gaps: u64,
     /// The state after the last edit.
     pub state: State,
@@ -134,7 +135,8 @@ impl ManifestHistory {
             // This is corruption: CURRENT or the manifest is missing.
             return Ok(ManifestHistory { links: Vec::new(), findings: live.findings });
         };
-        // Problems inside the manifest are found again when it is read.
+        // Keep only the findings that `read` will not report again when it reads the current
+        // manifest.
         let elsewhere = |found: &Finding| found.path != current || found.offset.is_none();
         let mut findings: Vec<Finding> = live.findings.into_iter().filter(elsewhere).collect();
         let mut links = Vec::new();
@@ -159,7 +161,8 @@ impl ManifestHistory {
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
-    /// Returns the trees recorded in the manifests that a full compaction has purged, oldest first.
+    /// Returns the past trees of the manifests that a full compaction has purged, oldest first.
+    /// They are recorded in the first edit of the oldest remaining manifest.
     pub(in crate::inspect) fn purged_trees(&self) -> Result<Vec<PastTree>> {
         let Some(first) = self.links.first() else { return Ok(Vec::new()) };
         Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())

@@ -27,7 +27,7 @@ const WIDTHS: &[u64] = &[
     u64::MAX,
 ];
 
-/// The most time buckets to show.
+/// The maximum number of time buckets to show.
 const BUCKETS_MAX: usize = 24;
 
 /// The maximum number of buckets between the first and the last edit, including empty ones. This
@@ -37,11 +37,11 @@ const SPAN_MAX: u64 = 100;
 /// The summary of a manifest history. Pass it the events in order.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// The traffic by the edits' reason.
+    /// The totals for each edit reason, such as flush or compaction.
     pub by_reason: BTreeMap<Reason, Traffic>,
     /// The time buckets, keyed by their start in milliseconds since 1970.
     pub by_time: BTreeMap<u64, Bucket>,
-    /// The traffic of all edits.
+    /// The totals of all edits.
     pub total: Traffic,
     /// When the first and the last edit were made.
     pub times_ms: Option<(u64, u64)>,
@@ -54,7 +54,7 @@ pub struct Summary {
 /// The combined effect of a set of edits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Traffic {
-    /// Edits.
+    /// The number of edits.
     pub edits: u64,
     /// SSTables added, excluding moves.
     pub tables_added: u64,
@@ -66,7 +66,8 @@ pub struct Traffic {
     pub bytes_in: u64,
     /// The size of the added SSTables, which is the number of bytes written.
     pub bytes_out: u64,
-    /// Size of keys and values that flushes wrote to tables, as far as the edits record it.
+    /// The bytes of keys and values that flushes wrote to SSTables, as far as the edits record
+    /// them.
     pub user_bytes: u64,
 }
 
@@ -129,7 +130,7 @@ impl Summary {
         }
     }
 
-    /// The length of a bucket of [`Summary::by_time`].
+    /// The width of each bucket in [`Summary::by_time`], in milliseconds.
     #[must_use]
     pub fn width_ms(&self) -> u64 {
         WIDTHS.get(self.width).copied().unwrap_or(u64::MAX)
@@ -138,7 +139,8 @@ impl Summary {
     fn traffic(&mut self, applied: &AppliedEdit<'_>) -> Traffic {
         let mut traffic = Traffic { edits: 1, ..Traffic::default() };
         let before = self.counters.replace(applied.state.counters);
-        // Nothing is known about edits before the first remaining one.
+        // `user_bytes` is cumulative, so take the difference from the previous edit. If earlier
+        // edits are gone, the first remaining edit's share is unknown.
         if let Some(before) = before {
             let after = applied.state.counters.user_bytes;
             traffic.user_bytes = after.saturating_sub(before.user_bytes);

@@ -9,7 +9,7 @@
 use crate::format::table::TableMeta;
 use crate::types::{Level, SeqNo};
 
-/// Returns the sorted runs, each as its level and the positions of its SSTables in `tables`.
+/// Returns the sorted runs, each as its level and the indexes of its SSTables in `tables`.
 pub(super) fn arrange(tables: &[&TableMeta]) -> Vec<(Level, Vec<usize>)> {
     place(tables, merge_conflicts(tables))
 }
@@ -44,7 +44,8 @@ impl<'t> RunSpan<'t> {
     }
 }
 
-/// Merges conflicting runs until none conflict: a merged run spans more, and may conflict again.
+/// Merges runs that overlap in both keys and sequence numbers, until no such pair is left. A merged
+/// run has wider ranges, so it is checked again.
 fn merge_conflicts<'t>(tables: &[&'t TableMeta]) -> Vec<RunSpan<'t>> {
     let mut joined: Vec<RunSpan<'_>> = Vec::new();
     for (index, table) in tables.iter().enumerate() {
@@ -59,7 +60,7 @@ fn merge_conflicts<'t>(tables: &[&'t TableMeta]) -> Vec<RunSpan<'t>> {
     joined
 }
 
-/// Gives each run the deepest possible level, oldest first.
+/// Gives each run the deepest level that is above all older runs that it overlaps, or L0.
 fn place(tables: &[&TableMeta], mut runs: Vec<RunSpan<'_>>) -> Vec<(Level, Vec<usize>)> {
     runs.sort_by_key(|run| (run.seqnos, run.smallest.to_vec()));
     let mut levels: Vec<u8> = Vec::with_capacity(runs.len());

@@ -72,11 +72,11 @@ pub(super) fn build<E: From<Error>>(
     })
 }
 
-/// Claims an empty directory by writing the marker.
+/// Checks that `out` is empty or creates it, and writes the marker file of an unfinished repair.
 fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
     let listed = if vfs.exists(out)? { vfs.list(out)? } else { Vec::new() };
     if let Some(name) = listed.iter().find(|name| !is_desktop_metadata(name)) {
-        let what = format!("{} holds {name}; a repair needs a new directory", out.display());
+        let what = format!("{} already contains {name}; repair needs a new or empty directory", out.display());
         return Err(Error::InvalidArgument(what));
     }
     if vfs.create_dir_all(out)? {
@@ -126,8 +126,8 @@ impl StoreBuilder<'_> {
         });
         let inputs = unit.tables.iter().map(|table| table.meta.number).collect();
         let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
-        // A range tombstone may have been in a lost block, but the keys it deleted must not
-        // reappear.
+        // Take the range tombstones from the metadata too. Their entries may have been in a lost
+        // block, and the keys that they deleted must not reappear.
         let ranges = unit.tables.iter().flat_map(|table| &*table.meta.ranges.tombstones);
         let ranges = ranges.chain(&*unit.ranges).cloned().collect();
         let mut read = 0;
@@ -140,7 +140,7 @@ impl StoreBuilder<'_> {
         if let Some(SurveyedTable { table, .. }) = unit.tables.first()
             && read < unit.tables.iter().map(|table| table.entries).sum::<u64>()
         {
-            let what = "less of it can be read than before; the disk is failing";
+            let what = "fewer entries are readable than on the first read; the disk is failing";
             return Err(Error::corruption(table.path(), None, what));
         }
         Ok(())
@@ -307,8 +307,8 @@ impl StoreBuilder<'_> {
         Header { kind, version, id, store, number, created_ms }.encode().to_vec()
     }
 
-    /// Returns the bytes of a closed WAL: a sync mark for the manifest, and the pair of close
-    /// frames.
+    /// Returns the bytes of a closed WAL: the header, a frame that records the manifest as fsynced,
+    /// and two close frames.
     fn log(&self, meta: LogMeta, manifest: FileNumber, manifest_synced: u64) -> Vec<u8> {
         let mut bytes = self.header(FileKind::Wal, meta.id, meta.number);
         let mark = MarkPayload { manifest, manifest_synced }.encode();

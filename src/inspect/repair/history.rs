@@ -1,8 +1,9 @@
 //! Collects the facts that individual edits prove when the manifest's state is unreliable.
 //!
 //! File numbers are never reused, so an edit's statement about a file holds even if neighbouring
-//! edits are missing. The exception is a manifest's last edit, which is trusted only for the end
-//! offsets of WALs. If its sync failed, the next manifest continued without that edit.
+//! edits are missing. The exception is a manifest's last edit: its fsync may have failed, and then
+//! the next manifest continued without it. So that edit is trusted only for the end offsets of
+//! WALs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,8 +26,8 @@ pub(super) struct EditHistory {
     /// Tables that existed after the last readable edit.
     pub(super) alive: BTreeSet<FileNumber>,
     pub(super) removed: BTreeSet<FileNumber>,
-    /// Whether a missing edit added SSTables that were later removed. If so, it is unknown which
-    /// SSTables that edit removed.
+    /// Whether a readable edit removes an SSTable that no readable edit added. If so, the edit that
+    /// added it is lost, and may itself have removed other SSTables.
     pub(super) has_lost_compaction: bool,
     /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,
@@ -39,8 +40,8 @@ pub(super) struct EditHistory {
 }
 
 impl EditHistory {
-    /// Reads all manifests of one store. That is the store of the newest manifest, unless no WAL
-    /// belongs to it; then it is the store of the newest WAL.
+    /// Reads the manifests in `dir` that belong to the store. The store is identified by the newest
+    /// manifest or, if no WAL has that manifest's store id, by the newest WAL.
     pub(super) fn read(
         vfs: &dyn Vfs,
         dir: &Path,

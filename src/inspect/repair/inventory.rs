@@ -26,12 +26,14 @@ use crate::vfs::{Access, File, Vfs};
 #[derive(Debug)]
 pub(super) struct RepairInventory {
     pub(super) store: Option<StoreId>,
-    /// The store's files. If the view has a state, its SSTables and levels are authoritative.
+    /// The store's files. If the view has a manifest state, its list of SSTables and their levels
+    /// is trusted.
     pub(super) view: StoreView,
     pub(super) logs: Vec<LogPart>,
     /// Files of the store that are not used.
     pub(super) strays: Vec<PathBuf>,
-    /// The ingests that have an SSTable without its final name, as (job, sequence number).
+    /// The unfinished ingests, as (job, sequence number). An ingest is unfinished if one of its
+    /// SSTables still has a temporary name.
     pub(super) unfinished: BTreeSet<(u64, SeqNo)>,
     pub(super) history: EditHistory,
     /// The new store's metadata from the edits. Its SSTables and WALs are filled in later.
@@ -50,8 +52,8 @@ impl RepairInventory {
     pub(super) fn losses(&self) -> Vec<Loss> {
         let loss = |found: &Finding| {
             let what = match found.code {
-                Code::TableMissing => "the table is missing",
-                Code::LogMissing => "the log is missing; what was in it is not known",
+                Code::TableMissing => "the SSTable is missing",
+                Code::LogMissing => "the WAL is missing; its contents are unknown",
                 _ => return None,
             };
             let state = self.view.state.as_ref();
@@ -62,8 +64,8 @@ impl RepairInventory {
             Some(Loss { keys, is_certain, ..Loss::new(&found.path, what) })
         };
         let losses = self.view.findings.iter().filter_map(loss);
-        let what = "no manifest says for certain which files made up the store: a table or log that is \
-                    gone too is not missed";
+        let what = "no reliable manifest lists the store's files, so a missing SSTable or WAL may go \
+            undetected";
         let unknown = (!self.has_state()).then(|| Loss::unknown(&self.view.dir, what));
         losses.chain(unknown).chain(self.possible_losses.iter().cloned()).collect()
     }
@@ -93,14 +95,15 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
             possible_losses.extend(unreferenced_table_loss(vfs, &path)?);
         }
     }
-    // Tables before logs.
+    // Sorting by code lists missing SSTables before missing WALs.
     missing.sort_by_key(|found| found.code);
     findings.extend(missing);
     view.findings = findings;
     let others = view.others();
     let mut unfinished = BTreeSet::new();
     for (name, path) in &others {
-        // The tables of an ingest are renamed together, right before the edit.
+        // The SSTables of an ingest are renamed together, right before its edit. So a temporary
+        // name means that the ingest was not committed.
         if let FileName::TableAside(number) = name
             && path.ends_with(filename::table_temp(*number))
         {
@@ -150,9 +153,9 @@ fn stale_manifest_reason(
 ) -> Result<Option<String>> {
     if let Some(log) = view.unnamed_logs(vfs)?.first() {
         let number = number_of(log.path());
-        return Ok(Some(format!("log {number} holds records of this store, and no edit names it")));
+        return Ok(Some(format!("WAL {number} holds records of this store, but no manifest edit references it")));
     }
-    let what = "files that it names are gone: it lost the edit that removed them";
+    let what = "the manifest references missing files: the edit that removed them is lost";
     Ok((is_replaced && view.state.is_some()).then(|| what.to_owned()))
 }
 
@@ -177,11 +180,11 @@ fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
     Ok((named.is_some() || is_last).then_some(live))
 }
 
-/// Returns the data that is lost with an unreferenced SSTable if its edit was in fact written. A
-/// compaction output is never a loss: its data is also in the inputs, which exist until the edit is
-/// committed.
+/// Returns the possible loss from leaving out an unreferenced SSTable, in case the edit that added
+/// it was written and then lost. A compaction output is never a loss: its data is also in the
+/// inputs, which exist until the edit is committed.
 fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
-    let what = "no edit names this table: whether it counts is not known";
+    let what = "no manifest edit references this SSTable, so it is unknown whether it is live";
     let loss = Loss::unknown(path, what);
     Ok(match properties(vfs.open(path, Access::Read)?)? {
         Some(it) if it.origin == Origin::Compaction => None,
@@ -230,7 +233,7 @@ impl RepairInventory {
         for number in self.history.alive.difference(&known) {
             let path = self.view.dir.join(filename::table(*number));
             if !vfs.exists(&path)? {
-                let what = "it is missing, but the last readable edits name it";
+                let what = "it is missing, but the last readable manifest edits reference it";
                 self.view.findings.push(Finding::new(Code::TableMissing, path, what));
             }
         }

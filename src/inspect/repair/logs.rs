@@ -20,7 +20,7 @@ pub(super) struct LogPart {
     pub(super) log: StoreLog,
     /// Operations from this sequence number on are superseded by a newer WAL.
     pub(super) upto: Option<SeqNo>,
-    /// Whether the WAL is truncated although a later WAL promises that it was synced to its end.
+    /// Whether the WAL is truncated although a later WAL records that it was fsynced to its end.
     pub(super) is_contradicted: bool,
 }
 
@@ -32,8 +32,8 @@ pub(super) struct LogSurvey {
     pub(super) next: Option<SeqNo>,
     /// The first batch's sequence number.
     pub(super) first: Option<SeqNo>,
-    /// Set if the WAL is truncated although its end was promised. If no later batch follows, the
-    /// extent of the loss is unknown.
+    /// The possible loss if the WAL is truncated although it was recorded as fsynced to its end. If
+    /// no later batch follows, the extent of the loss is unknown.
     pub(super) truncation: Option<Loss>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,
@@ -67,8 +67,8 @@ pub(super) fn correct_flips(log: &mut StoreLog) -> Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Assigns operations that appear in two WALs to the newer WAL, and checks older WALs against the
-/// newer WALs' promises.
+/// Assigns operations that appear in two WALs to the newer WAL. Also flags each truncated WAL that
+/// a newer WAL records as fully fsynced.
 pub(super) fn resolve_overlaps(parts: &mut [LogPart]) -> Result<()> {
     parts.sort_by_key(|part| part.log.number);
     let mut upto: Option<SeqNo> = None;
@@ -113,13 +113,13 @@ pub(super) fn survey(
                 let seqnos = (hole.seqno_before, hole.seqno_after);
                 let is_late = seqnos.1.is_none_or(|after| after > in_tables.plus(1));
                 if is_late && (hole.is_damage() || seqnos.1.is_some()) {
-                    let what = "bytes of the log that are no records";
+                    let what = "WAL bytes that are not valid records";
                     let loss = Loss::new(path, what).at(offset, size);
                     survey.losses.push(Loss { seqnos, ops: hole.ops_missing(), ..loss });
                 }
             }
             LogItem::Frame(frame) => match frame.content {
-                // Nothing follows an end frame.
+                // An end frame is the last frame of a WAL, so a short file has lost nothing.
                 LogRecord::End(_) => missing_bytes = 0,
                 LogRecord::Batch(payload, count) => {
                     let first = payload.first.max(in_tables.plus(1));
@@ -144,7 +144,7 @@ pub(super) fn survey(
                 }
                 LogRecord::Nonsense => {
                     broken = true;
-                    let loss = Loss::new(path, "a record that makes no sense");
+                    let loss = Loss::new(path, "a record that cannot be decoded");
                     survey.losses.push(loss.at(offset, size));
                 }
                 LogRecord::Mark(_) | LogRecord::Time(_) | LogRecord::Close(_) => {}
@@ -156,22 +156,22 @@ pub(super) fn survey(
     let totals = match read {
         Err(Error::NotOurs { detail, .. }) => {
             survey.findings.push(Finding::new(Code::LogHeader, path, detail));
-            survey.losses.push(Loss::new(path, "the log; no record of it can be found"));
+            survey.losses.push(Loss::new(path, "the whole WAL; no record can be found in it"));
             LogTotals::default()
         }
         read => read?,
     };
     survey.first = totals.first_seqno;
     if missing_bytes > 0 {
-        let what = "its end is missing; what was there is not known";
+        let what = "the end of the WAL is missing; its contents are unknown";
         let loss = Loss::unknown(path, what).at(file.size()?, missing_bytes);
         survey.losses.push(Loss { seqnos: (survey.last(), None), ..loss });
     }
     if part.is_contradicted && expect.end.is_none() {
         let what =
-            "the log breaks off, although a later one promises that it was synced to its end";
+            "the WAL is truncated, although a later WAL records that it was fsynced to its end";
         survey.findings.push(Finding::new(Code::LogsGap, path, what));
-        let loss = Loss::unknown(path, "it breaks off; what followed is not known");
+        let loss = Loss::unknown(path, "the WAL is truncated; the missing contents are unknown");
         survey.truncation = Some(Loss { seqnos: (survey.last(), None), ..loss });
     }
     Ok(survey)
@@ -183,16 +183,17 @@ impl LogSurvey {
         self.next.map(|next| SeqNo(next.0.saturating_sub(1)))
     }
 
-    /// Records that operations are missing before a record, although no hole could have held them.
+    /// Records a gap in the sequence numbers before the record at `offset`, where no unreadable
+    /// region explains it.
     fn gap(&mut self, path: &Path, offset: u64, first: SeqNo) {
         let next = self.next.unwrap_or(first);
-        let what = format!("it goes on with seqno {first}, expected {next}");
+        let what = format!("it continues with seqno {first}, expected {next}");
         let code = if self.ops == 0 { Code::LogsGap } else { Code::RecordOutOfOrder };
         let is_reported = self.findings.iter().any(|found| found.offset == Some(offset));
         if !is_reported {
             self.findings.push(Finding::new(code, path, what).at(offset, 0));
         }
-        let loss = Loss::new(path, "operations that are in no file").at(offset, 0);
+        let loss = Loss::new(path, "operations that are missing from all files").at(offset, 0);
         let (seqnos, ops) = ((self.last(), Some(first)), Some(first.0 - next.0));
         self.losses.push(Loss { seqnos, ops, ..loss });
     }

@@ -59,7 +59,7 @@ impl LostRange {
         self.filter.as_ref().is_none_or(|it| it.may_contain(bloom_filter::hash(key)))
     }
 
-    /// Whether a newer version than this one may be lost.
+    /// Whether the lost range may have held a newer version of this version's key.
     fn may_hide(&self, version: &KeyVersion<'_>) -> bool {
         let is_above = version.place.level() < Some(self.level);
         let last_change = version.deleted_by.unwrap_or(version.seqno);
@@ -111,7 +111,8 @@ impl RepairPlan {
         StoreView { tables: tables.collect(), logs: logs.collect(), ..view }
     }
 
-    /// Returns the known key ranges that SSTables have lost, sorted by their first key.
+    /// Returns the key ranges of the lost SSTables and blocks, where known, sorted by their first
+    /// key.
     pub(super) fn lost_ranges(
         &self,
         state: Option<&State>,
@@ -163,8 +164,9 @@ pub(super) fn find<E: From<Error>>(
     let mut later = lost.iter().peekable();
     let mut covering: Vec<&LostRange> = Vec::new();
     let mut key = LastKey::default();
-    // `missing` holds the current key until a kept version disproves its loss. `is_decided` is set
-    // once a kept version of the key was seen.
+    // `missing` holds the current key if no value of it may have survived. It is cleared if a
+    // version in the new store shows otherwise. `is_decided` is whether such a version of the key
+    // was seen.
     let (mut missing, mut is_decided) = (None::<(Vec<u8>, SeqNo, PathBuf)>, false);
     loop {
         let version = versions.next()?;

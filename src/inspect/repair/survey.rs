@@ -40,8 +40,8 @@ pub(super) struct Survey {
     entries: u64,
 }
 
-/// Reads an SSTable. If it is corrupt and checksums prove the original content, reads it again with
-/// the corrections applied.
+/// Reads an SSTable. If it has corruption that can be corrected and verified by checksum, reads it
+/// again with the corrections applied.
 pub(super) fn survey(table: &StoreTable) -> Result<Survey> {
     let survey = read(table)?;
     if survey.findings.iter().any(Finding::is_damage)
@@ -96,7 +96,7 @@ fn read(table: &StoreTable) -> Result<Survey> {
             Some(meta)
         }
         _ if is_foreign => {
-            survey.losses.push(whole_table_loss(&table, "another table is in its place"));
+            survey.losses.push(whole_table_loss(&table, "the file was replaced by a different SSTable"));
             None
         }
         described => survey.count(&table, described)?,
@@ -133,7 +133,7 @@ impl Survey {
         described: Option<TableMeta>,
     ) -> Result<Option<TableMeta>> {
         let Some(mut walk) = TableWalk::open(table.clone(), &mut Vec::new())? else {
-            self.losses.push(whole_table_loss(table, "no data block of it can be found"));
+            self.losses.push(whole_table_loss(table, "no data block can be found in the SSTable"));
             return Ok(None);
         };
         let mut lost = Vec::new();
@@ -165,7 +165,8 @@ impl Survey {
             self.losses.extend(end.map(|loss| loss.at(offset, size)));
         }
         self.entries = span.as_ref().map_or(0, |span| span.entries);
-        // Prefer the original range, which includes the lost blocks, for ordering the SSTables.
+        // Prefer the recorded metadata to that of the readable entries. Its ranges include the lost
+        // blocks, which matters for ordering the SSTables.
         let described = described.filter(|it| span.is_some() || !it.ranges.tombstones.is_empty());
         Ok(described.or(span))
     }
@@ -182,11 +183,11 @@ fn truncation_loss(
     let Some(whole) = described else {
         return Some(Loss::unknown(
             table.path(),
-            "the table breaks off; what followed is not known",
+            "the SSTable is truncated; the missing contents are unknown",
         ));
     };
     let keys = (Some(left.largest.user.clone()), whole.largest.user.clone());
-    let what = "the end of the table; older versions of its keys may show again";
+    let what = "the end of the SSTable; older versions of its keys may reappear";
     let ops = is_only_loss.then(|| whole.entries.saturating_sub(left.entries));
     let loss = Loss { keys: Some(keys), ops, ..Loss::new(table.path(), what) };
     (left.largest != whole.largest).then_some(loss)
@@ -196,6 +197,6 @@ fn truncation_loss(
 fn of_block(lost: &Finding) -> Loss {
     let keys = lost.keys.clone();
     let keys = keys.map(|(first, last)| ((lost.offset != Some(0)).then_some(first), last));
-    let what = "a data block; older versions of its keys may show again";
+    let what = "a data block; older versions of its keys may reappear";
     Loss { keys, offset: lost.offset, size: lost.size, ..Loss::new(&lost.path, what) }
 }

@@ -28,7 +28,8 @@ pub enum CopyRelation {
     Refuted,
 }
 
-/// The store's SSTables, its earlier trees, its WALs, and the write times of its operations.
+/// The evidence from the store itself, to compare a copy with: (SSTables, earlier trees, WALs,
+/// write times of operations).
 type OwnFiles<'a> = (&'a TableSet, &'a TreeHistory, &'a TrustedLogs, &'a Timeline);
 
 /// Selects the copies to read: the nearest at or before `at`, and the nearest after it. Proven
@@ -60,15 +61,15 @@ pub(super) fn nearest<E: From<Error>>(
     Ok(sides.into_iter().flatten().collect())
 }
 
-/// Locates a copy in the store's history.
+/// Determines whether a copy is a past state of the store, and records in `copy` which manifest
+/// edit it corresponds to.
 fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<CopyRelation> {
     let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
     if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
         copy.edits = tree.edit;
         return Ok(CopyRelation::Proven);
     }
-    // If the copy's last operation is also the store's, both must record the same write time for
-    // it.
+    // A true copy and the store must agree on when the copy's last operation was written.
     let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
     let times = times.zip(own.3.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
@@ -99,14 +100,16 @@ fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Co
         return Ok(CopyRelation::Unproven);
     };
     (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
-    // Matching SSTables alone are no proof: every store starts with none, or with its origin's.
+    // Matching SSTables prove nothing if the set is empty or is the store's first: an unrelated
+    // store also starts with no SSTables, and copies of one store start with the same SSTables.
     let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
     Ok(if has_evidence && is_in_time { CopyRelation::Proven } else { CopyRelation::Unproven })
 }
 
-/// Compares the operations in `tables`, which range from `first` to `last`, with the store's.
-/// Returns whether at least one matches, or `None` if the store contradicts any of them.
+/// Compares the operations in `tables`, with sequence numbers from `first` to `last`, with the
+/// store's own. Returns whether at least one matches, or `None` if the store contradicts any of
+/// them.
 fn compare_operations(
     tables: Vec<StoreTable>,
     (first, last): (SeqNo, SeqNo),

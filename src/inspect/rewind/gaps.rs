@@ -20,7 +20,7 @@ use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, ManifestHisto
 use crate::inspect::versions::KeyRange;
 use crate::types::{FileId, FileNumber, SeqNo};
 
-/// The trees that a store has had.
+/// The past states of a store's LSM tree.
 #[derive(Debug, Default)]
 pub(super) struct TreeHistory {
     /// The trees, oldest first.
@@ -76,8 +76,8 @@ impl TreeHistory {
     }
 }
 
-/// The gaps in the record for one target time. An operation is *unlogged* if it is no longer in any
-/// WAL.
+/// The operations that the files may no longer show, for one target time. An operation is
+/// *unlogged* if it is no longer in any WAL.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
     /// For each key, the newest unlogged operation up to the target time that may have affected it.
@@ -88,15 +88,16 @@ pub(super) struct Gaps {
     /// For each key, the newest unlogged operation up to the target time that may have been dropped
     /// because of a range tombstone written after that time.
     pub(super) range_deleted: KeyMarks,
-    /// For each SSTable, the newest unlogged operation up to the target time that may have been
-    /// dropped because of a version in this SSTable or in the SSTables it was compacted from.
+    /// For each SSTable, the newest unlogged operation up to the target time that a job may have
+    /// dropped as shadowed. The shadowing version is in this SSTable or in the SSTables that it was
+    /// compacted from.
     pub(super) by_table: BTreeMap<FileId, SeqNo>,
     /// For each key, the newest version that may have caused an older version to be dropped.
     pub(super) shadowed_by: KeyMarks,
     /// Non-zero for the keys that an unlogged operation after the target time may have affected.
     pub(super) unlogged_later: KeyMarks,
-    /// For each key, the newest version that may have been removed without an operation, at an
-    /// unknown time: in an SSTable that was dropped because of its age, or by a repair.
+    /// For each key, the newest version that may have been removed at an unknown time without a
+    /// delete: by a repair, or because its SSTable was dropped for its age.
     pub(super) discarded: KeyMarks,
 }
 
@@ -243,7 +244,8 @@ impl<'a> GapSearch<'a> {
                 self.gaps.shadowed.raise_table(input, missing);
                 dropped = dropped.max(missing);
             }
-            // If the shadowing version is dropped too, no trace of the shadowed version remains.
+            // A range tombstone may have dropped the shadowing version too, which leaves no trace
+            // of the version that it shadowed.
             if !is_whole {
                 self.apply_range_deletes(input, missing.max(earlier));
             }
@@ -254,7 +256,8 @@ impl<'a> GapSearch<'a> {
         self.gaps.by_table.extend(outputs.iter().map(|it| (it.id, dropped.max(inherited))));
     }
 
-    /// Records that the range tombstones from after the target time were applied to this SSTable.
+    /// Records that range tombstones written after the target time may have dropped this SSTable's
+    /// operations up to `missing`.
     fn apply_range_deletes(&mut self, table: &TableMeta, missing: SeqNo) {
         let (first, end) = (&table.smallest.user, key_successor(&table.largest.user));
         if missing == SeqNo::ZERO || !self.range.overlaps(first, &table.largest.user) {

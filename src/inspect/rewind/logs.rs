@@ -21,13 +21,14 @@ use crate::types::SeqNo;
 
 #[derive(Debug, Default)]
 pub(super) struct TrustedLogs {
-    /// The runs of logged operations, oldest first.
+    /// The range of operations that each WAL holds, oldest first.
     pub(super) runs: Vec<LoggedRun>,
     /// The WALs' range tombstones that overlap the queried keys.
     pub(super) tombstones: Vec<RangeTombstone>,
     /// The store's last operation. Operations that a writer adds later are ignored.
     pub(super) last: SeqNo,
-    /// The corruption in live WALs. Corruption in a retained WAL only shortens its run.
+    /// The corruption in live WALs. A corrupt retained WAL is not listed: it is only used up to the
+    /// corruption.
     pub(super) damage: Vec<Finding>,
 }
 
@@ -74,8 +75,8 @@ impl TrustedLogs {
         if last < first { SeqNo::ZERO } else { last }
     }
 
-    /// Adds a WAL's operations up to `upto` or to the first finding. Returns whether the next WAL
-    /// can continue this one.
+    /// Adds a WAL's operations up to `upto` or to the first problem. Returns whether the WAL is
+    /// complete, so that the next WAL's operations can be trusted too.
     fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyRange) -> Result<bool> {
         let (mut run, mut end, mut is_broken) = (None::<(SeqNo, SeqNo)>, 0, false);
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {

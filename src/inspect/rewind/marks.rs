@@ -1,4 +1,5 @@
-//! A map from every key to a sequence number, which is raised one key range at a time.
+//! A map from every possible key to a sequence number, called its mark. Updates apply to a key
+//! range and only increase marks.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -10,7 +11,8 @@ use crate::types::SeqNo;
 /// The highest sequence number that each key was marked with; initially 0.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KeyMarks {
-    /// A step function: each mark applies from its key up to the next key, whose mark differs.
+    /// A step function: each entry's sequence number applies from its key up to the next entry's
+    /// key. Neighbouring entries have different sequence numbers.
     steps: BTreeMap<Vec<u8>, SeqNo>,
 }
 
@@ -19,8 +21,8 @@ impl KeyMarks {
     /// than `upto`.
     pub(super) fn of<'a>(all: impl Iterator<Item = &'a RangeTombstone>, upto: SeqNo) -> KeyMarks {
         let mut all: Vec<_> = all.filter(|it| it.seqno <= upto).collect();
-        // In ascending order, each tombstone replaces the steps that it covers, so the cost is
-        // linear.
+        // Add the oldest first. Each tombstone then replaces all steps that it covers, which keeps
+        // the total cost linear.
         all.sort_unstable_by_key(|it| it.seqno);
         let mut marks = KeyMarks::default();
         all.iter().for_each(|it| marks.raise(&it.from, &it.to, it.seqno));
@@ -32,12 +34,13 @@ impl KeyMarks {
         step.map_or(SeqNo::ZERO, |(_, seqno)| *seqno)
     }
 
-    /// The keys at which the mark changes.
+    /// The keys at which the sequence number changes.
     pub(super) fn starts(&self) -> impl Iterator<Item = &[u8]> {
         self.steps.keys().map(Vec::as_slice)
     }
 
-    /// Marks the keys from `from` up to but excluding `to`, which is empty if there is no end.
+    /// Raises the sequence number of the keys in `from..to` to at least `seqno`. An empty `to`
+    /// means unbounded.
     pub(super) fn raise(&mut self, from: &[u8], to: &[u8], seqno: SeqNo) {
         if seqno == SeqNo::ZERO || !to.is_empty() && to <= from {
             return;
@@ -58,7 +61,7 @@ impl KeyMarks {
         self.steps.extract_if((Included(from.to_vec()), end), is_no_step).for_each(drop);
     }
 
-    /// Marks the key range of an SSTable.
+    /// Raises the sequence number of all keys in an SSTable's key range to at least `seqno`.
     pub(super) fn raise_table(&mut self, table: &TableMeta, seqno: SeqNo) {
         self.raise(&table.smallest.user, &key_successor(&table.largest.user), seqno);
     }

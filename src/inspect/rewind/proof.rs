@@ -33,8 +33,8 @@ pub(super) struct TableSet {
     pub(super) upto: SeqNo,
     /// Whether the set comes from the store's own history. If not, it cannot serve as proof.
     pub(super) shares_history: bool,
-    /// The number of the store's edit that led to these SSTables. `from_memory` lists the extra
-    /// SSTables that a checkpoint wrote from the memtables.
+    /// The number of the store's manifest edit that produced these SSTables. `from_memory` below
+    /// lists the extra SSTables that a checkpoint wrote from the memtables.
     pub(super) edits: u64,
     pub(super) from_memory: Vec<TableMeta>,
     /// The last sequence number in the SSTables that the store had at edit number `edits`.
@@ -48,7 +48,7 @@ pub(super) struct TableSet {
 impl TableSet {
     pub(super) fn of(view: &StoreView) -> Result<TableSet> {
         let Some(state) = &view.state else {
-            let detail = "without a sound manifest, nobody can tell which files count";
+            let detail = "cannot determine the live files: the manifest is missing or corrupt";
             return Err(Error::corruption(&view.dir, None, detail));
         };
         let findings = view.findings.iter().filter(|it| it.code != Code::LogMissing);
@@ -69,8 +69,8 @@ impl TableSet {
         self.metas.iter().flat_map(|table| &*table.ranges.tombstones)
     }
 
-    /// Returns the corruption among `found` and the unreported findings, and marks the affected
-    /// keys.
+    /// Returns the findings that are corruption, from `found` and from those not yet reported.
+    /// Records their keys in `damaged`.
     pub(super) fn take_damage(&mut self, mut found: Vec<Finding>) -> Vec<Finding> {
         found.append(&mut self.findings);
         found.retain(Finding::is_damage);
@@ -109,8 +109,8 @@ impl<'v> PastValue<'v> {
             .fold(PastValue { value: None, seqno: deleted, until: deleted }, PastValue::later)
     }
 
-    /// Returns the state that is valid until later. In a tie a value wins, because a compaction
-    /// turns an expired value into a tombstone.
+    /// Returns the state with the higher `until`. In a tie, a value wins over a tombstone, because
+    /// a compaction turns an expired value into a tombstone.
     fn later(self, other: PastValue<'v>) -> PastValue<'v> {
         std::cmp::max_by_key(self, other, |it| (it.until, it.value.is_some()))
     }
@@ -123,7 +123,8 @@ pub(super) struct RewindContext {
     pub(super) at: SeqNo,
     /// For each key, the newest range tombstone in the WALs up to the target time.
     deleted: KeyMarks,
-    /// For each set of SSTables: its newest range tombstones up to the target time, and its gaps.
+    /// For each set of SSTables: the newest range tombstone over each key up to the target time,
+    /// and the operations that the set may no longer show.
     sets: Vec<(KeyMarks, Gaps)>,
 }
 
@@ -148,7 +149,7 @@ impl RewindContext {
         Ok(RewindContext { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
     }
 
-    /// Returns all key marks that a proof depends on, apart from the corruption marks.
+    /// Returns every `KeyMarks` map that a proof depends on, except the maps of corrupt keys.
     pub(super) fn marks(&self) -> impl Iterator<Item = &KeyMarks> {
         let of_sets = self.sets.iter().flat_map(|(deleted, it)| {
             [
@@ -245,8 +246,8 @@ impl RewindContext {
             |it: &SeenVersion| self.at < it.seqno && it.seqno <= gaps.shadowed_by.at(key);
         let had_reason =
             || gaps.unlogged_later.at(key) > SeqNo::ZERO || versions.iter().any(is_in_job);
-        // If an older value survives, then the version that shadowed the dropped operation also
-        // survives, or a newer version has replaced it.
+        // If the set still has an older value, a dropped operation must have left a trace: the
+        // version that shadowed it, or an even newer version, is in the set too.
         let is_trace = |it: &SeenVersion| {
             let dropped = gaps.by_table.get(&it.table).copied().unwrap_or_default();
             it.set == Some(set) && it.seqno > own.seqno && dropped > since

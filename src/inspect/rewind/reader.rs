@@ -1,4 +1,4 @@
-//! Reads several sets of SSTables and the WALs in parallel, key by key.
+//! Merges several sets of SSTables and the WALs, and returns the versions of one key at a time.
 
 use super::logs::LoggedRun;
 use crate::error::{Error, Result};
@@ -32,9 +32,9 @@ pub(super) struct KeyReader<'a> {
     runs: Vec<&'a LoggedRun>,
     target_bounds: (SeqNo, SeqNo),
     pub(super) key: Vec<u8>,
-    /// The current key's versions, source by source, newest first. The two bounds of the target
-    /// time divide the WAL versions into three groups, and only the newest and oldest of each group
-    /// are kept.
+    /// The current key's versions, source by source, newest first. To bound memory, versions from
+    /// the WALs are split into three groups (before, between and after the bounds of the target
+    /// time), and only the newest and oldest of each group are kept.
     pub(super) versions: Vec<SeenVersion>,
 }
 

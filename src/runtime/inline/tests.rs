@@ -91,7 +91,8 @@ fn a_worker_is_ready_again_when_its_time_has_come() {
     assert_eq!(runtime.woken_count(), 1);
 }
 
-/// A step wakes and helps its own worker. The `help` does nothing, and the wake is not lost.
+/// A step calls `wake` and `help` on its own worker. The `help` does nothing, and the wake is not
+/// lost.
 #[test]
 fn a_worker_does_not_run_inside_itself() {
     let runtime = InlineRuntime::new(0);

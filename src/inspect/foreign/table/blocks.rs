@@ -1,4 +1,4 @@
-//! Reads blocks, verifies them, and restores a flipped bit.
+//! Reads SSTable blocks, verifies their checksums, and corrects single flipped bits.
 
 use super::ForeignTable;
 use crate::error::Result;
@@ -7,7 +7,7 @@ use crate::format::foreign::table::{ForeignFormat, ForeignHandle, SIZE_MAX};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
-/// The most bytes of neighbouring blocks that are read at once.
+/// The maximum readahead, in bytes.
 const AHEAD_MAX: u64 = 128 << 10;
 
 /// The number of bytes that a reader may hash in search of flipped bits, which takes a few seconds.
@@ -111,7 +111,7 @@ impl ForeignBlocks {
         let place = (handle.offset - self.offset) as usize..(handle.end() - self.offset) as usize;
         let unpacked = self.unpacker.unpack(self.format, &self.bytes[place], content);
         let Some(compression) = none_if_malformed(&*table.file.file, unpacked)? else {
-            notes.findings.push(report("its checksum is right, but it cannot be unpacked"));
+            notes.findings.push(report("its checksum matches, but it cannot be decompressed"));
             return Ok(false);
         };
         self.compression = compression;

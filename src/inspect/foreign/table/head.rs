@@ -30,11 +30,11 @@ pub struct ForeignHead {
     pub format: ForeignFormat,
     /// The footer, or `None` if it is lost.
     pub footer: Option<ForeignFooter>,
-    /// The table properties. Empty if they are lost, and always in LevelDB.
+    /// The table properties. Empty if they are lost, and for LevelDB, which writes none.
     pub properties: ForeignProperties,
     /// The meta index.
     pub meta: ForeignProperties,
-    /// The data blocks, if they had to be searched for.
+    /// The data blocks that a checksum search found. `None` if no search was needed.
     pub(super) found: Option<Vec<ForeignHandle>>,
 }
 
@@ -114,11 +114,11 @@ impl ForeignTable {
             format.dialect = Dialect::Pebble;
         }
         if head.meta.0.contains_key("pebble.range_key") {
-            let what = "a range key of Pebble".to_owned();
+            let what = "a Pebble range key".to_owned();
             none_if_malformed::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))?;
         }
         if head.format.checksum.kind == ChecksumKind::None {
-            let what = "it was written without checksums: damage cannot be noticed";
+            let what = "it was written without checksums, so corruption cannot be detected";
             notes.findings.push(self.finding(Code::TableUnchecked, what));
         }
         Ok(head)
@@ -146,8 +146,9 @@ impl ForeignTable {
     fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
         let Some(footer) = head.footer else { return Ok(false) };
         let mut blocks = ForeignBlocks::new(head.format);
-        // LevelDB's meta index lists only filters. But a standalone SSTable in this format may be
-        // from an early RocksDB.
+        // LevelDB's meta index lists only filters, so the SSTable is readable without it. That is
+        // certain only in a LevelDB store: a standalone SSTable in this format may come from an
+        // early RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
         let part =
             (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");

@@ -21,13 +21,13 @@ use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 const KEPT_MIN: u64 = 256 << 10;
 const KEPT_SHARE: u64 = 2048;
 
-/// A position in the list of data blocks.
+/// A cursor over the data blocks that an SSTable's index lists.
 #[derive(Debug, Default)]
 pub(super) struct ForeignIndex {
     /// Only the blocks that may contain keys within these bounds are visited.
     pub(super) bounds: (Option<Vec<u8>>, Option<Vec<u8>>),
-    /// The next blocks, each with the range in `keys` of its index key, which is an upper bound of
-    /// its keys.
+    /// The buffered part of the index. Each entry is a block's handle and the location of its index
+    /// key in `keys`. An index key is an upper bound for the keys in its block.
     blocks: Vec<(ForeignHandle, Option<Range<usize>>)>,
     keys: Vec<u8>,
     /// The number of `blocks[0]` among the SSTable's data blocks, from 0.
@@ -59,7 +59,7 @@ impl ForeignIndex {
         Ok(is_there)
     }
 
-    /// Returns the current block and its position in the SSTable.
+    /// Returns the current block's handle and its number among the data blocks, from 0.
     #[inline]
     pub(super) fn block(&self) -> (ForeignHandle, u64) {
         (self.blocks[self.next - 1].0, self.first + self.next as u64 - 1)
@@ -167,12 +167,12 @@ impl ForeignIndex {
             self.has_more = false;
             return Ok(None);
         };
-        // Compare with the manifest here. Otherwise a lookup in the wrong file might read no block
-        // and detect nothing.
+        // Check the last index key against the manifest here. If this is the wrong file, a lookup
+        // might read no data block, so no later check would notice.
         if let (Some((first, last)), Some(end)) = (&table.keys, &sums.last_key) {
             stored.make(end, &mut key);
             if key < *last && head.ranges().is_none() {
-                let what = "it ends before the key that the manifest says";
+                let what = "it ends before the last key that the manifest records";
                 notes.findings.push(table.finding(Code::TableDisagrees, what).of_keys(first, last));
             }
         }
@@ -212,10 +212,10 @@ impl KeyConverter {
 /// Totals computed from a whole index.
 #[derive(Debug, Default)]
 struct IndexSums {
-    /// Bytes of the data blocks, and of the index.
+    /// The total size of the data blocks in bytes. `index` below is the size of the index.
     data: u64,
     index: u64,
-    /// The end offset of the data blocks, and the last index key.
+    /// The end offset of the last data block. `last_key` below is that block's index key.
     end: u64,
     last_key: Option<Vec<u8>>,
 }
@@ -283,7 +283,7 @@ fn visit(
         };
         while !entries.is_done() {
             if step(&mut entries).is_none() {
-                let what = "it does not describe the table";
+                let what = "it does not match the SSTable's data blocks";
                 notes.findings.push(table.block_reporter(name.0, name.1, part)(what));
                 return Ok(None);
             }

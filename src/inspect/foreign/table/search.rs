@@ -1,8 +1,8 @@
 //! Locates the blocks of an SSTable by their checksums, and classifies them by their content.
 //!
-//! Without a footer, the checksum type is inferred as the type that matches some block. A checksum
-//! context is derived from a block that decompresses to valid entries, and is accepted if the next
-//! block matches it too.
+//! Without a footer, each checksum type is tried until one matches a block. If the checksums
+//! include a per-file context value, that value is derived from a block that decompresses to valid
+//! entries, and is accepted if it also verifies the next block.
 
 use super::ForeignTable;
 use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
@@ -26,8 +26,8 @@ use crate::inspect::foreign::{ForeignNotes, none_if_malformed, read};
 const WINDOW_SIZE: u64 = 64 << 20;
 /// The largest block size to search for after corruption.
 const GUESSED_SIZE_MAX: usize = 256 << 10;
-/// The number of bytes to checksum in vain before giving up. It is small when fuzzing, where most
-/// SSTables are corrupt and the search would take nearly all the time.
+/// The search gives up after checksumming this many bytes without a match. The limit is small when
+/// fuzzing, where most SSTables are corrupt and the search would take nearly all the time.
 const GUESSED_MAX: usize = if cfg!(fuzzing) { 32 << 10 } else { 1 << 30 };
 /// To infer the checksum type, blocks up to this size are tried first.
 const USUAL_SIZE_MAX: usize = 20 << 10;
@@ -38,7 +38,7 @@ const KINDS: [ChecksumKind; 4] =
 
 /// The state of a search.
 struct ChecksumSearch {
-    /// The candidate formats, with the most recent match first.
+    /// The candidate formats. The format that last decompressed a block comes first.
     formats: Vec<ForeignFormat>,
     unpacker: Unpacker,
     guessed: usize,
@@ -59,7 +59,7 @@ impl ForeignTable {
         Ok(sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
     }
 
-    /// Completes `head` with the blocks that are found before `end`.
+    /// Searches for blocks before offset `end`, and returns `head` with those blocks added.
     pub(super) fn search(
         &self,
         mut head: ForeignHead,
@@ -68,7 +68,8 @@ impl ForeignTable {
     ) -> Result<ForeignHead> {
         let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
         let (mut bytes, mut start, mut search) = (window(0)?, 0, ChecksumSearch::new(self, &head));
-        // The footer itself may be corrupt, unless it has led to an intact block.
+        // Trust the footer's checksum type only if it has verified the meta index. Otherwise the
+        // footer may be corrupt, so infer the type.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
             let found = search.infer_checksum(&bytes, head.footer.map(|_| checksum));
@@ -112,15 +113,15 @@ impl ForeignTable {
         let is_unknown =
             done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
         let guess =
-            if is_unknown { ": it is destroyed, of an unknown format, or encrypted" } else { "" };
-        let found = self.finding(Code::BlockDamaged, format!("no intact block is here{guess}"));
+            if is_unknown { ": the file is destroyed, encrypted, or in an unknown format" } else { "" };
+        let found = self.finding(Code::BlockDamaged, format!("no intact block at this offset{guess}"));
         notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
         head.format = ForeignFormat { checksum, ..search.formats[0] };
         let is_pebble =
             self.dialect.map_or(head.properties.is_of_pebble(), |it| it == Dialect::Pebble);
         if head.footer.is_none() && is_pebble && search.has_prefixes == Some(true) {
             (head.format.dialect, head.format.version) = (Dialect::Pebble, 4);
-            let what = "its format is taken for 3 or 4, since every value begins like theirs; if it is older, each lacks its first byte";
+            let what = "assuming Pebble format 3 or 4, since every value has that format's prefix; if the format is older, each value lacks its first byte";
             let is_sure = head.meta.0.contains_key(VALUE_INDEX);
             notes.findings.extend((!is_sure).then(|| self.finding(Code::FooterDamaged, what)));
         }
@@ -179,7 +180,8 @@ impl ChecksumSearch {
         })
     }
 
-    /// Returns the checksum under which an intact block of at most `size_max` bytes starts at `at`.
+    /// Returns the checksum parameters that verify a block of at most `size_max` bytes at offset
+    /// `at`, if there are any.
     fn checksum_at(
         &mut self,
         bytes: &[u8],
@@ -202,8 +204,8 @@ impl ChecksumSearch {
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
                         kinds.filter_map(|kind| BlockChecksum::fitted(kind, sealed, offset));
-                    // The next block may follow zero padding. The last zero is then the first byte
-                    // of that block.
+                    // The next block may follow zero padding. A block begins with one zero byte, so
+                    // also try the last zero as its start.
                     let zeros = from(next).iter().take_while(|it| **it == 0).count();
                     let starts = [next, next + zeros.saturating_sub(1)];
                     all.find(|it| {
@@ -303,8 +305,8 @@ impl ChecksumSearch {
         first
     }
 
-    /// Whether a block is an index: it lists earlier blocks, and either one of them was found or
-    /// all of them are lost.
+    /// Whether a block is an index. It must list earlier blocks, and these must either include a
+    /// data block that the search found, or all lie in unreadable regions.
     fn is_index(&self, block: ForeignHandle, content: &[u8]) -> bool {
         let is_lost = |handle: &ForeignHandle| {
             let next = self.data.partition_point(|it| it.end() <= handle.offset);

@@ -45,14 +45,14 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     blocks: ForeignBlocks,
     entries: ForeignEntries,
     values: Option<ValueBlocks>,
-    /// Whether the value is in the current value block rather than in the entry, and its range
-    /// there.
+    /// The location of the current value: whether it is in a value block rather than in the entry,
+    /// and its byte range there.
     value: (bool, Range<usize>),
     keys: KeyConverter,
     next_key: Vec<u8>,
     global_seqno: u64,
-    /// The number of entries read from this block, and the block's bytes that are not yet
-    /// attributed to an entry.
+    /// The number of entries read from this block. `uncounted` below is the number of the block's
+    /// bytes not yet attributed to an entry.
     count: u64,
     uncounted: u64,
     has_begun: bool,
@@ -102,8 +102,8 @@ impl ForeignWalk {
         })
     }
 
-    /// Skips the blocks that the index places before `from`, and the blocks after the first that
-    /// reaches `to`. Must be called before the first advance.
+    /// Limits the scan to the blocks that, according to the index, may hold keys between `from` and
+    /// `to`. Must be called before the first advance.
     pub(in crate::inspect::foreign) fn set_bounds(
         &mut self,
         from: Option<&Vec<u8>>,
@@ -120,13 +120,13 @@ impl ForeignWalk {
         self.index.begin(&self.table, &self.head, notes)
     }
 
-    /// Returns the current block and its position in the SSTable.
+    /// Returns the current block's handle and its number among the data blocks, from 0.
     pub(in crate::inspect::foreign) fn block(&self) -> (ForeignHandle, u64) {
         self.index.block()
     }
 
-    /// Returns the current block, the block's position in the SSTable, and the entry's position in
-    /// the block.
+    /// Returns the current block's handle, its number among the data blocks, and the index of the
+    /// current entry in that block.
     #[inline]
     pub(in crate::inspect::foreign) fn location(&self) -> (ForeignHandle, u64, u64) {
         let (handle, position) = self.index.block();
@@ -238,13 +238,13 @@ impl ForeignWalk {
         {
             return Err(EntryError::Invalid(
                 Code::IndexDisagrees,
-                "a key is not where the index says",
+                "a key is outside the range that the index records for this block",
             ));
         }
         if self.table.keys.as_ref().is_some_and(|it| is_first && *key < *it.0 || *key > *it.1) {
             return Err(EntryError::Invalid(
                 Code::TableDisagrees,
-                "a key is not where the manifest says",
+                "a key is outside the range that the manifest records",
             ));
         }
         if self.has_begun && key::compare((&self.key, self.trailer), (key, trailer)).is_gt() {
@@ -316,8 +316,8 @@ impl ValueBlocks {
         }
         let (mut blocks, mut handles) = (ForeignBlocks::new(head.format), Vec::new());
         if let Some(handle) = head.meta.handle(VALUE_INDEX) {
-            // Each row has a block number, an offset and a size. Their widths follow the handle in
-            // the meta index.
+            // Each row has three fields: block number, offset and size. The byte widths of these
+            // fields are stored after the value index's handle in the meta index.
             let decode = |rows: Vec<u8>| {
                 let widths = head.meta.0.get(VALUE_INDEX)?.last_chunk::<3>();
                 let [a, b, c] =
@@ -329,7 +329,7 @@ impl ValueBlocks {
                 };
                 Some(rows.chunks_exact(a + b + c).map(handle).collect())
             };
-            let part = (Code::IndexDamaged, "index of values");
+            let part = (Code::IndexDamaged, "value index");
             handles =
                 blocks.read_decoded((table, handle), part, decode, notes)?.unwrap_or_default();
         }
