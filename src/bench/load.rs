@@ -59,7 +59,7 @@ pub(crate) enum KeyDraw {
     Sequential,
 }
 
-/// The share of each kind of request.
+/// The relative frequency of each command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandMix(Vec<(LoadCommand, u64)>);
 
@@ -78,11 +78,11 @@ impl CommandMix {
             let (name, share) = part.split_once('=').unwrap_or((part, "1"));
             let command = name
                 .parse()
-                .map_err(|_| format!("no command {name:?}; there are get, set, incr"))?;
-            Ok((command, share.parse().map_err(|_| format!("{share:?} is no share"))?))
+                .map_err(|_| format!("unknown command {name:?}: use get, set or incr"))?;
+            Ok((command, share.parse().map_err(|_| format!("invalid share {share:?}: use a whole number, as in get=50"))?))
         };
         let mix = CommandMix(text.split(',').map(share).collect::<Result<_, String>>()?);
-        if mix.sum() == 0 { Err("the shares add up to nothing".to_owned()) } else { Ok(mix) }
+        if mix.sum() == 0 { Err("at least one share must be greater than 0".to_owned()) } else { Ok(mix) }
     }
 
     fn sum(&self) -> u64 {
@@ -271,8 +271,9 @@ pub(crate) fn load(
         if now_ns > answered_ns + REPLY_TIMEOUT.as_nanos() as u64 {
             return Err(ErrorKind::TimedOut.into());
         }
-        // The shortest nonzero poll timeout is a millisecond, in which many requests may become
-        // due. Wake up for them only if a client is free to send.
+        // Shorten the timeout to the next scheduled request only if a client is free to send it.
+        // The timeout is rounded down to milliseconds, the resolution of `poll`, because many
+        // requests may become due within one millisecond.
         let is_free = |client: &LoadClient| client.due_ns.len() < settings.pipeline;
         let wait = match step_ns.is_some() && !is_over && clients.iter().any(is_free) {
             true => Duration::from_millis(next_ns.saturating_sub(now_ns) / 1_000_000),

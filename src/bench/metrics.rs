@@ -79,7 +79,7 @@ pub(crate) struct Percentiles {
 impl Default for Latency {
     fn default() -> Latency {
         let made = Histogram::new_with_bounds(1, NS_MAX, DIGITS);
-        Latency(made.expect("the bounds are constants that fit"))
+        Latency(made.expect("the histogram bounds are valid constants"))
     }
 }
 
@@ -89,7 +89,7 @@ impl Latency {
     }
 
     pub(super) fn add(&mut self, other: &Latency) {
-        self.0.add(&other.0).expect("all have the same bounds");
+        self.0.add(&other.0).expect("all latency histograms have the same bounds");
     }
 
     /// Returns `None` if no latency was recorded.
@@ -110,7 +110,8 @@ impl Latency {
 mod tests {
     use super::*;
 
-    /// Ratios cover only the increase between the two readings, and are `None` if there was none.
+    /// Ratios use only the increase of the counters between the two readings, and are `None` if the
+    /// counters did not increase.
     #[test]
     fn ratios_use_counter_deltas() {
         let mut before = Stats { syncs: 2, ..Stats::default() };

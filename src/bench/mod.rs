@@ -59,15 +59,17 @@ pub(crate) struct WorkloadReport {
     pub gets: u64,
     /// Size of the keys and values written and read.
     pub bytes: u64,
-    /// Whether writes were synced; none without writes.
+    /// The durability of the workload's writes; `None` if it does not write.
     pub durability: Option<Durability>,
     /// One in this many operations was timed; 0 for none.
     pub sampled_every: u64,
     /// Latencies, if any operation was timed.
     pub latency: Option<Percentiles>,
-    /// The lowest throughput in any whole second, if there were at least two.
+    /// The lowest throughput of any full second, in operations per second. `None` if the workload
+    /// ran for less than two full seconds.
     pub worst_second: Option<f64>,
-    /// Writes of the background thread, which is not measured.
+    /// The number of writes by the background thread, if there was one. They are not part of the
+    /// other measurements.
     pub background_ops: Option<u64>,
     /// The change in the store's statistics during the workload.
     pub stats: StatsChange,
@@ -130,8 +132,8 @@ impl Bench {
         Ok((is_empty || wrong).then_some(Workload::FillUniqueRandom))
     }
 
-    /// Runs a workload, or a load requested by `prepare`. For a load, `like` is the workload whose
-    /// value size is used.
+    /// Runs a workload, or a fill that `prepare` requested. For such a fill, `like` is the workload
+    /// that needs the data; its value size is used.
     pub(crate) fn run(
         &mut self,
         workload: Workload,
@@ -169,7 +171,8 @@ impl Bench {
         })
     }
 
-    /// Compares the store with the keys that were written, and a sample of gets with the scan.
+    /// Checks that the store holds exactly the keys that were written, and that a sample of gets
+    /// returns the same values as a scan.
     pub(crate) fn verify(&mut self) -> Result<Verification> {
         let db = self.open()?;
         let expected = self.written.as_deref().map(|all| verify::expected(self.settings.num, all));

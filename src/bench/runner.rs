@@ -14,7 +14,7 @@ use super::work::{Controls, ThreadCounts, ThreadJob};
 use crate::runtime::{Priority, Runtime, Step, Worker, usage};
 use crate::{Db, Result, Stats};
 
-/// The interval between checks.
+/// The interval at which the monitoring thread checks progress, in microseconds.
 const TICK_US: u64 = 100_000;
 
 const SECOND_US: u64 = 1_000_000;
@@ -61,7 +61,7 @@ pub(super) struct Jobs {
     pub(super) back: Option<ThreadJob>,
     /// The total number of measured operations, if it is limited.
     pub(super) total: Option<u64>,
-    /// When to stop the measured jobs.
+    /// How long the measured jobs may run, in microseconds.
     pub(super) duration_us: Option<u64>,
 }
 
@@ -138,7 +138,7 @@ impl BenchThreads {
             let control = Arc::new(Controls::default());
             controls.push(Arc::clone(&control));
             let mut left = Some((job, sender.clone()));
-            // The whole job is one step.
+            // The worker runs the whole job in its first step; later steps do nothing.
             let step = Box::new(move || {
                 if let Some((job, results)) = left.take() {
                     // The receiver may be gone if another job has failed.

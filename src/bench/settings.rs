@@ -106,16 +106,16 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<()> {
         let refuse = |why: &str| Err(Error::InvalidArgument(why.to_owned()));
         if self.num == 0 || self.threads == 0 || self.batch == 0 {
-            return refuse("the number of keys, of threads and of writes in a batch is 1 or more");
+            return refuse("--num, --threads and --batch must be at least 1");
         }
         if self.key_size < KEY_SIZE_MIN || self.key_size >= crate::KEY_SIZE_MAX {
-            return refuse("a key here has 8 to 65534 bytes");
+            return refuse("--key-size must be between 8 and 65534 bytes");
         }
         if self.value_size.is_some_and(|size| size > crate::VALUE_SIZE_MAX) {
-            return refuse("a value has at most 256 MiB");
+            return refuse("--value-size must be at most 256 MiB");
         }
         if self.threads >= LANES_PER_WORKLOAD / 2 {
-            return refuse("the number of threads is at most 511");
+            return refuse("--threads must be at most 511");
         }
         Ok(())
     }

@@ -110,17 +110,18 @@ pub(crate) struct Stream {
     shuffle: Shuffle,
     /// Operations taken so far.
     taken: u64,
-    /// The next key of the share that has not been written.
+    /// The next key in this thread's range that has not been written yet.
     next: u64,
 }
 
 impl Stream {
-    /// Creates one thread's stream. Each workload and thread of a run has its own `lane`.
+    /// Creates one thread's stream. `lane` selects an independent random sequence; each workload
+    /// and thread of a run has its own.
     pub(crate) fn new(workload: Workload, seed: u64, lane: u64, share: ThreadShare) -> Stream {
         Stream {
             workload,
             rng: lane_rng(seed, lane),
-            // All threads need the same order, whatever their lane.
+            // Seed the shuffle without `lane`, because all threads must use the same permutation.
             shuffle: Shuffle::new(share.space, seed),
             share,
             taken: 0,
@@ -132,7 +133,8 @@ impl Stream {
         self.rng.below(self.share.space)
     }
 
-    /// Returns the next key of the share, or a random key of the share once all have been written.
+    /// Returns the next unwritten key in this thread's range, or a random key in the range once all
+    /// have been written.
     fn sequential(&mut self) -> u64 {
         if self.next == self.share.end {
             return self.earlier();
@@ -141,7 +143,7 @@ impl Stream {
         self.next - 1
     }
 
-    /// Returns a random key of the share that has already been written.
+    /// Returns a random key in this thread's range that has already been written.
     fn earlier(&mut self) -> u64 {
         self.share.first + self.rng.below(self.next - self.share.first)
     }

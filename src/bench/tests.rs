@@ -72,7 +72,7 @@ fn workloads_write_and_find_the_expected_keys() {
     assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: 2000 });
     assert_eq!(run(&mut bench, Workload::DeleteRandom).ops, 2000);
     let left = run(&mut bench, Workload::ReadSeq).ops;
-    // With 2000 draws, the chance that a key is never drawn is 1 in e.
+    // After 2000 random deletes among 2000 keys, each key survives with a probability of 1/e.
     assert!((650..820).contains(&left), "{left}");
     assert_eq!(bench.verify().expect("a scan"), Verification::Correct { keys: left });
     bench.close().expect("a good end");
@@ -93,8 +93,8 @@ fn a_fill_begins_with_an_empty_store() {
     assert!(sync.stats.delta(|it| it.syncs) >= 2);
 }
 
-/// B and C find all keys with values of the right size, whatever the store held before. A finds
-/// every key it requests.
+/// Workloads B and C get a store with all keys and the right value size, whatever it held before.
+/// Workload A finds every key that it requests.
 #[test]
 fn the_fixed_workloads_have_the_store_they_need() {
     let mut bench = bench(small(2000));

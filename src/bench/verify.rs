@@ -52,16 +52,16 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
         let (key, value) = pair?;
         let shown = key.escape_ascii();
         if key <= last {
-            return wrong(format!("the scan does not rise at key \"{shown}\""));
+            return wrong(format!("the scan is out of order at key \"{shown}\""));
         }
         let belongs = |all: &[bool]| {
             keys.number(&key).and_then(|number| all.get(number as usize)) == Some(&true)
         };
         if expected.is_some_and(|all| !belongs(all)) {
-            return wrong(format!("nobody has written the key \"{shown}\""));
+            return wrong(format!("the store contains the unexpected key \"{shown}\""));
         }
         if count % SAMPLE_EVERY == 0 && db.get(&key)?.as_ref() != Some(&value) {
-            return wrong(format!("a get of the key \"{shown}\" does not find what a scan does"));
+            return wrong(format!("a get and a scan return different results for the key \"{shown}\""));
         }
         count += 1;
         last = key;
@@ -72,7 +72,7 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
             Ok(Verification::Correct { keys: count })
         }
         Some(expected_count) => {
-            wrong(format!("{expected_count} keys were written, {count} are there"))
+            wrong(format!("expected {expected_count} keys, found {count}"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `beach`: the command line of a store.
+//! `beach`: the main command-line tool.
 
 use std::process::ExitCode;
 

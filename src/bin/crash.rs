@@ -1,4 +1,4 @@
-//! `beach-crash`: kills a writing process and checks what is left.
+//! `beach-crash`: kills a process while it writes to a store, and checks which data survived.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `beach-manifest`: a store's history, edit by edit.
+//! `beach-manifest`: dumps a store's manifest, edit by edit.
 
 use std::process::ExitCode;
 

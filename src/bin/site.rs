@@ -1,4 +1,5 @@
-//! `cargo site [DIR]`: compiles the module for browsers, and writes it with its pages into a folder.
+//! `cargo site [DIR]`: compiles the WebAssembly module, and writes it and the web pages that use it
+//! into a directory.
 #![allow(clippy::disallowed_methods, reason = "the files of a build, in no store")]
 
 #[path = "site/function_order.rs"]
@@ -33,15 +34,16 @@ fn main() -> ExitCode {
 }
 
 fn build(dir: Option<PathBuf>) -> Result<(), String> {
-    // This program is `debug/beach-site` in the directory that cargo builds in.
+    // This executable is `debug/beach-site` in cargo's target directory, so that directory is two
+    // levels up.
     let program =
-        env::current_exe().map_err(|error| format!("could not find this program: {error}"))?;
+        env::current_exe().map_err(|error| format!("could not determine the path of this executable: {error}"))?;
     let built = program.ancestors().nth(2).unwrap_or(Path::new("target"));
     let dir = dir.unwrap_or_else(|| built.join("site"));
     let is_taken = fs::read_dir(&dir).is_ok_and(|mut names| names.next().is_some());
     if is_taken && !dir.join("module.js").exists() {
         return Err(format!(
-            "{} has other files; name a new folder, or one that this has written",
+            "{} contains other files; use a new directory, or one that cargo site created",
             dir.display()
         ));
     }
@@ -69,7 +71,7 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
     let library = tool("rustc").args(["--print", "target-libdir", "--target", TARGET]).output();
     if library.is_ok_and(|it| !Path::new(String::from_utf8_lossy(&it.stdout).trim()).is_dir()) {
         return Err(format!(
-            "Rust's library for browsers is not installed; run: rustup target add {TARGET}"
+            "the WebAssembly target is not installed; run: rustup target add {TARGET}"
         ));
     }
     let mut cargo = tool("cargo");
@@ -91,7 +93,7 @@ fn compile(built: &Path) -> Result<Vec<u8>, String> {
     ]);
     let status = cargo.arg("--target-dir").arg(built).status();
     if !status.map_err(|error| format!("could not run cargo: {error}"))?.success() {
-        return Err("the module could not be compiled".to_owned());
+        return Err("could not compile the WebAssembly module".to_owned());
     }
     let module = built.join(TARGET).join("browser/beachdb.wasm");
     fs::read(&module).map_err(|error| format!("could not read {}: {error}", module.display()))

@@ -1,4 +1,4 @@
-//! `beach-sstDump`: a sorted table, block by block.
+//! `beach-sstDump`: dumps an SSTable, block by block.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `beach-walDump`: a write-ahead log, record by record.
+//! `beach-walDump`: dumps a WAL, record by record.
 
 use std::process::ExitCode;
 

@@ -46,8 +46,8 @@ extern "C" fn command(size: usize) -> u8 {
         "beach-manifest" => cli::dump::manifest(words),
         _ => {
             let wanted =
-                "beach, beach-walDump, beach-sstDump or beach-manifest, and closes its quotes";
-            let _ = writeln!(stderr(), "error: a line begins with {wanted}");
+                "beach, beach-walDump, beach-sstDump or beach-manifest, and all quotes must be closed";
+            let _ = writeln!(stderr(), "error: the command must begin with {wanted}");
             Status::Usage.code().into()
         }
     };

@@ -15,7 +15,7 @@ use crate::{Error, Recovery, Result};
 /// How many of a file's unsynced bytes are shown.
 const SHOWN_MAX: usize = 1024;
 
-/// A power failure, with the plan for unsynced data and names.
+/// A power failure. Its plan determines what happens to unsynced data and directory entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PowerLoss(CrashPlan);
 
@@ -29,7 +29,7 @@ impl PowerLoss {
             "garbles" => (DataPlan::GarbageTail, DirPlan::KeepAll),
             _ => {
                 return Err(Error::InvalidArgument(
-                    "a disk keeps, loses, tears or garbles".to_owned(),
+                    "invalid disk behavior: use keeps, loses, tears or garbles".to_owned(),
                 ));
             }
         };
@@ -42,7 +42,8 @@ impl PowerLoss {
     }
 }
 
-/// The disk just before an fsync, and the number of events up to that point.
+/// A copy of the disk just before an fsync. `events` is the number of store events emitted up to
+/// that point.
 #[derive(Debug)]
 pub(super) struct SyncPoint {
     pub(super) disk: SimVfs,
@@ -63,7 +64,8 @@ impl SyncPoints {
         let (points, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
         let (seen, mut done) = (Arc::clone(&points), disk.op_count());
         disk.set_observer(Box::new(move |count, disk| {
-            // The observer is called twice with the same count only just before an fsync.
+            // A repeated operation count means that an fsync is about to run: only then is the
+            // observer called twice with the same count.
             if std::mem::replace(&mut done, count) == count {
                 seen.lock().push(SyncPoint { disk: disk.kill(), events: events.len() });
             }

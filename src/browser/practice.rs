@@ -20,7 +20,7 @@ use crate::{Db, Error, Options, Result};
 
 const KEYS: &str = "/v1/keys/";
 
-/// How often the page asks for gauges.
+/// The interval at which the page requests new gauge values, in microseconds.
 const TICK_US: u64 = 250_000;
 
 /// The practice store, and the state that outlives a simulated crash.
@@ -136,7 +136,7 @@ impl PracticeStore {
         let param = |name| query.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
         if body.len() > VALUE_SIZE_MAX {
             return Err(Error::InvalidArgument(format!(
-                "a value has at most {VALUE_SIZE_MAX} bytes here"
+                "the value is too large: the practice store's limit is {VALUE_SIZE_MAX} bytes"
             )));
         }
         let db = &self.process.db;
@@ -189,7 +189,7 @@ impl PracticeStore {
                 self.process.run_background_jobs()?;
                 return Ok(Some(report));
             }
-            _ => return Err(Error::InvalidArgument(format!("there is no {method} {path}"))),
+            _ => return Err(Error::InvalidArgument(format!("unknown endpoint: {method} {path}"))),
         }
         self.process.run_background_jobs().map(|()| Some(Vec::new()))
     }
@@ -235,9 +235,9 @@ impl PracticeStore {
             let why = if during == "flush" {
                 "the memtable is empty"
             } else {
-                "there is nothing to merge"
+                "there is nothing to compact"
             };
-            return Err(Error::InvalidArgument(format!("{why}; put something first")));
+            return Err(Error::InvalidArgument(format!("{why}; put a key first")));
         };
         self.process.emit_events(events);
         if during == "put" {

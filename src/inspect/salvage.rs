@@ -3,11 +3,11 @@
 //! Invariants of the new WAL:
 //! - It has the original's header and all of its intact records, in order.
 //! - A gap frame records the offset and size of each omitted region. An empty gap means that
-//!   operations are missing but no bytes. Only a tail that no promise covers is omitted without a
-//!   gap frame, since recovery would drop it as well.
+//!   operations are missing but no bytes. Only a tail that was never recorded as synced is omitted
+//!   without a gap frame, since recovery would drop it as well.
 //! - Its sequence numbers ascend, so it reads as intact. Out-of-order records are omitted.
-//! - Each frame promises that all earlier bytes are synced, which is true once the file is synced.
-//!   So any later error in a salvaged WAL is reported as corruption, never as a torn tail.
+//! - Each frame records all earlier bytes as synced, which is true once the file is synced. So any
+//!   later error in a salvaged WAL is reported as corruption, never as a torn tail.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -55,8 +55,8 @@ impl Salvaged {
     }
 }
 
-/// Salvages `bad` into the new file `good`, calling `visit` with each part. The new file is
-/// complete and durable on return. Without `good`, this is a dry run.
+/// Salvages the WAL `bad` into the new file `good`, calling `visit` with each part of `bad`. The
+/// new file is complete and durable on return. If `good` is `None`, this is a dry run.
 ///
 /// A WAL that is merely truncated, or has a torn tail, loses nothing.
 ///
@@ -103,7 +103,7 @@ pub(super) fn write_new<T, E: From<Error>>(
     let temp = path.with_added_extension("tmp");
     let file = vfs.create(&temp).map_err(|error| match vfs.exists(&temp) {
         Ok(true) => {
-            let what = format!("{} is left over, or somebody is at it", temp.display());
+            let what = format!("{} already exists: an interrupted run left it behind, or another process is writing it", temp.display());
             Error::InvalidArgument(what)
         }
         _ => error,
@@ -111,7 +111,8 @@ pub(super) fn write_new<T, E: From<Error>>(
     let done = fill(&file)
         .and_then(|filled| publish(vfs, &*file, &temp, path).map(|()| filled).map_err(E::from));
     if done.is_err() {
-        // If this fails, the file stays under a name that nothing reads.
+        // If the removal fails, the temporary file remains. That is harmless, because nothing reads
+        // it.
         let _ = vfs.remove(&temp);
     }
     done
@@ -124,7 +125,8 @@ fn refuse_existing(vfs: &dyn Vfs, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes the content durable, then the name. A hard link cannot replace a file, so it is tried first.
+/// Syncs the temporary file, gives it its final name, and syncs the directory. A hard link is tried
+/// before a rename, because a link never replaces an existing file.
 fn publish(vfs: &dyn Vfs, file: &dyn File, temp: &Path, path: &Path) -> Result<()> {
     file.sync()?;
     match vfs.link(temp, path) {
@@ -201,7 +203,8 @@ impl Salvage<'_> {
             LogRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
             LogRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
             LogRecord::Close(close) => {
-                // The second close frame records the offset of the first.
+                // A close frame records the offset of the first close frame. Translate that offset
+                // to the new file.
                 let back = frame.offset - close.log_end;
                 self.write_gap()?;
                 let log_end = self.out.offset().saturating_sub(back);
@@ -259,7 +262,8 @@ impl NewLog {
 
     fn frame(&mut self, kind: FrameKind, payload: &[&[u8]]) -> Result<()> {
         let offset = self.offset();
-        // The first frame carries no promise, since only the header precedes it.
+        // Record everything before this frame as synced. The first frame records 0, since only the
+        // header precedes it.
         let synced_upto = if offset > HEADER_SIZE as u64 { offset } else { 0 };
         frame::encode(&mut self.buffer, self.id, offset, kind, synced_upto, payload);
         if self.buffer.len() > BUFFER_SIZE { self.flush() } else { Ok(()) }

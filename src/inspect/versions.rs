@@ -2,8 +2,8 @@
 //! version first.
 //!
 //! Invariants:
-//! - Memory is bounded: one block and one index for each overlapping SSTable, and a window of the
-//!   WALs.
+//! - Memory is bounded: one block and one index for each overlapping SSTable, plus a limited buffer
+//!   of WAL operations.
 //! - Corruption does not stop the iteration. An unreadable region yields a [`Finding`] with the
 //!   keys that it may hold, and the remaining versions follow.
 //! - Versions that no read sees (in an orphaned SSTable, in a dropped WAL, or after a torn tail)
@@ -47,8 +47,8 @@ pub struct VersionQuery {
     pub values: bool,
     /// Whether to include files that the manifest does not reference.
     pub dead_files: bool,
-    /// Values with an expiry time up to this time are treated as expired. In milliseconds since
-    /// 1970.
+    /// The current time, in milliseconds since 1970. Values that expire at or before it are treated
+    /// as expired.
     pub now_ms: u64,
 }
 
@@ -77,7 +77,7 @@ struct NativeVersions {
     /// WALs.
     source: Option<usize>,
     has_begun: bool,
-    /// Whether a reliable manifest determines the live files.
+    /// Whether the manifest is reliable, so that the set of live files is known.
     has_manifest: bool,
     now_ms: u64,
 }
@@ -309,11 +309,12 @@ fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
     Ok(ranges)
 }
 
-/// Adds a range tombstone, which must be newer than the existing ones. Only the newest over each key is kept.
+/// Adds a range tombstone, which must be newer than those in `ranges`. For each key, only the
+/// newest tombstone that covers it is kept.
 fn delete_range(ranges: &mut RangeTombstones, tombstone: &RangeTombstone) {
     ranges.insert(tombstone, Some(&[]));
-    // Otherwise the next tombstone would be extended over this range, as if nothing had been
-    // written in between.
+    // Record a write in this range. Otherwise `ranges` would assume that the range is still empty,
+    // and extend the next tombstone over it.
     ranges.wrote(&tombstone.from);
 }
 

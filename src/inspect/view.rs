@@ -38,7 +38,7 @@ pub struct StoreView {
     pub state: Option<State>,
     /// The current manifest, if there is one.
     pub manifest: Option<Arc<dyn File>>,
-    /// The WALs' sync promises about the manifest.
+    /// What the WALs record about the manifest: how much of it was synced.
     pub manifest_expect: FileExpectation,
     /// The WALs, oldest first.
     pub logs: Vec<StoreLog>,
@@ -55,7 +55,7 @@ pub struct StoreLog {
     pub number: FileNumber,
     /// The file.
     pub file: Arc<dyn File>,
-    /// The manifest's record of the WAL.
+    /// What the manifest records about this WAL. The file is checked against it.
     pub expect: FileExpectation,
     /// Whether recovery reads the WAL.
     pub is_live: bool,
@@ -74,7 +74,7 @@ pub struct StoreTable {
     pub meta: Option<TableMeta>,
     /// Whether reads search the SSTable.
     pub is_live: bool,
-    /// The SSTable's position in [`StoreView::tables`].
+    /// The SSTable's index in [`StoreView::tables`].
     pub position: usize,
     /// The footer; set once the whole SSTable has been read and all its problems reported.
     pub surveyed: Option<Footer>,
@@ -174,7 +174,7 @@ impl StoreView {
             tables: Vec::new(),
             findings,
         };
-        let what = "it is missing, but the manifest names it";
+        let what = "the file is missing, but the manifest references it";
         let mut missing = Vec::new();
         for (path, expect) in logs {
             match open_if_exists(vfs, &path)? {
@@ -202,7 +202,8 @@ impl StoreView {
                 None => {
                     let found = Finding::new(Code::TableMissing, path, what).in_level(level);
                     missing.push(match meta {
-                        // Range tombstones may have deleted keys outside the SSTable's bounds.
+                        // Limit the affected keys to the SSTable's key range only if it has no
+                        // range tombstones, which may cover keys outside that range.
                         Some(meta) if meta.ranges.tombstones.is_empty() => {
                             found.of_keys(&meta.smallest.user, &meta.largest.user)
                         }
@@ -227,7 +228,7 @@ impl StoreView {
         self.manifest.as_ref().map(|file| number_of(file.path()))
     }
 
-    /// Returns the view's files by path, each with its expectations.
+    /// Returns the view's files by path, each with what the other files record about it.
     pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, FileExpectation)> {
         let tables = self.tables.iter().map(|table| (&table.file, FileExpectation::default()));
         let logs = self.logs.iter().map(|log| (&log.file, log.expect));
@@ -243,9 +244,9 @@ impl StoreView {
         named.filter(|(_, path)| !files.contains_key(&**path)).collect()
     }
 
-    /// Returns this store's WALs that have records but that no edit ever referenced. Such a WAL
-    /// shows that the manifest is out of date. A WAL with a corrupt header is assumed to belong to
-    /// this store.
+    /// Returns this store's WALs that have records but that the manifest never referenced. Such a
+    /// WAL shows that the manifest is out of date. A WAL with a corrupt header is assumed to belong
+    /// to this store.
     pub(super) fn unnamed_logs(&self, vfs: &dyn Vfs) -> Result<Vec<Arc<dyn File>>> {
         let Some(state) = &self.state else { return Ok(Vec::new()) };
         let mut found = Vec::new();

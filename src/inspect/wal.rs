@@ -1,7 +1,8 @@
 //! Reads a WAL frame by frame.
 //!
-//! Sequence numbers increase by one per operation. So the numbers around a hole show how many
-//! operations are missing, and a batch that does not continue the previous batch is corruption.
+//! Sequence numbers increase by one per operation. So the numbers on both sides of a hole (an
+//! unreadable region) show how many operations are missing, and a batch that does not continue the
+//! previous batch is corruption.
 
 use std::path::{Path, PathBuf};
 
@@ -32,13 +33,15 @@ pub struct LogFrame<'a> {
     pub size: u64,
     /// Its kind.
     pub kind: FrameKind,
-    /// The frame's sync promise: the file was synced up to this offset. 0 means no promise.
+    /// The offset up to which the file was synced when this frame was written; 0 if the frame does
+    /// not record one.
     pub synced_upto: u64,
     /// Its content.
     pub content: LogRecord<'a>,
-    /// For a batch: when it was written, if a time mark records that.
+    /// For a batch: when it was written, if a preceding time frame records that.
     pub written: Option<Period>,
-    /// For a gap: the last operation before it, and the first after it.
+    /// For a gap frame: the sequence numbers of the last operation before the gap and of the first
+    /// operation after it.
     pub sides: (Option<SeqNo>, Option<SeqNo>),
     /// A problem with the content of this intact frame. For a gap frame, a description of the gap.
     pub finding: Option<Finding>,
@@ -79,25 +82,25 @@ pub struct LogTotals {
     pub ops: u64,
     /// Operations missing between batches.
     pub ops_missing: u64,
-    /// Holes that a crash explains.
+    /// The number of unreadable regions that a crash explains.
     pub torn: u64,
     /// The number of gap frames, where a salvage omitted data.
     pub gaps: u64,
-    /// The number of corrupt holes, frames and headers.
+    /// The number of corrupt regions, frames and headers.
     pub damaged: u64,
-    /// The first operation found.
+    /// The sequence number of the first operation found.
     #[serde(skip)]
     pub first_seqno: Option<SeqNo>,
-    /// The last operation found.
+    /// The sequence number of the last operation found.
     #[serde(skip)]
     pub last_seqno: Option<SeqNo>,
-    /// The largest promise that a frame carries.
+    /// The highest offset that any frame records as synced.
     #[serde(skip)]
     pub promised: u64,
     /// Whether the last frame marks the end of the log.
     #[serde(skip)]
     pub is_ended: bool,
-    /// The frames up to the first hole.
+    /// The frames before the first unreadable region.
     #[serde(skip)]
     pub prefix: LogPrefix,
 }
@@ -116,17 +119,17 @@ impl LogTotals {
     }
 }
 
-/// The frames of a WAL before the first hole.
+/// The frames of a WAL before its first unreadable region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPrefix {
     /// The offset after the last of these frames.
     pub end: u64,
-    /// The first and last sequence number in the prefix, and the offset and size of the first batch
-    /// frame.
+    /// For the batches in the prefix: (first sequence number, last sequence number, (offset, size)
+    /// of the first batch frame).
     pub seqnos: Option<(SeqNo, SeqNo, (u64, u64))>,
     /// Whether the prefix ends with the WAL's end frame.
     pub is_ended: bool,
-    /// Whether a hole follows the prefix.
+    /// Whether an unreadable region follows the prefix.
     pub is_broken: bool,
 }
 
@@ -164,9 +167,9 @@ pub(super) struct LogReader<'f> {
     path: PathBuf,
     /// The sequence number that precedes the next expected operation.
     last_seqno: Option<SeqNo>,
-    /// Whether there was a hole or a gap since the last batch.
+    /// Whether an unreadable region or a gap frame was found since the last batch.
     broken: bool,
-    /// The period of the latest time mark; `None` if a later time mark may have been lost.
+    /// The period given by the latest time frame; `None` if a later time frame may have been lost.
     written: Option<Period>,
     ahead: BatchSearch<'f>,
     pub(super) totals: LogTotals,
@@ -261,9 +264,10 @@ impl<'f> LogReader<'f> {
         let first = payload.first;
         let expected = self.last_seqno.map_or(first, |last| last.plus(1));
         let broken = std::mem::take(&mut self.broken);
-        // A gap before the first batch is accepted unless a hole precedes it: an ingest may have
-        // taken a sequence number since the expected start was determined. A separate check, which
-        // can read both again, verifies that the WALs and SSTables are consistent.
+        // The first batch may start at a higher sequence number than expected, because an ingest
+        // may have used a sequence number in the meantime. The difference counts as missing
+        // operations only after an unreadable region or a gap frame. A separate check, which can
+        // reread the files, verifies that the WALs and SSTables are consistent.
         let is_placed = totals.batches > 0 || broken;
         let damage = (first < expected || (first > expected && !broken && is_placed))
             .then(|| format!("it begins with seqno {first}, expected {expected}"));
@@ -281,8 +285,8 @@ impl<'f> LogReader<'f> {
 
 fn gap_finding(path: &Path, gap: &GapPayload, sides: (Option<SeqNo>, Option<SeqNo>)) -> Finding {
     let what = match gap.size {
-        0 => format!("operations were missing at {:#x} of the damaged log", gap.offset),
-        size => format!("{size} bytes were left out at {:#x} of the damaged log", gap.offset),
+        0 => format!("operations were missing at {:#x} of the damaged WAL", gap.offset),
+        size => format!("{size} bytes were left out at {:#x} of the damaged WAL", gap.offset),
     };
     let why = match (frames::between(sides), sides) {
         (Some(missing), (Some(before), Some(after))) => {
@@ -295,14 +299,14 @@ fn gap_finding(path: &Path, gap: &GapPayload, sides: (Option<SeqNo>, Option<SeqN
     Finding::new(Code::LogGap, path, what).because(why)
 }
 
-/// Finds the next batch after a hole.
+/// Finds the next batch after a hole (an unreadable region).
 ///
 /// Holes without a batch between them share one search, and all searches share one scanner. So a
 /// WAL with a hole after every record is read only one extra time, not once per hole.
 #[derive(Debug)]
 struct BatchSearch<'f> {
     file: &'f dyn File,
-    /// The end that recovery found.
+    /// The offset at which recovery ended the WAL, if it did.
     end: Option<u64>,
     id: Option<FileId>,
     scanner: Option<Scanner<'f>>,
@@ -311,7 +315,8 @@ struct BatchSearch<'f> {
 }
 
 impl BatchSearch<'_> {
-    /// If the scanner is more than this many bytes behind, creating a new scanner is faster.
+    /// If the scanner is at least this many bytes before the search offset, creating a new scanner
+    /// is faster than advancing it.
     const CATCH_UP_MAX: u64 = 64 << 10;
 
     /// The first sequence number of the first batch from `offset` on.

@@ -15,7 +15,7 @@ pub(crate) struct KeyAxis {
     pub(super) total: u64,
 }
 
-/// An SSTable as it is drawn: its metadata and position.
+/// An SSTable as the web UI draws it: its metadata, and its extent on the key axis.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct DrawnTable<'a> {
     n: u64,
@@ -77,7 +77,7 @@ impl KeyAxis {
         axis
     }
 
-    /// The position of a key, from 0 to 1.
+    /// Returns a key's position on the axis, from 0 to 1.
     pub(super) fn position(&self, key: &[u8]) -> f64 {
         let index = self.tables.partition_point(|(_, to, _)| to.as_slice() < key);
         let Some((from, to, before)) = self.tables.get(index) else { return 1.0 };

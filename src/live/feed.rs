@@ -12,16 +12,17 @@ use crate::{Event, Listener, Trace};
 /// How many events an observer may lag behind.
 const BEHIND_MAX: usize = 4096;
 
-/// How many writes are shown individually between two ticks. If there are more, ticks report only their number.
+/// The maximum number of writes that are shown individually between two ticks (periodic status
+/// updates). If there are more, ticks report only their number.
 pub(super) const WRITES_SHOWN: u32 = 16;
 
-/// How many sync times are kept.
+/// How many recent fsync durations are kept.
 const SYNCS_KEPT: usize = 512;
 
 /// How many finished jobs are kept.
 const JOBS_KEPT: usize = 16;
 
-/// How long the slowest read keeps that status, in milliseconds.
+/// How long a read is remembered as the slowest, in milliseconds.
 const SLOWEST_KEPT_MS: u64 = 60_000;
 
 /// An event for observers.
@@ -37,12 +38,13 @@ pub(crate) enum FeedItem {
 #[derive(Debug)]
 pub struct EventFeed {
     watchers: Sender<Arc<FeedItem>>,
-    /// How many writes may still be shown before the next tick, and how many were not shown.
+    /// How many writes may still be shown individually before the next tick. `skipped_writes`
+    /// counts the writes that were not shown.
     writes_left: AtomicU32,
     skipped_writes: AtomicU64,
     /// The duration of the slowest recent read, in nanoseconds.
     slowest_ns: AtomicU64,
-    /// When that read was recorded, in milliseconds.
+    /// When the slowest recent read was recorded, as a timestamp in milliseconds.
     slowest_ms: AtomicU64,
     recent: Mutex<Recent>,
 }
@@ -74,7 +76,8 @@ impl EventFeed {
         self.watchers.receiver_count() > 0
     }
 
-    /// Whether a read of this duration is the slowest of the last minute.
+    /// Returns whether a read of `ns` nanoseconds is the slowest of the last minute, and records it
+    /// if so.
     pub(crate) fn is_slowest(&self, ns: u64, now_ms: u64) -> bool {
         let is_old = self.slowest_ms.load(Ordering::Relaxed) + SLOWEST_KEPT_MS < now_ms;
         let is_slowest = is_old || ns > self.slowest_ns.load(Ordering::Relaxed);
@@ -95,7 +98,8 @@ impl EventFeed {
         self.watchers.subscribe()
     }
 
-    /// Called after a tick, with the number of writes since the last one.
+    /// Sets how many writes are shown individually until the next tick. `writes` is the number of
+    /// writes since the previous tick; if it is too high, none are shown.
     pub(super) fn ticked(&self, writes: u64) {
         let shown = if writes > u64::from(WRITES_SHOWN) { 0 } else { WRITES_SHOWN };
         self.writes_left.store(shown, Ordering::Relaxed);
@@ -112,7 +116,7 @@ impl EventFeed {
         (recent.running.values().cloned().collect(), recent.ended.iter().cloned().collect())
     }
 
-    /// The median and the 99th percentile of the last syncs, in milliseconds.
+    /// Returns the median and the 99th percentile of the recent fsync durations, in milliseconds.
     pub(super) fn sync_ms(&self) -> Option<(f64, f64)> {
         let mut times: Vec<u64> = self.recent.lock().syncs_us.iter().copied().collect();
         times.sort_unstable();
@@ -121,7 +125,7 @@ impl EventFeed {
     }
 
     fn broadcast(&self, item: FeedItem) {
-        // Fails if there are no observers.
+        // Sending fails only if there are no observers, so the error is ignored.
         let _ = self.watchers.send(Arc::new(item));
     }
 }

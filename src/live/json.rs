@@ -20,8 +20,8 @@ use crate::{
     ValueKind,
 };
 
-/// The entries of a new SSTable are listed individually up to this count. A whole store is listed
-/// up to four times this count.
+/// The maximum number of entries for which a new SSTable's entries are listed individually. For a
+/// whole store, the limit is four times as high.
 const LISTED_MAX: u64 = 64;
 
 /// The maximum size in bytes of a store or SSTable whose entries are listed, since listing reads
@@ -39,25 +39,25 @@ const VALUE_SHOWN: usize = 100;
 pub(crate) struct ObserverState {
     files: ShownFiles,
     axis: KeyAxis,
-    /// The jobs that were running, and the recent jobs that had finished, when the full state was
-    /// last sent.
+    /// The jobs that were running when the full state was last sent. `ended` holds the jobs that
+    /// had recently finished by then.
     running: BTreeSet<u64>,
     ended: BTreeSet<u64>,
     /// The sequence number of the last operation reported.
     seqno: u64,
-    /// The number of operations at the last tick, and the time of that tick.
+    /// The store's write count at the last tick. `ticked_us` is the time of that tick.
     writes: u64,
     ticked_us: u64,
     /// When a compaction's progress was last reported.
     merged_us: Option<u64>,
-    /// The number of writes that the feed has skipped, and whether a large batch was skipped since
-    /// the last tick.
+    /// The feed's count of writes that were not shown individually, as of the last tick.
+    /// `was_large` is whether a batch since then was too large to show.
     skipped_writes: u64,
     was_large: bool,
     /// The number of events lost because the observer was too slow. The next full state reports it.
     pub(crate) missed: u64,
     is_behind: bool,
-    /// The number of block reads and of finished jobs at the last tick.
+    /// The counters at the last tick: (block reads, finished jobs).
     done: (u64, u64),
     /// Whether the last tick reported writes. If so, one more tick is sent to show that they have
     /// stopped.
@@ -317,9 +317,9 @@ impl ObserverState {
         }
     }
 
-    /// Returns the gauges, if they have changed since the last tick or the observer is new. The
-    /// full state precedes them if the store has grown so much that the positions on the axis are
-    /// outdated.
+    /// Returns the gauges, if they have changed since the last tick or the observer is new. If the
+    /// store has grown so much that the key axis is outdated, the full state is returned before the
+    /// gauges.
     ///
     /// # Errors
     /// As [`ObserverState::hello`].

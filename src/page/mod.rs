@@ -90,7 +90,7 @@ pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
 
 /// Returns a self-contained HTML page that replays `events`, a JSON array, without a server.
 pub(crate) fn film(events: &str) -> String {
-    // `<` is escaped, so that no key can close the element.
+    // Escape `<`, so that a key in the events cannot close the `<script>` element.
     let events = events.replace('<', "\\u003c");
     let parts = [
         ("data-mode=\"watch\"", "data-mode=\"film\"".to_owned()),
@@ -153,7 +153,8 @@ fn bundled(modules: &[(&str, &str)]) -> String {
 mod tests {
     use super::*;
 
-    /// Keys that look like the end of the element, or like placeholders, have no effect on the page.
+    /// Keys that look like `</script>` or like the template's placeholders do not change the
+    /// structure of the page.
     #[test]
     fn keys_cannot_inject_html() {
         let keys = r#"["</script><script>alert(1)</script>","<link rel=\"stylesheet\"","<!--"]"#;

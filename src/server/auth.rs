@@ -1,8 +1,8 @@
 //! Users and their permissions. Every command of every client, however it connected, goes through
 //! [`User::check`].
 //!
-//! A users file has one line per user: name, role, password hash, and the prefixes of the user's
-//! keys, if there are any.
+//! A users file has one line per user: name, role, password hash, and optionally the key prefixes
+//! that the user may access.
 #![allow(clippy::disallowed_methods, reason = "a file of users is no file of the store")]
 
 use std::collections::BTreeMap;
@@ -54,19 +54,19 @@ pub struct User {
     pub name: String,
     /// The user's role.
     pub role: Role,
-    /// The user's keys begin with one of these; if there are none, all keys are allowed.
+    /// The key prefixes that the user may access. If there are none, all keys are allowed.
     pub prefixes: Vec<Vec<u8>>,
     /// The password hash, in the form `$argon2id$…`.
     pub hash: String,
 }
 
-/// The user of clients that need no password.
+/// The built-in admin user, which is assigned to clients that need no password.
 pub(crate) static OWNER: LazyLock<Arc<User>> = LazyLock::new(|| {
     let (prefixes, hash) = (Vec::new(), String::new());
     Arc::new(User { name: DEFAULT_USER.to_owned(), role: Role::Admin, prefixes, hash })
 });
 
-/// The user of clients that send only a password.
+/// The user name that is assumed when a client authenticates with only a password.
 pub(crate) const DEFAULT_USER: &str = "default";
 
 impl User {
@@ -85,7 +85,7 @@ impl User {
             || !name.bytes().all(|byte| byte.is_ascii_graphic())
         {
             return Err(format!(
-                "{name:?} is not a valid user name: use letters, digits and signs, no spaces"
+                "{name:?} is not a valid user name: use ASCII letters, digits and punctuation, with no spaces and no leading #"
             ));
         }
         let hash = Argon2::default().hash_password(password);
@@ -117,7 +117,7 @@ impl User {
         let role = role
             .parse()
             .map_err(|_| format!("{role:?} is not a role; use read, write or admin"))?;
-        PasswordHash::new(hash).map_err(|error| format!("the hash of {name}: {error}"))?;
+        PasswordHash::new(hash).map_err(|error| format!("invalid password hash for user {name}: {error}"))?;
         let prefixes = words
             .map(|it| Encoding::Escape.decode(it.as_bytes()))
             .collect::<std::result::Result<_, _>>()?;
@@ -128,7 +128,7 @@ impl User {
         Argon2::default().verify_password(password, &*self.hash).is_ok()
     }
 
-    /// Whether this user may run a command.
+    /// Checks that this user may run a command with these arguments.
     ///
     /// # Errors
     /// The error for the client.
@@ -179,7 +179,8 @@ impl User {
             }
             _ => {
                 let mut keys = command.key_positions(args.count()).peekable();
-                // Commands that read or write without naming keys affect all of them.
+                // A read, write or admin command without key arguments may affect any key, so it is
+                // denied.
                 (keys.peek().is_some() || !command.is(READ | WRITE | ADMIN))
                     && keys.all(|at| self.allows_key(arg(at)))
             }
@@ -225,9 +226,9 @@ fn parse(text: &str) -> std::result::Result<Users, String> {
 pub(crate) struct UserFile {
     path: Option<PathBuf>,
     users: RwLock<Users>,
-    /// The users whose password has been verified once, each with a fast hash of that password. The
-    /// Argon2 hash takes as long as thousands of commands, and after a restart all clients of a
-    /// pool log in at once.
+    /// The users who have already logged in, each with a fast hash of the verified password. This
+    /// avoids repeating the Argon2 hash, which takes as long as thousands of commands, when all
+    /// connections of a client's pool log in at once after a restart.
     login_cache: RwLock<BTreeMap<String, (Arc<User>, FastHash)>>,
     /// Mixed into every fast hash, so that the hash is useless outside this process.
     secret: [u64; 4],
@@ -284,7 +285,8 @@ impl UserFile {
         (mark == self.fast_hash(name, password) && self.is_current(&user)).then_some(user)
     }
 
-    /// The user with this name and password. A wrong name takes as long as a wrong password.
+    /// Returns the user with this name, if the password is correct. An unknown name takes as long
+    /// to reject as a wrong password.
     pub(crate) fn authenticate(&self, name: &str, password: &[u8]) -> Option<Arc<User>> {
         if let Some(user) = self.authenticate_cached(name, password) {
             return Some(user);

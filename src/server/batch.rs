@@ -31,7 +31,7 @@ impl QueuedBatch {
     pub(crate) fn new(batch: &PendingBatch) -> Result<QueuedBatch, BatchEnd> {
         match batch.operations().find(|it| it.words[1].len() > NAME_SIZE_MAX) {
             Some(long) => {
-                let why = format!("a key has at most {NAME_SIZE_MAX} bytes in a server");
+                let why = format!("the key is too long: the server's limit is {NAME_SIZE_MAX} bytes");
                 Err(BatchEnd::Refused(long.line, why))
             }
             None => Ok(QueuedBatch { lines: Vec::new() }),

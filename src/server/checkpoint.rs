@@ -19,7 +19,7 @@ pub(crate) fn path_for(store: &Path) -> PathBuf {
 /// Makes a checkpoint and records the result for `INFO` and `LASTSAVE`.
 ///
 /// # Errors
-/// The error message. The previous checkpoint still exists.
+/// Returns the error message if the checkpoint fails. The previous checkpoint then still exists.
 pub(crate) fn save(server: &ServerState) -> std::result::Result<(), String> {
     let made = replace(server, &path_for(&server.dir)).map_err(|error| error.to_string());
     if made.is_ok() {

@@ -16,7 +16,8 @@ use super::state::{ClientInfo, ServerState};
 use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::Runtime;
 
-/// The maximum memory kept for reuse, in total and per buffer.
+/// The maximum total size of the buffers kept for reuse. `SPARE_BUFFER_SIZE_MAX` limits each
+/// buffer.
 const SPARE_SIZE_MAX: usize = 8 << 20;
 const SPARE_BUFFER_SIZE_MAX: usize = 1 << 20;
 
@@ -62,10 +63,11 @@ pub(crate) struct InputBuffer {
     start: usize,
     end: usize,
     parser: RequestParser,
-    /// Memory claimed for a large request. It is held from when the size is known until the reply
-    /// is final.
+    /// Memory reserved for a large request. It is held from when the request's size is known until
+    /// its reply is final.
     pub(crate) claim: MemoryClaim,
-    /// The request that `claim` covers has been answered. The next large request needs a new claim.
+    /// Whether the request that `claim` was reserved for has been answered. If so, the next large
+    /// request needs a new claim.
     is_claim_spent: bool,
 }
 
@@ -106,7 +108,8 @@ impl InputBuffer {
         Ok(whole.is_some())
     }
 
-    /// Whether the buffered input is the start of a large request that has not been admitted yet.
+    /// Whether the buffered input is the start of a large request for which no memory has been
+    /// reserved yet.
     pub(crate) fn begins_large(&self) -> bool {
         let mut parser = RequestParser::default();
         self.size() >= READ_SIZE
@@ -119,8 +122,8 @@ impl InputBuffer {
     /// large.
     pub(crate) fn is_admitted(&mut self, large: &LargeValues) -> bool {
         let size = self.parser.announced_size();
-        // Announcing a size costs a client nothing, so an announcement alone must not block other
-        // clients.
+        // Reserve memory only after `READ_SIZE` bytes have arrived. Announcing a large size costs a
+        // client nothing, so that alone must not block other clients.
         let is_small = size <= LARGE_SIZE || self.size() < READ_SIZE;
         is_small || !self.is_claim_spent && large.admit(&mut self.claim, size)
     }
@@ -164,7 +167,7 @@ impl InputBuffer {
 pub(crate) struct QueuedRequests {
     bytes: Vec<u8>,
     pub(crate) count: usize,
-    /// A request was rejected, so none of the queued requests will run.
+    /// Whether a request was rejected. If so, none of the queued requests will run.
     pub(crate) is_aborted: bool,
 }
 
@@ -245,19 +248,21 @@ pub(crate) struct ClientSession {
     /// The size of the watched keys, in bytes.
     watched_size: usize,
     pub(crate) reply_mode: ReplyMode,
-    /// Another server of the cluster forwarded this client.
+    /// Whether another server of the cluster forwarded this client.
     pub(crate) is_forwarded: bool,
-    /// The connection is closed once the pending replies are sent.
+    /// Whether to close the connection once the pending replies are sent.
     pub(crate) close_after_reply: bool,
     pub(crate) is_monitor: bool,
-    /// The client observes the store (`EVENTS` or `CHANGES`) for as long as it is connected.
+    /// Whether the client has sent `EVENTS` or `CHANGES`, and so observes the store until it
+    /// disconnects.
     pub(crate) is_observer: bool,
     /// Memory claimed for large values in the client's pending replies.
     pub(crate) claim: MemoryClaim,
-    /// `CLIENT NO-EVICT`: the client is never disconnected for its memory use.
+    /// Whether `CLIENT NO-EVICT` is on, so that the client is never disconnected for its memory
+    /// use.
     pub(crate) no_evict: bool,
-    /// `SCRIPT KILL` hit the client's next request. The flag is kept because the killed run may
-    /// have been only a dry run.
+    /// Whether `SCRIPT KILL` stopped the script of the client's pending request. If it stopped only
+    /// a dry run, this flag stops the real run too.
     pub(crate) is_script_killed: bool,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) info: Arc<Mutex<ClientInfo>>,
@@ -337,11 +342,12 @@ pub(crate) struct Client {
     pub(crate) term: u64,
     /// The size of the requests answered since the output buffer was last empty, in bytes.
     pub(crate) answered_size: usize,
-    /// How many times in a row the next request had to wait for the disk.
+    /// How many dry runs the pending request has had to load its data from disk.
     pub(crate) cold_tries: u32,
     /// Whether the last command looked up a key. If so, the next ones probably will too.
     pub(crate) reads: bool,
-    /// The next request was too large or too slow for a transaction on the event loop's thread.
+    /// Whether the pending request was too large or too slow for a transaction on the event loop's
+    /// thread.
     pub(crate) needs_background_commit: bool,
     /// When the client began to wait for a reply. `answered` lists the commands answered since
     /// then, run-length encoded.
@@ -425,17 +431,18 @@ impl Client {
         input + self.output.capacity() + queued + self.session.watched_size
     }
 
-    /// The part of [`Client::memory_size`] that the client's claims do not cover.
+    /// The part of [`Client::memory_size`] that is not covered by the client's reservations for
+    /// large values.
     pub(crate) fn unclaimed_size(&self) -> usize {
         let input = self.input.claim.held().min(self.input.bytes.len());
-        // A buffer that has grown reserves up to twice its length, and never touches the unused
-        // part.
+        // Count twice the reserved size as covered: a buffer that has grown has a capacity of up to
+        // twice its length, and never touches the unused part.
         let output = (2 * self.session.claim.held()).min(self.output.capacity());
         self.memory_size() - input - output
     }
 
-    /// Releases the memory claimed for answered requests, except what the unsent replies need. The
-    /// memory for the next request is kept too, unless the client is waiting for memory.
+    /// Releases the memory reserved for answered requests, but keeps enough for the unsent replies.
+    /// Also keeps the memory that the next request needs, unless the client is waiting for memory.
     pub(crate) fn return_claims(&mut self, waits_for_memory: bool) {
         if std::mem::take(&mut self.input.is_claim_spent) {
             self.input.claim = MemoryClaim::default();

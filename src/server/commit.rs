@@ -12,7 +12,8 @@ use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
 use crate::{Error, Result, Transaction};
 
-/// Once a script has run, a group starts no further client after this many microseconds.
+/// The time limit in microseconds for a commit group that has run a script. After it, the remaining
+/// clients wait for a later group.
 const SCRIPTS_US_MAX: u64 = 50_000;
 
 /// The clients that commit together, each with its connection index and the reason why it is
@@ -59,13 +60,14 @@ pub(crate) fn run_group(
             data.is_inline = is_inline;
             let mut is_late = false;
             for (_, client, reason) in group.iter_mut() {
-                // The request's blocks were evicted after each dry run, so this time it blocks on
-                // the disk.
+                // If dry runs have repeatedly failed to keep the request's blocks in the cache, let
+                // the request block on the disk.
                 data.may_block = client.cold_tries >= COLD_TRIES_MAX;
                 data.had_dry_run = client.cold_tries > 0;
                 *reason =
                     if is_late { BlockReason::Yield } else { process_requests(client, &mut data) };
-                // Clients that have already written get their replies before the next script runs.
+                // If scripts have used up the group's time, skip the remaining clients, so that the
+                // clients that have already written get their replies first.
                 is_late |= !is_inline
                     && data.scripts_began_us.is_some()
                     && state.runtime.monotonic_us() > began_us + SCRIPTS_US_MAX;

@@ -23,10 +23,12 @@ pub(crate) struct Connection {
     /// `None` while the client is with a worker thread or in a commit group.
     pub(crate) client: Option<Box<Client>>,
     info: Arc<Mutex<ClientInfo>>,
-    /// The last readiness reported. Events are edge-triggered, so the kernel does not repeat them.
+    /// Whether the socket was last reported readable. Events are edge-triggered, so the kernel does
+    /// not report it again.
     is_readable: bool,
     is_writable: bool,
-    /// The client has closed its sending side. Requests already received are still answered.
+    /// Whether the client has closed its sending side. Requests already received are still
+    /// answered.
     is_read_closed: bool,
     pub(crate) is_closed: bool,
     /// How many bytes of the client's output have been sent.

@@ -32,12 +32,14 @@ const WRITTEN_SIZE_MAX: usize = VALUE_SIZE_MAX + (64 << 20);
 /// replication. It leaves room for one value of 16 MiB after the other clients' writes.
 const REPLICATED_SIZE_MAX: usize = 21 << 20;
 
-/// The budget of one round for all clients together, and each client's minimum share, in bytes of
-/// requests and replies. A round is a few thousand small commands, or a few milliseconds.
+/// The budget of one round, in which each client gets one turn, in bytes of requests and replies. A
+/// round is a few thousand small commands, or a few milliseconds. The clients share the budget, and
+/// each gets at least `TURN_SIZE_MIN`.
 const TURN_SIZE: usize = 4 << 20;
 const TURN_SIZE_MIN: usize = 4 << 10;
 
-/// From this size on, a write takes longer than switching threads.
+/// The size in bytes above which a value counts as large. Writing such a value takes longer than
+/// handing the work to another thread.
 pub(crate) const LARGE_SIZE: usize = 1 << 20;
 
 /// The overhead charged for each key-value pair in a reply, in bytes.
@@ -103,38 +105,40 @@ pub(crate) const WRONG_TYPE: &str =
     "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The error for a write that exceeds the transaction's size limit.
-pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction writes too much";
+pub(crate) const TRANSACTION_TOO_LARGE: &str = "ERR the transaction exceeds the write size limit";
 
-/// The keys of all databases.
+/// A command's access to the keys of all databases.
 #[derive(Debug)]
 pub(crate) struct Dataset<'a> {
     pub(crate) server: &'a ServerState,
     transaction: Option<&'a mut Transaction>,
-    /// The snapshot for a command that reads several keys outside a transaction, while others write.
+    /// The snapshot that gives a consistent view to a command that reads several keys outside a
+    /// transaction.
     pub(crate) snapshot: Option<Snapshot>,
-    /// Reads may block on the disk.
+    /// Whether reads may block on the disk.
     pub(crate) may_block: bool,
-    /// No other client waits for this thread, so slow commands may run here.
+    /// Whether slow commands may run on this thread, because no other client waits for it.
     pub(crate) allows_slow: bool,
     /// The client's memory claim for large values. `large_size` is the total size of the large
     /// values that the current command has read.
     pub(crate) claim: MemoryClaim,
     pub(crate) large_size: usize,
-    /// The values read may become part of the command's reply.
+    /// Whether the values read may become part of the command's reply.
     pub(crate) returns_values: bool,
-    /// Passwords may be checked here.
+    /// Whether this thread may compute slow password hashes.
     pub(crate) checks_passwords: bool,
-    /// The transaction runs on the event loop's thread, so large writes are deferred to a
-    /// background transaction.
+    /// Whether the transaction runs on the event loop's thread. If so, large writes are deferred to
+    /// a background transaction.
     pub(crate) is_inline: bool,
-    /// The transaction is a dry run, whose only purpose is to load the data that a request reads
-    /// into memory.
+    /// Whether the transaction is a dry run, whose only purpose is to load the data that a request
+    /// reads into memory.
     pub(crate) is_dry_run: bool,
-    /// The current request has already had a dry run.
+    /// Whether the current request has already had a dry run.
     pub(crate) had_dry_run: bool,
     /// When the request's first script began, by the monotonic clock.
     pub(crate) scripts_began_us: Option<u64>,
-    /// The expiry clock, frozen while a script runs.
+    /// The time used for expiry checks while a script runs, so that no key expires during the
+    /// script.
     pub(crate) frozen_ms: Option<u64>,
     effects: Effects,
     pub(crate) databases: Databases,
@@ -184,8 +188,9 @@ impl<'a> Dataset<'a> {
         Dataset { transaction: Some(transaction), ..Dataset::read_only(server, false) }
     }
 
-    /// Divides the budget of a round among this many clients. However deeply some of them pipeline,
-    /// a client with a single request waits for only one round of short turns.
+    /// Divides the budget of a round among this many clients. Even if some of them send long
+    /// pipelines, a client with a single request waits for only one short turn of each other
+    /// client.
     #[must_use]
     pub(crate) fn shared_by(self, clients: usize) -> Dataset<'a> {
         Dataset { turn_size: (TURN_SIZE / clients.max(1)).max(TURN_SIZE_MIN), ..self }
@@ -218,7 +223,8 @@ impl<'a> Dataset<'a> {
         Ok(made)
     }
 
-    /// Runs `work`, whose reads fail with [`Error::NotInMemory`] if they need the disk and must not block.
+    /// Runs `work`. Unless `may_block` is set, reads that need the disk fail with
+    /// [`Error::NotInMemory`].
     pub(crate) fn with_io_mode<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         if self.may_block { work(self) } else { Db::from_memory(|| work(self)) }
     }
@@ -285,7 +291,7 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Claims memory for one more value and its copy in the reply.
+    /// Reserves memory for one more value of `size` bytes, and for its copy in the reply.
     fn claim(&mut self, size: usize) -> Result<(), RequestError> {
         let large = &self.server.large_values;
         let pool = if self.returns_values { &large.replies } else { &large.lookups };
@@ -355,7 +361,8 @@ impl<'a> Dataset<'a> {
         if prefix.len() + Transaction::DIGITS > NAME_SIZE_MAX {
             return refuse(format!("ERR a key is longer than {NAME_SIZE_MAX} bytes"));
         }
-        // The append log's counter is written too.
+        // Count the prefix twice, because the append log's counter is written as well as the new
+        // key.
         let value = self.admit(2 * prefix.len() + OPERATION_SIZE, value)?;
         let prefix = self.keyspace_or_create(database)?.key_ref(prefix);
         let key = self.with_io_mode(|this| this.writer().append(prefix, value, attributes))?;
@@ -511,12 +518,12 @@ impl<'a> Dataset<'a> {
         (0..DATABASES).filter(move |database| known[*database].is_some())
     }
 
-    /// The current time on the expiry clock, in milliseconds since 1970.
+    /// The current time used for expiry checks, in milliseconds since 1970.
     pub(crate) fn now_ms(&self) -> u64 {
         self.frozen_ms.unwrap_or_else(|| self.server.now_ms())
     }
 
-    /// How far the expiry clock is ahead of the system clock.
+    /// How many milliseconds the time used for expiry checks is ahead of the system clock.
     pub(crate) fn ahead_ms(&self) -> u64 {
         self.server.node.get().map_or_else(|| self.server.db.ahead_ms(), Replica::ahead_ms)
     }
@@ -530,7 +537,7 @@ impl<'a> Dataset<'a> {
     }
 
     fn writer(&mut self) -> &mut Transaction {
-        self.transaction.as_deref_mut().expect("a command writes that is not marked so")
+        self.transaction.as_deref_mut().expect("a command that writes must be flagged to run in a transaction")
     }
 }
 

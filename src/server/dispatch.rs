@@ -44,24 +44,25 @@ pub(crate) enum BlockReason {
 /// take less memory than their replies would.
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
-/// The error for a command that may need more space than there is.
-pub(crate) const DISK_FULL: &str = "MISCONF the disk is nearly full; keys can be read and deleted";
+/// The error for a command that may grow the store while the disk is nearly full.
+pub(crate) const DISK_FULL: &str = "MISCONF the disk is nearly full; only reads and deletes are allowed";
 
 /// The target size of one commit, in bytes. A commit may be slightly larger.
 const COMMIT_SIZE: usize = 4 << 20;
 
-/// The fixed cost of a command, expressed in bytes.
+/// The fixed cost of a command, in bytes charged to the client's turn.
 const COMMAND_SIZE: usize = 512;
 
-/// Handling this many bytes takes at most `SMALL_US` microseconds.
+/// Commands that have handled at most this many bytes are assumed to have taken at most `SMALL_US`
+/// microseconds, so they need not be timed.
 const SMALL: usize = 64 << 10;
 const SMALL_US: i64 = 1000;
 
 /// A client's turn ends after this many microseconds.
 const TURN_US: u64 = 5000;
 
-/// After this many dry runs, or one that took `DRY_RUN_US_MAX`, a request blocks on the disk inside
-/// its transaction.
+/// After this many dry runs, or one that took longer than `DRY_RUN_US_MAX`, a request gets no
+/// further dry run and blocks on the disk inside its transaction.
 pub(crate) const COLD_TRIES_MAX: u32 = 3;
 const DRY_RUN_US_MAX: u64 = 1_000_000;
 
@@ -80,8 +81,8 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         if client.session.close_after_reply {
             break BlockReason::Input;
         }
-        // Some clients send all requests before they read any reply. Continue while the replies
-        // take less memory than their requests did.
+        // Stop if too much output is pending. Some clients send all requests before they read any
+        // reply, so continue as long as the replies take less memory than their requests did.
         if client.output.len() > OUTPUT_SIZE_MAX.max(client.answered_size) {
             break BlockReason::Output;
         }
@@ -110,7 +111,8 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
             break reason;
         }
         client.reads = std::mem::take(&mut data.has_read);
-        // Reading the clock costs as much as a small command, so it is read only after large ones.
+        // Reading the clock costs as much as a small command. So read it only if the command may
+        // have blocked, much data was handled, or the slow log's threshold is very low.
         let is_strict = (0..SMALL_US).contains(&slower_than_us);
         if data.may_block || data.handled_size > SMALL || is_strict {
             let now_us = server.runtime.monotonic_us();
@@ -296,13 +298,14 @@ pub(crate) fn check_allowed(
         None => {}
     }
     if session.is_forwarded && command.is(ADMIN) && !command.needs_leader() {
-        let why = "ERR this connection is forwarded to the leader; to reach one server, connect to it anew and send this before any command with keys";
+        let why = "ERR this connection is forwarded to the leader; to run this command on a specific server, reconnect and send it before any command that uses keys";
         return Err(why.to_owned());
     }
     if command.is(GROWS) && server.is_disk_full.load(Ordering::Acquire) {
         return Err(DISK_FULL.to_owned());
     }
-    // Hashing a password is slow, and a transaction blocks all other writers.
+    // Reject logins inside `MULTI`, because hashing a password is slow and a transaction blocks all
+    // other writers.
     let hashes = || server.users.is_used() && matches!(command.name, "auth" | "hello");
     if session.queue.is_some() && (command.is(NO_MULTI) || hashes()) {
         return Err("ERR Command not allowed inside a transaction".to_owned());
@@ -359,7 +362,8 @@ fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> Bloc
     BlockReason::Transaction
 }
 
-/// The number of arguments that the slow log records per command, and the bytes kept of each.
+/// The maximum number of arguments that the slow log records per command. `SLOW_ARGUMENT_SIZE_MAX`
+/// limits the bytes kept of each.
 const SLOW_ARGUMENTS_MAX: usize = 32;
 const SLOW_ARGUMENT_SIZE_MAX: usize = 128;
 

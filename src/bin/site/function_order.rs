@@ -14,7 +14,7 @@ use wasmparser::{
 };
 
 struct FunctionOrder {
-    /// The old positions of the module's own functions, in their new order.
+    /// The old ordinals of the functions that the module defines (not imports), in their new order.
     order: Vec<usize>,
     /// The new index of each function, by its old index. The imported functions come first, and keep theirs.
     new_indexes: Vec<u32>,
@@ -62,7 +62,8 @@ impl FunctionOrder {
     }
 }
 
-/// Instances of one generic function differ only in the hash at the end of their names. They are sorted by size instead.
+/// Strips the hash from a mangled name. Instances of one generic function differ only in that hash,
+/// so without it they are sorted by size.
 fn without_hash(name: &str) -> &str {
     name.rsplit_once("17h").map_or(name, |(start, _)| start)
 }

@@ -104,7 +104,8 @@ pub(super) fn read_part(file: &dyn File, handle: Handle) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The flipped bit that explains a block's wrong checksum.
+/// Finds the single flipped bit that explains a block's checksum mismatch: (offset in the file,
+/// bit).
 ///
 /// The probability of a false match is eight times the block's size divided by 2³². That matters
 /// for a long block, so the caller also checks that the corrected block can be decoded.
@@ -153,7 +154,8 @@ impl<F: Deref<Target: File>> WindowReader<F> {
         &self.file
     }
 
-    /// `size` bytes from `offset` on; fewer at the end of the file or at the limit.
+    /// Returns `size` bytes starting at `offset`, or fewer if the end of the file or the limit
+    /// comes first.
     pub(super) fn get(&mut self, offset: u64, size: u64) -> Result<&[u8]> {
         let wanted = size.min(self.limit.saturating_sub(offset));
         let end = self.start + self.bytes.len() as u64;

@@ -38,8 +38,9 @@ impl<F: Deref<Target: File>> DataReader<F> {
         DataReader { window: WindowReader::new(file, limit), id, content: Vec::new() }
     }
 
-    /// Reads the block at `handle`. Its keys are checked against the index entry `place` or,
-    /// without an index, against the preceding key `before`.
+    /// Reads the block at `handle`, and checks its keys against `place`: the index, and the block's
+    /// ordinal in it. Without an index, the keys must follow `before`, the last key of the previous
+    /// block.
     pub(super) fn read(
         &mut self,
         handle: Handle,

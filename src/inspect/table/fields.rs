@@ -181,7 +181,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     /// remaining bytes.
     fn filter_header<'c>(&mut self, content: &'c [u8]) -> Result<&'c [u8], E> {
         let Some((&[probes, _, _, _, l0, l1, l2, l3], lines)) = content.split_first_chunk() else {
-            self.damaged(content.len() as u64, "less than a filter's header")?;
+            self.damaged(content.len() as u64, "too short for a Bloom filter header")?;
             return Ok(&[]);
         };
         self.field(1, "probes", probes)?;
@@ -210,7 +210,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     pub(super) fn footer(&mut self, bytes: &[u8]) -> Result<(), E> {
         let read = Footer::read(bytes).filter(|_| bytes.len() == FOOTER_SIZE);
         let Some((Footer { id, filter, properties, index, version }, _, checksum)) = read else {
-            return self.damaged(bytes.len() as u64, "the beginning of a footer");
+            return self.damaged(bytes.len() as u64, "truncated footer");
         };
         self.field(8, "file id", id)?;
         for (name, handle) in [("filter", filter), ("properties", properties), ("index", index)] {

@@ -21,7 +21,7 @@ use crate::vfs::File;
 /// How far from the end of a file to look for a footer, in case something was appended.
 const APPENDED_MAX: u64 = 1 << 20;
 
-/// The file and its footer.
+/// The result of reading an SSTable's footer.
 #[derive(Clone, Debug)]
 pub struct FooterReport {
     /// The path that the file was opened with.
@@ -30,7 +30,8 @@ pub struct FooterReport {
     pub size: u64,
     /// The actual or expected offset of the footer.
     pub offset: u64,
-    /// The end of the SSTable: the offset after the footer or its remains.
+    /// The offset at which the SSTable ends: after the footer, or after the remains of a truncated
+    /// footer.
     pub end: u64,
     /// The footer, intact or reconstructed; none if that is impossible.
     pub footer: Option<Footer>,
@@ -113,14 +114,14 @@ fn recover(
     if let Some((footer, moved)) = misplaced(bytes) {
         report.id = Some(footer.id);
         let bytes = moved.abs_diff(offset);
-        let many = if moved > offset { "missing" } else { "too many" };
-        let why = format!("it was written at {moved:#x}: {bytes} bytes before it are {many}");
+        let many = if moved > offset { "missing" } else { "extra" };
+        let why = format!("the footer was written at {moved:#x}: {bytes} bytes before it are {many}");
         report.damage = damage(Code::TableCut, offset, reason, why);
         return Ok(report);
     }
     if let Some((footer, end)) = rebuilt(file, size)? {
         report.offset = end;
-        let why = "the blocks before it say what it was".to_owned();
+        let why = "the footer was reconstructed from the blocks before it".to_owned();
         let present = size - end;
         let cut = format!("the file ends after {present} bytes of the footer");
         report.damage = match present < FOOTER_SIZE as u64 {
@@ -142,9 +143,9 @@ fn recover(
     } else if first.is_some() {
         (report.id, report.offset) = (first, size);
         let what = format!("there is no footer: the file ends at {size:#x} ({size} bytes)");
-        let mut why = "it begins with a data block, so it is a table that lost its end".to_owned();
+        let mut why = "the file begins with a data block, so it is a truncated SSTable".to_owned();
         if report.is_id_guessed {
-            why += "; nothing else confirms that block's checksum";
+            why += "; no second block confirms that block's checksum";
         }
         report.damage = damage(Code::TableCut, size, what, why);
     } else {
@@ -156,8 +157,8 @@ fn recover(
 /// Tries to recover the footer by flipping one bit. Returns the footer and that bit: (offset in the
 /// file, bit).
 ///
-/// All 512 bits are tried by brute force, because the bits of the id affect the checksum twice: the
-/// id is also mixed in.
+/// All 512 bits are tried by brute force. The bit cannot be computed from the checksum, because the
+/// file id affects the checksum twice: as part of the footer, and as the value that is mixed in.
 fn correct_flipped_bit(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
@@ -184,7 +185,8 @@ fn find_before_appended_bytes(file: &dyn File, size: u64) -> Result<Option<(Foot
 fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
     let (Footer { id, filter, index, .. }, ..) = Footer::read(bytes)?;
     let folded = block::mix_of(bytes.get(..FOOTER_SIZE - MAGIC.len())?)? ^ mix(id, 0);
-    // An offset beyond 4 GiB is folded to 32 bits, so also try the end of the index.
+    // The checksum holds the offset folded to 32 bits, which is ambiguous beyond 4 GiB. So also try
+    // the offset at which the index ends.
     let written = [u64::from(folded), index.end()?]
         .into_iter()
         .find(|at| mix(id, *at) == mix(id, 0) ^ folded)?;
@@ -230,7 +232,8 @@ fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
     Ok((version <= TABLE_VERSION && has_its_root && fits >= 2).then_some(footer))
 }
 
-/// The uncompressed block that ends at `end`, found by its trailer, and the value mixed into its checksum.
+/// Finds the uncompressed block of this kind that ends at `end`, using its trailer. Returns the
+/// block's location and the value that was mixed into its checksum.
 fn sealed_before(file: &dyn File, kind: BlockKind, end: u64) -> Result<Option<(Handle, u32)>> {
     let Some(offset) = end.checked_sub(TRAILER_SIZE as u64) else { return Ok(None) };
     let bytes = read_part(file, Handle { offset, size: TRAILER_SIZE as u32 })?;

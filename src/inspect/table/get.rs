@@ -19,17 +19,17 @@ use crate::vfs::File;
 pub enum GetItem<'a> {
     /// The result of the Bloom filter check.
     Filter(FilterAnswer),
-    /// A data block that may hold the key according to the index, and the number of versions of the
-    /// key in it.
+    /// A data block that may hold the key according to the index: its ordinal, its location, and
+    /// the number of versions of the key in it.
     Block(u64, Handle, u64),
     /// A version of the key in the most recently reported block. Versions are reported newest
     /// first.
     Version {
-        /// The entry's position in the block.
+        /// The entry's ordinal in the block, from 0.
         entry: u64,
         /// The value's offset in the file, if the block is not compressed.
         offset: Option<u64>,
-        /// Key, sequence number and kind, value.
+        /// The entry: its key, sequence number, kind and value.
         found: EntryReport<'a>,
     },
     /// A corrupt part that the lookup encountered.

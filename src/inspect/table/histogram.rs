@@ -12,8 +12,8 @@ use crate::vfs::File;
 /// together.
 const PREFIXES_MAX: usize = 1 << 16;
 
-/// A histogram with power-of-two buckets: bucket 0 is for 0, and bucket *n* for 2^(n-1) up to 2^n -
-/// 1.
+/// A histogram with power-of-two buckets. Bucket 0 counts the value 0, and bucket `n` counts the
+/// values in `2^(n-1)..2^n`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
     buckets: Vec<u64>,
@@ -62,7 +62,7 @@ pub struct Histogram {
     pub blocks: Sizes,
     /// Entries by key prefix.
     pub prefixes: BTreeMap<Vec<u8>, u64>,
-    /// Entries with prefixes beyond the first 65,536.
+    /// The number of entries whose prefix is not among the first 65,536 distinct prefixes.
     pub other_prefixes: u64,
 }
 
@@ -87,7 +87,8 @@ impl Histogram {
                         self.values.add(entry.value.len() as u64);
                     }
                     let begin = Keyspace::first_bytes(entry.key, prefix_size);
-                    // Equal prefixes are adjacent, so the map is accessed once for each.
+                    // Keys with the same prefix are adjacent, so count them in `run` and update the
+                    // map only when the prefix changes.
                     if prefix != begin {
                         self.count(&prefix, run);
                         prefix.clear();

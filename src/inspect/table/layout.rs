@@ -29,7 +29,7 @@ pub fn layout<E: From<Error>>(
     let report = &parts.report;
     if report.id.is_none() {
         let mut regions = RegionWriter::begin("table", 0, visit);
-        regions.damaged(report.offset, "nothing is known of it")?;
+        regions.damaged(report.offset, "unreadable without a valid footer")?;
         return footer(file, report, visit);
     }
     let others = [PartName::Filter, PartName::Properties, PartName::Index, PartName::Root];
@@ -38,7 +38,7 @@ pub fn layout<E: From<Error>>(
         let mut regions = RegionWriter::begin(part, handle.offset, visit);
         match name.map_or(Ok(None), |name| parts.block(name, handle))? {
             Some(block) => regions.block(&block, unpack),
-            None => regions.damaged(u64::from(handle.size), "no intact block is here"),
+            None => regions.damaged(u64::from(handle.size), "no intact block found here"),
         }
     };
     let mut position = 0;
@@ -79,7 +79,7 @@ fn footer<E: From<Error>>(
         _ => regions.footer(&bytes),
     }?;
     let mut regions = RegionWriter::begin("behind the footer", report.end, visit);
-    regions.damaged(appended, "these bytes are not of the table")
+    regions.damaged(appended, "these bytes are not part of the SSTable")
 }
 
 /// A part of an SSTable with all its bytes.
@@ -162,13 +162,13 @@ pub struct BytePlace {
     pub byte: u8,
     /// The field it belongs to.
     pub region: Region,
-    /// In a compressed block: the byte's role in the LZ4 format, and the range of decompressed
-    /// bytes that it produces. The range refers to the content as it was compressed, in which a key
-    /// trailer's bytes may not be adjacent.
+    /// For a byte of a compressed block: its role in the LZ4 format, and the range of decompressed
+    /// bytes that it produces. If the block was rearranged by columns before compression, the range
+    /// refers to the rearranged content.
     pub packed: Option<(&'static str, Range<u64>)>,
     /// The fields that contain the decompressed bytes in `packed`; at most eight.
     pub fields: Vec<Region>,
-    /// The position and key of the entry that the byte belongs to.
+    /// The entry that the byte belongs to: its ordinal in the block, and its key.
     pub entry: Option<(u64, InternalKey)>,
     /// The problem with the part that contains the byte, if any.
     pub finding: Option<Finding>,
@@ -234,7 +234,7 @@ fn name_of(parts: &Parts<'_>, offset: u64) -> Result<Option<PartName>> {
     Ok(parts.position_of(offset).map(|position| PartName::Data(position as u64)))
 }
 
-/// The entry that a field of a data block belongs to, and its key.
+/// Returns the ordinal and key of the entry that a field of a data block belongs to.
 fn entry_of(field: &Region, block: &Block) -> Option<(u64, InternalKey)> {
     let (_, entry) = field.name.rsplit_once("of entry ")?;
     let entry = entry.parse().ok().filter(|entry| *entry < block.count())?;

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-/// The role of the byte at `at`, and which bytes of the content it produces.
+/// Returns the role of the compressed byte at offset `at`, and the range of decompressed bytes that
+/// it produces.
 ///
 /// Returns `None` if `stored` is not an LZ4 block, or ends before `at`.
 pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u64>)> {
@@ -63,8 +64,8 @@ fn length(stored: &[u8], next: &mut usize, nibble: u8) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// For a block from lz4_flex, every byte has a role, literals stand for themselves, and
-    /// together they produce the whole content.
+    /// Compresses a block with lz4_flex. Every compressed byte must have a role, each literal must
+    /// equal the byte that it produces, and the produced ranges must cover the whole content.
     #[test]
     fn every_byte_of_a_block_has_a_role() {
         let content: Vec<u8> =

@@ -75,7 +75,7 @@ impl TableItem<'_> {
 /// A data block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockReport {
-    /// The block's position in the index or, without an index, among the blocks found.
+    /// The block's ordinal in the index or, without an index, among the blocks found.
     pub position: u64,
     /// The block's location.
     pub handle: Handle,

@@ -22,7 +22,7 @@ use crate::vfs::File;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum PartName {
-    /// A data block, by its position.
+    /// A data block, identified by its ordinal, from 0.
     #[strum(to_string = "data block {0}")]
     Data(u64),
     /// The filter block.
@@ -62,7 +62,7 @@ impl FromStr for PartName {
     fn from_str(text: &str) -> Result<PartName, String> {
         let named = PartName::OTHERS.into_iter().find(|name| name.to_string() == text);
         named.or_else(|| text.parse().ok().map(PartName::Data)).ok_or_else(|| {
-            "neither a number nor filter, properties, index, root, footer".to_owned()
+            "invalid SSTable part: use a data block number, filter, properties, index, root or footer".to_owned()
         })
     }
 }
@@ -124,7 +124,7 @@ impl<'f> Parts<'f> {
         }
         let Some(place) = self.place(PartName::Root)? else { return Ok(None) };
         let stored = self.content(PartName::Root, place)?;
-        let what = "root block: it does not fit the filter and the index".to_owned();
+        let what = "root block: it does not match the Bloom filter and the index".to_owned();
         let finding = Finding::new(Code::IndexDisagrees, self.file.path(), what).at_block(place);
         Ok((self.expected_root()? != stored).then_some(finding))
     }
@@ -153,7 +153,7 @@ impl<'f> Parts<'f> {
         Ok(self.block(name, handle)?.and_then(|block| block.content))
     }
 
-    /// The data block at this place, if it is readable.
+    /// Returns the data block at `handle`, if it is readable.
     pub(super) fn data_block(&self, handle: Handle) -> Result<Option<Block>> {
         Ok(self.content(PartName::Data(0), handle)?.and_then(|content| Block::new(content).ok()))
     }
@@ -163,7 +163,7 @@ impl<'f> Parts<'f> {
         Some(index.handle(position))
     }
 
-    /// Returns the index position of the data block that contains `offset`.
+    /// Returns the ordinal of the data block that contains `offset`, according to the index.
     pub(super) fn position_of(&self, offset: u64) -> Option<usize> {
         let index = self.index.value.as_ref()?;
         (0..index.count()).find(|position| index.handle(*position).end() > Some(offset))
@@ -279,11 +279,11 @@ pub(super) fn open<T>(
 pub(super) fn contradiction(properties: &Properties, id: FileId) -> Option<String> {
     if properties.id != id {
         let found = properties.id;
-        return Some(format!("properties block: file id is {found}, the footer says {id}"));
+        return Some(format!("properties block: file id is {found}, but the footer has {id}"));
     }
     let comparator = &properties.comparator;
     (comparator != COMPARATOR).then(|| {
-        format!("properties block: the order of keys is \"{}\"", comparator.escape_debug())
+        format!("properties block: unsupported comparator \"{}\"", comparator.escape_debug())
     })
 }
 
@@ -307,7 +307,7 @@ pub(super) fn check_data_block(
             last.trailer,
         )
     {
-        let what = "its last key is not the one in the index";
+        let what = "its last key does not match the index";
         problems.push((Code::IndexDisagrees, what.to_owned()));
     }
     let follows = match (place, before) {
@@ -318,12 +318,12 @@ pub(super) fn check_data_block(
         (None, Some(before)) => key::compare(before.as_pair(), first.as_pair()).is_lt(),
     };
     if !follows {
-        let what = "its first key does not follow the block before it";
+        let what = "its first key does not sort after the previous block's last key";
         problems.push((Code::KeysDescend, what.to_owned()));
     }
     let mut trailers = (0..block.count()).map(|entry| block.trailer(entry));
     if let Some(trailer) = trailers.find(|trailer| trailer.kind().is_none()) {
-        problems.push((Code::BlockMalformed, format!("an entry of kind {}", trailer.0 as u8)));
+        problems.push((Code::BlockMalformed, format!("an entry has unknown kind {}", trailer.0 as u8)));
     }
     problems.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
 }

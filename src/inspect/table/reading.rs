@@ -41,11 +41,11 @@ pub fn read_table<E: From<Error>>(
     for found in parts.data_blocks()? {
         match found {
             ScannedRegion::Block(BlockKind::Data, handle) => reader.block(handle)?,
-            // The end of the data blocks of a table without a footer.
+            // Without a footer, the first block of another kind marks the end of the data blocks.
             ScannedRegion::Block(..) if report.footer.is_none() => break,
             ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => {
                 reader.is_partial = true;
-                let what = "data blocks: no intact block is here".to_owned();
+                let what = "data blocks: no intact block found here".to_owned();
                 reader.damage(reader.finding(Code::BlockDamaged, handle, what))?;
             }
         }
@@ -120,9 +120,9 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         if let Some((count, key)) = block.as_ref().and_then(|block| self.false_negatives(block)) {
             let others = match count {
                 1 => String::new(),
-                _ => format!(", and {} more of its keys", count - 1),
+                _ => format!(" and {} more of the block's keys", count - 1),
             };
-            let what = format!("data block: the filter hides \"{key}\"{others}");
+            let what = format!("data block: the Bloom filter wrongly excludes \"{key}\"{others}");
             findings.push(self.finding(Code::FilterHides, handle, what));
         }
         self.totals.damaged += findings.len() as u64;
@@ -211,7 +211,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         ];
         let counts = counts.into_iter().filter(|(_, recorded, counted)| recorded != counted);
         let counts = counts.map(|(what, recorded, counted)| {
-            format!("it says {recorded} {what}, there are {counted}")
+            format!("it records {recorded} {what}, but the SSTable has {counted}")
         });
         let bounds = [
             ("smallest", &properties.smallest, &self.first),
@@ -219,7 +219,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         ];
         let bounds = bounds.into_iter().filter_map(|(name, recorded, found)| {
             let found = found.as_ref().filter(|found| *found != recorded)?;
-            Some(format!("it says that {recorded} is the {name} key, {found} is"))
+            Some(format!("it records {recorded} as the {name} key, but the {name} key is {found}"))
         });
         for what in counts.chain(bounds).collect::<Vec<_>>() {
             let what = format!("properties block: {what}");

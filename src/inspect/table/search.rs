@@ -18,7 +18,7 @@ use crate::vfs::File;
 /// How many bytes to examine at a time.
 const STRIDE: usize = 256 << 10;
 
-/// How far to look for the end of a block after its possible start.
+/// The maximum distance in bytes from a candidate block start at which to look for the block's end.
 const REACH_MAX: u64 = 16 << 20;
 
 /// The maximum number of candidate start offsets to try after a corrupt block.
@@ -33,9 +33,11 @@ pub(super) enum ScannedRegion {
     Gap(Handle),
 }
 
-/// Derives the folded (32-bit) id that is mixed into the checksums, if the file begins with a data
-/// block. Also returns whether two blocks agree on the id. A single block proves nothing: for any
-/// bytes, some id makes the checksum match.
+/// Derives the file id from the block checksums, if the file begins with a data block. Only the
+/// 32-bit folded form of the id, which is mixed into the checksums, can be recovered.
+///
+/// Also returns whether two blocks agree on the id. A single block proves nothing: any bytes match
+/// their checksum for some id.
 pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
     let Some((first, end)) = data_block_at(file, 0)? else { return Ok(None) };
     let has_block = |id, start| -> Result<bool> {
@@ -56,7 +58,8 @@ pub(super) fn folded_id(file: &dyn File) -> Result<Option<(FileId, bool)>> {
     }))
 }
 
-/// If a data block begins at `start`, returns the folded id that verifies it, and its end offset.
+/// If a data block begins at `start`, returns the 32-bit file id that makes its checksum match, and
+/// the block's end offset.
 fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     let size = (file.size()? - start).min(REACH_MAX);
     let mut window = WindowReader::new(file, start + size);
@@ -103,7 +106,8 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
         let Some(block) = block.filter(|_| findings.is_empty()) else { continue };
         let first = block.key(0);
         if end < handle.offset {
-            // Index the gap under the largest internal key that it can hold.
+            // Unreadable bytes precede this block. Add an index entry for them, with the largest
+            // internal key that sorts before this block's first key.
             let trailer = Trailer(first.trailer.0.saturating_add(1));
             let between = Handle { offset: end, size: (handle.offset - end) as u32 };
             let place = BlockPlace { handle: between, expires_ms: None };
@@ -217,7 +221,8 @@ impl<'f> BlockSearch<'f> {
     }
 }
 
-/// A trailer's content: kind, whether compressed, content size.
+/// The fields of a block trailer: the block's kind, whether it is compressed, and its uncompressed
+/// size.
 pub(super) struct BlockTrailer(pub(super) BlockKind, pub(super) bool, pub(super) u32);
 
 impl BlockTrailer {

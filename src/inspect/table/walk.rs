@@ -2,9 +2,10 @@
 //! from SSTables use this iterator.
 //!
 //! The Bloom filter is not used. A block is used only if it is intact, sorted, and consistent with
-//! the index. Any other block yields a finding with the keys that it may hold. In an SSTable that
-//! was already surveyed, a block's keys only have to follow the previous block's keys. Without a
-//! usable index or footer, the blocks are found by their trailers.
+//! the index. Any other block yields a finding with the keys that it may hold. If all problems of
+//! the SSTable were already reported (`StoreTable::surveyed`), the index check is skipped, and a
+//! block's keys only have to follow the previous block's keys. Without a usable index or footer,
+//! the blocks are found by their trailers.
 
 use std::sync::Arc;
 
@@ -122,7 +123,7 @@ pub(in crate::inspect) struct TableWalk {
     pub(in crate::inspect) truncated_at: Option<u64>,
     index: Index,
     data: DataReader<Arc<dyn File>>,
-    /// The current block, and the position of the next.
+    /// The current block. `next` is the ordinal of the block after it.
     block: Option<Block>,
     next: usize,
     entry: usize,
@@ -132,7 +133,7 @@ pub(in crate::inspect) struct TableWalk {
     share: BlockShare,
     /// The bytes that hold no key versions, by usage category.
     pub(in crate::inspect) overhead: ByteSums,
-    /// Bytes read, or known not to be needed.
+    /// The number of bytes of the file that have been read or need not be read.
     pub(in crate::inspect) read: u64,
 }
 
@@ -156,7 +157,7 @@ impl TableWalk {
         if let (Some(index), Some(footer), Some(meta)) = (&listed, &footer, largest)
             && let Err(reason) = index.check_last(&meta.largest)
         {
-            let what = format!("index block: {reason}, as the manifest says");
+            let what = format!("index block: {reason}, the largest key recorded in the manifest");
             findings.push(table.finding(Code::TableDisagrees, what).at_block(footer.index));
         }
         let FoundBlocks { id, index, truncated_at } = match (listed, &footer) {
@@ -245,7 +246,7 @@ impl TableWalk {
         if let (Some(TableMeta { smallest, .. }), Some(block), Some((_, 0))) = (meta, &block, place)
             && block.key(0) != *smallest
         {
-            let what = format!("data block: its first key is not {smallest}, as the manifest says");
+            let what = format!("data block: its first key is not {smallest}, the smallest key recorded in the manifest");
             problems.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
         }
         match (problems.into_iter().next(), block) {
@@ -281,7 +282,8 @@ impl TableWalk {
         self.block.as_ref().map_or(&[], |block| block.value(self.entry))
     }
 
-    /// The current block's position and location, and the entry's position in it.
+    /// Returns the current block's ordinal, the block's location, and the current entry's ordinal
+    /// in the block.
     pub(in crate::inspect) fn place(&self) -> (u64, Handle, u64) {
         let position = self.next.saturating_sub(1);
         (position as u64, self.index.handle(position), self.entry as u64)
@@ -299,7 +301,7 @@ impl TableWalk {
 struct BlockShare {
     stored: u64,
     total: u64,
-    /// The total weight of the entries visited so far.
+    /// The total uncompressed size of the entries visited so far.
     upto: u64,
     bytes: u64,
 }

@@ -59,7 +59,8 @@ pub enum DeadReason {
     /// The manifest does not reference the version's WAL.
     #[strum(to_string = "the manifest does not name the log")]
     DroppedLog,
-    /// The version is in a retained WAL. An SSTable also has it only if it is still needed.
+    /// The version is in a retained WAL, which reads do not search. If the version is still needed,
+    /// an SSTable has a copy.
     #[strum(to_string = "only in an old log")]
     OldLog,
     /// The version follows a torn tail, so recovery drops it.
@@ -151,10 +152,9 @@ pub struct VersionPlace<'a> {
     pub offset: u64,
     /// Size of the frame or block in bytes.
     pub size: u64,
-    /// The version's position in the batch or block, from 0.
+    /// The version's ordinal in its batch or block, from 0.
     pub position: u64,
-    /// If the version is in an SSTable: that SSTable, and the block's position in the index, from
-    /// 0.
+    /// If the version is in an SSTable: that SSTable, and the ordinal of the data block, from 0.
     pub table: Option<(&'a StoreTable, u64)>,
 }
 
@@ -189,8 +189,8 @@ impl VersionPlace<'_> {
 /// Progress, in bytes of files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Read so far.
+    /// The number of bytes read so far.
     pub done: u64,
-    /// The total; fewer are read if only a range of keys was requested.
+    /// The total number of bytes. Fewer are read if only a range of keys was requested.
     pub total: u64,
 }

@@ -1,6 +1,7 @@
-//! Presents the WALs of a store as a single sorted source of versions. The WALs are read completely
-//! for each [`SortWindow`], and one window is enough for WALs of the usual size. For larger WALs
-//! the window grows, so that the time stays proportional to their size.
+//! Presents the WALs of a store as a single sorted source of versions. Each pass over the WALs
+//! fills one [`SortWindow`] with the next operations in key order. One pass is enough for WALs of
+//! the usual size. For larger WALs the window grows, so that the total time stays proportional to
+//! their size.
 
 use std::cmp::Reverse;
 
@@ -31,7 +32,7 @@ pub(super) const BUDGET: u64 = 24 << 20;
 /// The approximate maximum number of passes over the WALs after the first pass.
 const PASSES_MAX: u64 = 12;
 
-/// Overhead of an operation beyond its key and value.
+/// The memory overhead of a buffered operation beyond its key and value, in bytes.
 const OP_SIZE: u64 = 160;
 
 #[derive(Debug)]
@@ -46,7 +47,7 @@ pub(super) struct Logs {
     offered: u64,
 }
 
-/// An operation's sort key: user key, newest version first, then position.
+/// An operation's sort key: by user key, then newest version first, then by location in the WALs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct OpKey {
     pub(super) user: Vec<u8>,
@@ -106,9 +107,10 @@ impl Logs {
         self.logs.get(log)
     }
 
-    /// Fills the window.
+    /// Reads all WALs once, and fills the sort window with the next operations in key order.
     pub(super) fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
-        // The reason why all later live WALs are dead, if they are.
+        // Once recovery would stop in one WAL, it ignores all later WALs. This is the reason to
+        // report for their operations.
         let mut later_dead = None;
         let logs = std::mem::take(&mut self.logs);
         for (log, source) in logs.iter().enumerate() {
@@ -127,8 +129,8 @@ impl Logs {
         Ok(())
     }
 
-    /// Reads one WAL. If `dead` is set, all its operations are dead for that reason. Returns the
-    /// reason why later WALs are dead, if they are.
+    /// Reads one WAL. If `dead` is set, no read sees the WAL's operations, for that reason. If
+    /// recovery would ignore the WALs after this one, returns the reason.
     fn read_one(
         &mut self,
         log: usize,
@@ -202,8 +204,8 @@ impl Logs {
         Ok(later_dead)
     }
 
-    /// Reads the dead operations after the recovered end of a WAL. Returns the number of bytes
-    /// there that are not unused space.
+    /// Reads the discarded operations after `offset`, where recovery ended the WAL. Returns the
+    /// number of discarded bytes, excluding unused space.
     fn after_end(
         &mut self,
         file: &dyn File,
@@ -256,7 +258,7 @@ impl Logs {
             let (dead, size) =
                 (dead.or(flushed), (content.key().len() + value.len()) as u64 + OP_SIZE);
             self.offered += size;
-            // Most operations belong to another pass, and their keys are not worth copying.
+            // Most keys are outside the current sort window, so skip them before copying the key.
             let SortWindow { floor, limit, .. } = &self.window;
             if floor.as_ref().is_some_and(|floor| content.key() < floor.user.as_slice())
                 || limit.as_ref().is_some_and(|limit| content.key() > limit.user.as_slice())

@@ -100,8 +100,8 @@ pub(super) fn of(tables: Vec<StoreTable>, range: &KeyRange) -> Result<Vec<Sorted
     for table in tables {
         let bounds = match &table.meta {
             Some(meta) => Some((meta.smallest.user.clone(), meta.largest.user.clone())),
-            // An SSTable with unreadable bounds forms its own run. The problem is reported
-            // elsewhere.
+            // Without manifest metadata, take the key range from the properties. If they are
+            // unreadable, the SSTable forms its own run, and the problem is reported elsewhere.
             None => table
                 .properties(&mut Vec::new())?
                 .map(|properties| (properties.smallest.user, properties.largest.user)),

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{InitialContent, seed_data};
 
-/// A key's URL path, and its value; `None` if it was deleted.
+/// A write: the key's URL path, and the value or `None` for a delete.
 pub(crate) type LedgerWrite = (String, Option<Vec<u8>>);
 
 /// Acknowledged writes, and writes with an unknown outcome.
@@ -59,7 +59,8 @@ impl Ledger {
         self.last.keys().chain(self.unsure.iter().map(|(key, _)| key)).cloned().collect()
     }
 
-    /// Compares the ledger with the store's current values for the same keys. This settles the unknown outcomes.
+    /// Compares the ledger with `found`, the store's current values for the same keys. A write with
+    /// an unknown outcome that survived counts as acknowledged from then on.
     pub(crate) fn compare(&mut self, found: &BTreeMap<String, Option<Vec<u8>>>) -> Verdict {
         let mut verdict = Verdict { acked: self.acked, there: self.acked, more: 0 };
         for (key, value) in std::mem::take(&mut self.unsure) {

@@ -19,14 +19,14 @@ pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;
 /// The size in bytes at which a compaction starts the next SSTable: about eight entries.
 const TABLE_SIZE: u64 = 150;
 
-/// The default content. Two more SSTables in L0 trigger a compaction.
+/// The default content. It has two SSTables in L0, so two more flushes trigger a compaction.
 pub(crate) const SHOP: InitialContent = InitialContent::Shop(2);
 
 /// The initial content of a new store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InitialContent {
     Empty,
-    /// The fruit shop, with this many SSTables in L0.
+    /// Sample data (a fruit shop), with this many SSTables in L0.
     Shop(usize),
 }
 
@@ -52,7 +52,8 @@ impl InitialContent {
 
 /// The options of a practice store.
 pub(crate) fn practice_options(options: Options) -> Options {
-    // One run below L0, so that a compaction goes to the bottom in one step.
+    // The leveled strategy keeps one sorted run below L0, so a compaction reaches the bottom level
+    // in one step.
     options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
 }
 

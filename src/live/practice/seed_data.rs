@@ -7,11 +7,11 @@ use crate::{Db, Result};
 const BOTTOM: &str = "apple=120 banana=48 cherry=95 date=30 fig=12 grape=64 kiwi=27 mango=18 melon=9 orange=80 \
     papaya=6 peach=33 pear=51 plum=72 quince=4";
 
-/// Later writes, in order; a key without a value is deleted.
+/// The writes that follow those in `BOTTOM`, in order. A key without a value is a delete.
 const LATER: &str = "banana=45 melon=8 grape=60 peach apple=116 fig=9 orange=77 pear=50 kiwi=31 date plum=70 lemon=25 \
     cherry=91 mango=17";
 
-/// The number of SSTables that the later writes fill.
+/// The number of L0 SSTables that the writes in `LATER` fill.
 const TABLES: usize = 3;
 
 /// Returns all writes, in order, for a store with this many SSTables above the bottom level.

@@ -6,10 +6,11 @@ use base64::prelude::BASE64_STANDARD;
 
 use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
 
-/// The JavaScript modules that precede those of the store page.
+/// The JavaScript modules that run the practice store in the browser. They are bundled before the
+/// store page's modules.
 const NEARBY: &[(&str, &str)] = modules!("engine" "nearby");
 
-/// The JavaScript modules that follow `words` in the examine page.
+/// The JavaScript modules of `examine.html`. They are bundled after the `words` module.
 const EXAMINE: &[(&str, &str)] =
     modules!("engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
 

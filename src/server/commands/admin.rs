@@ -293,7 +293,7 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     // A client that may choose the path could overwrite files outside the store.
     if argument.is_some() && !call.session.info.lock().is_owner {
         return refuse(
-            "NOPERM only the store's owner may choose a directory, through its socket; send BACKUP without one, or run beach backup",
+            "NOPERM only the store's owner, connected through its Unix socket, may choose a directory; send BACKUP without one, or run beach backup",
         );
     }
     let own = server.parameters.get("backup-dir");
@@ -309,7 +309,7 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let made = BackupDir::open(dir, &server.dir)
         .and_then(|backups| backups.make(&server.db, Some(&CheckOptions::default())))?;
     for error in &made.remains {
-        tracing::warn!(%error, "remains of an earlier backup stay");
+        tracing::warn!(%error, "could not remove the leftover files of an earlier backup");
     }
     call.reply.bulk(made.path.as_os_str().as_bytes()).finish()
 }
@@ -323,8 +323,8 @@ fn compact(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             return call.reply.count(server.db.tables().len()).finish();
         }
         4 => {
-            // The keyspace is an argument because selecting it first would forward the client to
-            // the cluster's leader.
+            // The keyspace is passed as an argument, because a `KEYSPACE` command would get the
+            // client forwarded to the cluster's leader, and the compaction must run on this server.
             let keyspace = server.db.snapshot().keyspace(&call.text(1))?;
             let to = Some(call.arg(3)).filter(|to| !to.is_empty());
             let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
@@ -403,14 +403,14 @@ fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError>
     let mut names = (2..call.args.count()).step_by(2);
     let opens = names.any(|at| call.args.is(at, "requirepass") && call.arg(at + 1).is_empty());
     if opens && call.server().is_public {
-        return refuse("ERR without a password, other machines could change the store");
+        return refuse("ERR cannot remove the password: other machines can reach this server and could then change the store");
     }
     let words: Vec<&[u8]> = call.args.from(2).collect();
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
     call.server().parameters.set(&pairs).map_err(RequestError::plain)?;
-    // From now on, replies may depend only on durable data. Inside a transaction, the commit does
-    // the sync.
+    // If this command made writes synchronous, sync the earlier buffered writes, because replies
+    // may now depend only on durable data. Inside a transaction, the commit does the sync.
     if !was_synced && call.server().parameters.is_synced() && !call.data.is_writable() {
         call.server().db.sync()?;
     }

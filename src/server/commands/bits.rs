@@ -61,12 +61,14 @@ fn get_bit(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.flag(bit(value.as_deref().unwrap_or_default(), offset)).finish()
 }
 
-/// Whether a range is given in bits.
+/// Parses the optional `BYTE` or `BIT` argument at `index`, and returns whether the range is given
+/// in bits.
 fn in_bits(call: &CommandContext<'_, '_>, index: usize) -> Result<bool, RequestError> {
     call.args.get(index).map_or(Ok(false), |_| call.choice(index, [("BYTE", false), ("BIT", true)]))
 }
 
-/// The bits covered by a range of bytes or bits.
+/// Converts an inclusive range of byte or bit positions, in a string of `size` bytes, to a range of
+/// bit offsets.
 fn covered(start: i64, end: i64, size: usize, in_bits: bool) -> std::ops::Range<usize> {
     let scale = if in_bits { 1 } else { 8 };
     let range = clamp_range(start, end, size * 8 / scale);

@@ -25,7 +25,7 @@ fn node<'d>(call: &CommandContext<'_, 'd>) -> Result<&'d Replica, RequestError> 
     call.server()
         .node
         .get()
-        .ok_or(RequestError::Error("ERR this server belongs to no cluster".into()))
+        .ok_or(RequestError::Error("ERR this server is not part of a cluster".into()))
 }
 
 fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {

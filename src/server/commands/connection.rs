@@ -136,8 +136,8 @@ fn check_password(
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     };
     call.session.info.lock().user = Some(Arc::clone(&found));
-    // From here on, a reload of the users file sees this client. Check for a reload that has just
-    // happened.
+    // A later reload of the users file will check this client, now that its user is in `info`. But
+    // a reload since the password check has missed it, so check the user again.
     if !server.users.is_current(&found) {
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     }
@@ -152,8 +152,8 @@ fn select(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
 fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.text(1);
-    // A read-only user would find nothing in a new keyspace, and could exhaust the limit on unused
-    // keyspaces.
+    // Only users who can write may add a keyspace name. A read-only user would find nothing in a
+    // new keyspace, and could exhaust the limit on unused keyspaces.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
     // Register the name globally, because the session keeps the database number even if this
     // transaction fails.

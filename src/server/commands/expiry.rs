@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct TimeUnit {
     is_seconds: bool,
-    /// Since 1970, rather than from now.
+    /// Whether the time is counted since 1970, rather than from now.
     is_absolute: bool,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct TimeUnit {
 pub(super) enum ExpiryOption {
     #[default]
     Unspecified,
-    /// `KEEPTTL`, or `PERSIST`.
+    /// The option that takes no time argument: `KEEPTTL` for `SET`, `PERSIST` for `GETEX`.
     Same,
     /// An expiry option with its unit and the index of its time argument.
     Until(TimeUnit, usize),
@@ -58,7 +58,8 @@ impl ExpiryOption {
                 Ok(0)
             }
             (ExpiryOption::Same, _) => refuse(SYNTAX_ERROR),
-            // The same option may be repeated. The last one wins.
+            // Repeating an option is allowed, and the last one wins. Mixing different options is an
+            // error.
             (ExpiryOption::Until(old, _), Some(unit)) if old != unit => refuse(SYNTAX_ERROR),
             (_, Some(unit)) if index + 1 < args.count() => {
                 *self = ExpiryOption::Until(unit, index + 1);
@@ -90,8 +91,9 @@ impl TimeUnit {
         ms.checked_add(i64::try_from(self.origin_ms(call)).ok()?)
     }
 
-    /// The offset that converts a time in this unit to the expiry clock. Clients give absolute
-    /// times by the system clock, which may be behind the expiry clock.
+    /// Returns the milliseconds to add to a time argument to get an expiry time on the store's
+    /// clock. For a relative time, that is the current time. An absolute time refers to the system
+    /// clock, so it is shifted by how far the store's clock is ahead.
     fn origin_ms(self, call: &CommandContext<'_, '_>) -> u64 {
         if self.is_absolute { call.data.ahead_ms() } else { call.data.now_ms() }
     }

@@ -1,4 +1,4 @@
-//! Keys, whatever the type of their values.
+//! Commands that work on keys with any type of value: `DEL`, `EXISTS`, `RENAME`, `COPY` and others.
 
 use super::*;
 use crate::server::state::DATABASES;
@@ -77,7 +77,7 @@ fn rename_to(call: &mut CommandContext<'_, '_>, if_absent: bool) -> Result<bool,
     Ok(true)
 }
 
-/// The database named by an argument.
+/// Parses the argument at `index` as a database number.
 pub(super) fn database(call: &CommandContext<'_, '_>, index: usize) -> Result<usize, RequestError> {
     let number = call.integer(index)?;
     match usize::try_from(number).ok().filter(|it| *it < DATABASES) {

@@ -68,11 +68,11 @@ pub(crate) const NO_MULTI: u32 = 1 << 9;
 pub(crate) const SLOW: u32 = 1 << 10;
 /// Runs at once between `MULTI` and `EXEC`, instead of being queued.
 pub(crate) const IMMEDIATE: u32 = 1 << 11;
-/// Must see the writes that are being committed, so it runs in a transaction.
+/// The command must see the writes that are being committed, so it runs in a transaction.
 pub(crate) const ORDERED: u32 = 1 << 13;
 /// Runs on this server, even if another server is the cluster's leader.
 pub(crate) const LOCAL: u32 = 1 << 14;
-/// Concerns the cluster: only the leader runs it.
+/// Only the cluster's leader runs the command.
 pub(crate) const LEADER: u32 = 1 << 15;
 /// The reply may contain stored values.
 pub(crate) const VALUES: u32 = 1 << 16;
@@ -103,7 +103,7 @@ pub(crate) struct Command {
     pub(crate) subcommands: &'static [Command],
 }
 
-/// Common key positions: no argument, the first, the first two, all, and every second one.
+/// Common values of `Command::keys`: no keys, one key, two keys, only keys, and key-value pairs.
 const NO_KEY: (i32, i32, i32) = (0, 0, 0);
 const ONE_KEY: (i32, i32, i32) = (1, 1, 1);
 const TWO_KEYS: (i32, i32, i32) = (1, 2, 1);
@@ -204,7 +204,7 @@ pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
         groups.into_iter().flatten().map(|command| (command.name, command)).collect()
     });
 
-/// The longest command name.
+/// The maximum length of a command name, in bytes.
 const COMMAND_NAME_SIZE_MAX: usize = 24;
 
 /// Looks up the command of a request, and checks its arity and key sizes. `last` caches the
@@ -410,7 +410,7 @@ impl CommandContext<'_, '_> {
     }
 }
 
-/// Whether a value is a string, which has no tag. Other tags are reserved for other types.
+/// Whether a value is a Redis string, which has tag 0. Other tags are reserved for other types.
 fn is_string(value: &Value) -> bool {
     value.attributes().tag == 0
 }

@@ -30,7 +30,7 @@ const REPLY_SIZE_MAX: usize = 256 << 20;
 
 pub(super) fn check_reply_size(size: usize) -> Result<(), RequestError> {
     match size > REPLY_SIZE_MAX {
-        true => refuse("ERR the answer would be larger than 256 MiB; ask for less at a time"),
+        true => refuse("ERR the reply would be larger than 256 MiB; request less data at a time"),
         false => Ok(()),
     }
 }
@@ -67,8 +67,8 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         0 => Vec::new(),
         _ => match call.server().cursors.lock().key(cursor) {
             Some(key) => key.to_vec(),
-            // Restarting the scan would make some clients loop forever.
-            None => return refuse("ERR unknown cursor; begin again with 0"),
+            // Fail instead of restarting the scan, which would make some clients loop forever.
+            None => return refuse("ERR unknown cursor; restart the scan with cursor 0"),
         },
     };
     let (mut keys, mut next) = (Vec::new(), None);
@@ -209,7 +209,7 @@ fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (from, to) = range_bounds(call.args);
     let to = &to[..];
     if from.is_empty() && to.is_empty() {
-        return refuse("ERR both ends are empty; FLUSHDB deletes all keys");
+        return refuse("ERR the range has neither a start nor an end; use FLUSHDB to delete all keys");
     }
     if to.is_empty() || from < to {
         call.data.delete_range(call.session.database, from, to)?;

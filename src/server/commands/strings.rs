@@ -63,7 +63,7 @@ fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 /// The options of `SET`.
 #[derive(Default)]
 struct SetOptions<'a> {
-    /// Only if the current value equals this.
+    /// For `IFEQ`: the key is set only if its current value equals this.
     if_equal: Option<&'a [u8]>,
     /// `Some(true)` for `XX` (the key must exist), `Some(false)` for `NX` (it must not).
     if_exists: Option<bool>,
@@ -267,7 +267,8 @@ fn set_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.count(new.len()).finish()
 }
 
-/// Memory limit for `LCS`: four bytes for each pair of positions.
+/// The maximum number of cells in the table that `LCS` builds. There is one four-byte cell for each
+/// pair of positions in the two strings.
 const LCS_CELLS_MAX: usize = 64 << 20;
 
 fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
@@ -322,7 +323,8 @@ fn common_subsequence(call: &mut CommandContext<'_, '_>) -> Result<(), RequestEr
     call.reply.bulk("len").count(common.len()).finish()
 }
 
-/// The longest common subsequence, and the matching ranges in both strings, last one first.
+/// Returns the longest common subsequence, and its contiguous matches as (start in `a`, start in
+/// `b`, length), last match first.
 fn longest_common(a: &[u8], b: &[u8]) -> (Vec<u8>, Vec<(usize, usize, usize)>) {
     let width = b.len() + 1;
     let mut lengths = vec![0u32; (a.len() + 1) * width];

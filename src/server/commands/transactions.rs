@@ -75,7 +75,8 @@ fn run_queued(
             check_reply_size(call.reply.size() - begin)?;
             let at = call.reply.size();
             call.attempt_nested()?;
-            // A script reports its error as its reply.
+            // A script writes its error as a reply instead of failing. After `ATOMIC`, turn such a
+            // reply into a failure, so that the transaction rolls back.
             match call.reply.output()[at..].strip_prefix(b"-").filter(|_| is_atomic) {
                 Some(why) => refuse(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
                 None => Ok(()),

@@ -110,7 +110,7 @@ impl Dataset<'_> {
                 Effect::Changed(database, key) => server.watches.touch(database, &key),
                 Effect::Swapped(..) => count(&server.swaps, 1),
                 Effect::Refused(why) => server.record_error(&why),
-                Effect::Logged(text) => tracing::info!(text, "a script says"),
+                Effect::Logged(text) => tracing::info!(text, "message from a script"),
                 Effect::Created(_) => {}
             }
         }

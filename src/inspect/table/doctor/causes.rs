@@ -23,7 +23,7 @@ const PAGE_SIZE: u64 = 4096;
 /// The minimum length of a run of equal bytes that is unlikely to be a coincidence.
 const RUN_MIN: usize = 64;
 
-/// How far to follow a run of equal bytes beyond a block.
+/// How many bytes beyond a block to search for the end of a run of equal bytes.
 const EXTENT_MAX: u64 = 1 << 20;
 
 /// The maximum number of corrupt bytes to search for in other locations.
@@ -66,7 +66,8 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
     Ok(covers.then_some(DamageCause::Overwritten { offset, size, byte, sector_size }))
 }
 
-/// The longest run of zeros or ones, if it is too long to be a coincidence.
+/// Returns the longest run of 0x00 or 0xff bytes as (start, length, byte), if it is too long to be
+/// a coincidence.
 fn longest_fill_run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
     let (mut best, mut start): (Option<(usize, usize, u8)>, _) = (None, 0);
     while let Some(&byte) = bytes.get(start) {
@@ -113,8 +114,9 @@ fn displaced(
         let size = bytes.len() as u64;
         return Some(DamageCause::Elsewhere { offset, size, from_offset: from, from_path: None });
     }
-    // For any bytes, some id makes the checksum match. So also require valid content in which no
-    // key belongs here. A partly overwritten block would still have some of its own keys.
+    // Any bytes match the checksum for some file id, so a match proves nothing. Also require that
+    // the block decodes, and that none of its keys is in the range that the index assigns to this
+    // block. A partly overwritten block would still have some keys in that range.
     let other_id = FileId(u64::from(difference ^ mix(id, 0)));
     let content = block::unseal(kind, bytes.to_vec(), other_id, offset).ok()?;
     let block = Block::new(content).ok().filter(|block| block.verify_order().is_ok())?;
@@ -125,8 +127,8 @@ fn displaced(
         let is_late = position == 0 || index.compare(position - 1, &user, Trailer::LAST).is_lt();
         is_late && index.compare(position, &user, Trailer::FIRST).is_ge()
     });
-    // The keys' common prefix is stored once. If only the prefix was overwritten, the sequence
-    // numbers still fit this SSTable.
+    // Overwriting only the block's shared key prefix also changes every key, but leaves the
+    // sequence numbers in this SSTable's range. So require that they are all outside that range.
     let table = parts.properties.value.as_ref()?;
     let has_foreign_seqnos = (0..block.count()).map(|entry| block.trailer(entry)).all(|trailer| {
         trailer.kind().is_some() && !(table.min_seqno..=table.max_seqno).contains(&trailer.seqno())
@@ -134,7 +136,8 @@ fn displaced(
     (has_foreign_seqnos && !is_ours).then_some(DamageCause::Foreign)
 }
 
-/// Searches for the sectors of unexplained parts, in this file and in others.
+/// For each corrupt part whose cause is unknown or a foreign block, searches this file and `others`
+/// for copies of the part's sectors. A copy shows where the wrong bytes came from.
 pub(super) fn search_elsewhere(
     file: &dyn File,
     others: &[&dyn File],
@@ -193,8 +196,8 @@ fn sectors(
     Ok(())
 }
 
-/// Records that a sector was found elsewhere. Extends the previous cause if the sectors are
-/// adjacent in both files.
+/// Records that the sector at offset `place` is a copy of the sector at offset `at` in `path`
+/// (`None` for this file). Extends the previous cause if the sectors are adjacent in both files.
 fn found_at(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
     if let Some(DamageCause::Elsewhere { offset, size, from_offset, from_path }) = causes.last_mut()
         && (*offset + *size, *from_offset + *size, from_path.as_deref()) == (place, at, path)

@@ -56,7 +56,7 @@ pub enum DamageCause {
         #[serde(serialize_with = "crate::types::maybe_path")]
         from_path: Option<PathBuf>,
     },
-    /// A block that is intact in itself, but was written for another file or place.
+    /// The block is intact, but was written for another file or offset.
     Foreign,
     /// The file is truncated.
     Cut {
@@ -72,7 +72,7 @@ pub enum DamageCause {
     },
     /// More than one bit is wrong.
     Unknown,
-    /// The checksum is right, so the content was written this way.
+    /// The checksum matches, so the content was already wrong when it was written.
     Written,
 }
 
@@ -83,25 +83,25 @@ impl std::fmt::Display for DamageCause {
                 write!(f, "one flipped bit: bit {bit} at {offset:#x}")
             }
             DamageCause::Overwritten { offset, size, byte, sector_size } => {
-                write!(f, "{size} bytes from {offset:#x} on are all {byte:#04x}")?;
+                write!(f, "{size} bytes starting at {offset:#x} are all {byte:#04x}")?;
                 match sector_size {
                     1 => Ok(()),
-                    _ => write!(f, ", whole units of {sector_size}"),
+                    _ => write!(f, ", in whole {sector_size}-byte units"),
                 }
             }
             DamageCause::Elsewhere { offset, size, from_offset, from_path } => {
-                write!(f, "{size} bytes from {offset:#x} on are those at {from_offset:#x}")?;
+                write!(f, "{size} bytes starting at {offset:#x} are a copy of the bytes at {from_offset:#x}")?;
                 from_path.as_ref().map_or(Ok(()), |file| write!(f, " of {}", file.display()))
             }
             DamageCause::Foreign => {
-                f.write_str("whole in itself, but written for another file or another place")
+                f.write_str("the block is intact, but was written for another file or offset")
             }
-            DamageCause::Cut { size } => write!(f, "the file ends early, after {size:#x}"),
+            DamageCause::Cut { size } => write!(f, "the file is truncated at {size:#x}"),
             DamageCause::Appended { offset, size } => {
-                write!(f, "{size} bytes were appended, from {offset:#x} on")
+                write!(f, "{size} bytes were appended, starting at {offset:#x}")
             }
             DamageCause::Unknown => f.write_str("more than one bit is wrong"),
-            DamageCause::Written => f.write_str("the checksum is right: it was written as it is"),
+            DamageCause::Written => f.write_str("the checksum matches, so the content was already wrong when it was written"),
         }
     }
 }
@@ -144,7 +144,8 @@ pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     causes::search_elsewhere(file, others, &mut diagnoses)?;
     rebuild::rebuild(&parts, &mut diagnoses)?;
     if parts.report.is_id_guessed {
-        // With a wrong id, intact blocks would appear to have the first block's flipped bit.
+        // The file id was derived from the first block alone. If that block has a flipped bit, the
+        // id is wrong and intact blocks appear to have the same flip. So offer no patches.
         diagnoses.iter_mut().for_each(|it| it.cure = None);
     }
     Ok(diagnoses)

@@ -38,7 +38,8 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
     Ok(())
 }
 
-/// Returns a patch with the first candidate that matches the original part.
+/// Returns a patch for the part at `handle`, made from the first rebuilt candidate that matches the
+/// original part.
 fn first_match(
     parts: &Parts<'_>,
     handle: Handle,
@@ -126,7 +127,8 @@ fn sealed(id: FileId, kind: BlockKind, content: &[u8], offset: u64) -> Vec<u8> {
 fn filter_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
     let mut stored = [0];
     parts.file.read_at(&mut stored, handle.offset)?;
-    // The stored number of probes, if it survived, or the default for ten bits per key.
+    // Try the stored number of probes, which may have survived, and then 6, the default for ten
+    // bits per key.
     let candidates = [stored[0], 6].into_iter().filter(|probes| (1..=16).contains(probes));
     first_match(parts, handle, candidates.map(|probes| filter_of(parts, handle, probes)))
 }
@@ -171,8 +173,8 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let (id, version) = (recorded.id, recorded.format_version);
     let Some(form) = IndexForm::of_version(version).first() else { return Ok(None) };
     let Some(content) = self::index(parts, *form)? else { return Ok(None) };
-    // Use the full id from the properties. The blocks were verified with a folded 32-bit id, which
-    // must not be written.
+    // Use the full file id from the properties. The id that was derived from the checksums is only
+    // a 32-bit equivalent, and must not be written to the file.
     let mut bytes = sealed(id, BlockKind::Index, &content, offset);
     let index = Handle { offset, size: bytes.len() as u32 };
     if version > 1 {
