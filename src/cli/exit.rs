@@ -3,8 +3,8 @@
 //! Invariants:
 //!
 //! - Only this module maps errors to exit statuses.
-//! - A closed pipe is not a failure. The reader has seen enough, and the command exits quietly with
-//!   0.
+//! - A closed pipe is not a failure. The reading process needs no more output, so the command exits
+//!   quietly with status 0.
 //! - Every failure is reported in one line that states what failed, where, why, and what to run
 //!   next.
 
@@ -35,7 +35,7 @@ pub(crate) enum Status {
     Undecided = 4,
     /// I/O error, no such store, not a BeachDB file, an unsupported format version.
     Failure = 5,
-    /// Finished with losses that the command allows: salvage, repair, lenient load.
+    /// The command finished, but skipped some data, as salvage, repair and a lenient load may.
     Losses = 6,
     /// A durability or consistency guarantee was violated. Only the crash tester uses this status.
     Violated = 7,
@@ -99,7 +99,7 @@ impl Status {
     }
 }
 
-/// Why a command stopped before its end.
+/// The reason why a command stopped early.
 #[derive(Debug)]
 pub(crate) enum CommandError {
     /// An error of the engine or of a file of the store.
@@ -124,7 +124,7 @@ pub(crate) enum CommandError {
     Stream(String, io::Error),
     /// Corrupt input, such as a dump whose count or checksum does not match.
     Damaged(String),
-    /// A run that tested nothing, so that its result means nothing.
+    /// A test run that checked nothing, so its result is meaningless.
     Vacuous(String),
     /// The reader closed standard output.
     ClosedPipe,
@@ -141,7 +141,7 @@ impl CommandError {
     /// Returns the error for a command that writes or waits, which the browser build does not
     /// support.
     pub(crate) fn needs_the_program() -> CommandError {
-        let what = "a browser only reads the files as they are; this needs the installed program";
+        let what = "this command needs the installed program: the browser version can only read files";
         CommandError::Usage(what.to_owned())
     }
 
@@ -216,13 +216,13 @@ impl CommandError {
         let CommandError::Engine(error) = self else { return None };
         match error {
             Error::Corruption(damage) => Some(next_step_for(damage)),
-            Error::Locked { .. } => Some("the same with a larger --wait SECS".to_owned()),
+            Error::Locked { .. } => Some("the same command with a larger --wait SECS".to_owned()),
             Error::NoStore { path, .. } if is_vacant(path) => {
                 Some(format!("beach --db {} put KEY VALUE to make one", path.display()))
             }
             Error::NoStore { path, .. } => {
                 let store = store_within(path)?;
-                Some(format!("the same with --db {}", quoted(store.to_str()?)))
+                Some(format!("the same command with --db {}", quoted(store.to_str()?)))
             }
             _ => None,
         }
@@ -240,7 +240,7 @@ impl fmt::Display for CommandError {
             )?,
             CommandError::ServedAt(error, address) => write!(
                 f,
-                "{error}, a server without a socket there; write through its address, {address}, or stop it first"
+                "{error}, a server without a socket in the store's directory; write through its address, {address}, or stop it first"
             )?,
             CommandError::Usage(text)
             | CommandError::Damaged(text)
@@ -267,7 +267,7 @@ impl fmt::Display for CommandError {
 /// Allows a `CommandError` to be the source of an [`anyhow::Error`].
 impl std::error::Error for CommandError {}
 
-/// The original error under its context.
+/// Returns the original `CommandError` inside an error with added context.
 fn cause(wrapped: &anyhow::Error) -> Option<&CommandError> {
     wrapped.downcast_ref()
 }
@@ -303,8 +303,8 @@ fn open_failure_code(damage: &Corruption) -> Option<Code> {
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
 }
 
-/// Finds a store one or two directories below `dir`, as in a browser's profile. If there are
-/// several, such as backups, returns the last by name.
+/// Finds a store one or two directories below `dir`, as in a web browser's profile directory. If
+/// there are several stores, such as backups, returns the last in name order.
 fn store_within(dir: &Path) -> Option<PathBuf> {
     let below = |dir: &Path| {
         let mut names = OsVfs.list(dir).unwrap_or_default();
@@ -324,7 +324,8 @@ pub(crate) fn quoted(word: &str) -> String {
     }
 }
 
-/// Whether a store could be created here.
+/// Whether a store could be created in `dir`: it does not exist, or holds only desktop metadata
+/// files.
 #[allow(clippy::disallowed_methods, reason = "looks around, to give the right advice")]
 pub(crate) fn is_vacant(dir: &Path) -> bool {
     match std::fs::read_dir(dir) {
@@ -405,7 +406,7 @@ mod tests {
         }
     }
 
-    /// The hint to create a store is given only where that would work.
+    /// The error suggests creating a store only if the directory is empty or absent.
     #[test]
     fn a_store_is_proposed_only_where_one_can_be_made() {
         let dir = tempfile::tempdir().unwrap();

@@ -146,7 +146,7 @@ impl LocalCluster {
             }
             if began.elapsed() > timeout {
                 let what =
-                    format!("the servers are not all up after {} s: {all:?}", timeout.as_secs());
+                    format!("the servers are not all ready after {} s: {all:?}", timeout.as_secs());
                 return Err(io::Error::new(io::ErrorKind::TimedOut, what));
             }
             waiting::pause(Duration::from_millis(20));
@@ -165,8 +165,8 @@ impl LocalCluster {
 
     pub(crate) fn condition(&self, number: u64) -> ServerCondition {
         let member = &self.members[number as usize];
-        // A thread that is starting or killing the server holds the lock, and updates the condition
-        // itself.
+        // If the process lock is taken, another thread is starting or killing the server and
+        // updates the condition itself.
         if let Some(mut process) = member.process.try_lock()
             && !process.as_mut().is_some_and(ChildProcess::is_running)
         {
@@ -207,8 +207,8 @@ impl LocalCluster {
         }
     }
 
-    /// Replaces a server with a new server that has an empty store and joins with the number
-    /// `node`.
+    /// Replaces server `number` with a new server that has an empty store, and that joins the
+    /// cluster as node `node`.
     pub(crate) fn replace(&self, number: u64, node: u64) -> io::Result<()> {
         self.kill(number);
         let member = &self.members[number as usize];

@@ -31,7 +31,7 @@ use std::process::ExitCode;
 
 use crate::runtime::limits;
 
-// Used by nearly every command.
+// Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::{
     ByteString, Encoding, ValueDecoder, encode, expiry, fields, parse_duration,
@@ -67,7 +67,8 @@ pub(crate) fn run_parsed<A>(
                     finish_command(Err(failure), &mut Output::standard(&args::Common::default()))
                         .into()
                 }
-                // If standard error is closed, there is nowhere to report that.
+                // Ignore a failure to print the usage error: if standard error is closed, it cannot
+                // be reported.
                 _ => u8::try_from(error.exit_code()).unwrap_or(Status::Usage.code()).into(),
             };
         }

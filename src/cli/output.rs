@@ -149,8 +149,8 @@ impl Output {
         self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
     }
 
-    /// Replaces this program's symbols and bars with ASCII on a terminal whose locale is not UTF-8.
-    /// Not meant for keys and values.
+    /// Replaces the symbols and bar characters in `text` with ASCII if the output is a terminal
+    /// whose locale is not UTF-8. Do not use this for keys and values.
     pub(crate) fn ascii_fallback(&self, text: &str) -> String {
         if !self.is_terminal || has_unicode() {
             return text.to_owned();
@@ -188,7 +188,8 @@ impl Output {
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
     pub(crate) fn page(&mut self, markdown: &str) -> CliResult<()> {
         let Some(width) = self.width() else { return self.lines(markdown) };
-        // Parts with an odd index lie between an opening and a closing delimiter.
+        // After splitting at the delimiter, the parts with an odd index are inside a pair of
+        // delimiters, so color those parts.
         let styled = |text: String, mark: &str, color: &str| -> String {
             let paint = |(at, part): (usize, &str)| match at % 2 {
                 1 => self.painted(color, part),
@@ -205,19 +206,21 @@ impl Output {
         self.encoding().encode(bytes)
     }
 
-    /// Decodes or encodes a value for text output.
+    /// Formats a value for text output: decoded if `--decode` applies, and otherwise in the output
+    /// encoding.
     pub(crate) fn value(&self, bytes: &[u8]) -> String {
         let decoded = self.options.decode.and_then(|it| it.show(bytes));
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
-    /// Decodes or encodes a user key for text output.
+    /// Formats a user key for text output: decoded if a key decoder applies, and otherwise in the
+    /// output encoding.
     pub(crate) fn user_key(&self, bytes: &[u8]) -> String {
         let decoded = self.key_decoder().and_then(|it| it.show(bytes));
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
-    /// Appends what [`Output::value`] returns, without allocating in the usual case.
+    /// Appends the result of [`Output::value`] to `line`. Allocates only if a decoder is set.
     pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
         match self.options.decode {
             None => self.encoding().encode_into(line, value),
@@ -225,7 +228,7 @@ impl Output {
         }
     }
 
-    /// Appends what [`Output::user_key`] returns.
+    /// Appends the result of [`Output::user_key`] to `line`.
     pub(crate) fn user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
         match self.key_decoder() {
             None => self.encoding().encode_into(line, key),
@@ -299,7 +302,8 @@ impl Output {
         self.stdout.write_all(bytes).map_err(CommandError::output)
     }
 
-    /// Writes a line of text, unless output is JSON. Control characters other than tabs are escaped, line feeds too.
+    /// Writes a line of text, unless output is JSON. Escapes all control characters except tabs,
+    /// including line feeds.
     pub(crate) fn line(&mut self, line: impl fmt::Display) -> CliResult<()> {
         if self.options.json {
             return Ok(());
@@ -413,14 +417,15 @@ impl Output {
     /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
     fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
         let text = shortened(text.to_string());
-        // Only an indented line continues a message, so a file name cannot forge a second one.
+        // Escape every line feed that is not followed by an indent, so that a file name cannot
+        // forge a second message.
         let text = text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ");
         let message = match (self.stderr_color, label) {
             (false, _) => format!("{label}{text}\n"),
             (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
             (true, _) => format!("\x1b[1;{style}m{label}\x1b[0m{text}\n"),
         };
-        // If standard error is closed, there is nowhere to report that.
+        // Ignore a write error: if standard error is closed, it cannot be reported.
         let _ = self.stderr.write_all(message.as_bytes());
     }
 }

@@ -41,7 +41,8 @@ impl Output {
         ProgressBar::begin(label, ITEMS, total, !self.is_quiet())
     }
 
-    /// Starts a bar over the bytes of a file that is printed; hidden when the output itself is on the terminal.
+    /// Starts a bar that counts the bytes read from a file being dumped. The bar is hidden if
+    /// standard output is a terminal.
     pub(crate) fn reading_bar(&self, label: &'static str, total: Option<u64>) -> ProgressBar {
         ProgressBar::begin(label, BYTES, total, !self.is_quiet() && !self.is_terminal())
     }

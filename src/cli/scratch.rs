@@ -15,7 +15,7 @@ impl ScratchDir {
     /// process.
     pub(crate) fn create(verb: &str) -> CliResult<ScratchDir> {
         let dir = std::env::temp_dir().join(format!("beach-{verb}-{}", std::process::id()));
-        fs::create_dir(&dir).map_err(CommandError::file("make", &dir))?;
+        fs::create_dir(&dir).map_err(CommandError::file("create", &dir))?;
         Ok(ScratchDir(dir))
     }
 }

@@ -5,8 +5,8 @@
 //! store, child processes) holds a [`ShutdownGuard`] and checks it between steps. A second signal
 //! ends even such a command immediately.
 //!
-//! After cleanup the process raises the signal again, and a shell reports status 128 + signal. Only
-//! then does Ctrl-C also stop the script or loop that runs the command.
+//! After cleanup the process raises the signal again, and a shell reports status 128 + signal.
+//! Without this, Ctrl-C would not stop the script or loop that runs the command.
 
 use std::io;
 use std::process::ExitCode;

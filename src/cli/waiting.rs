@@ -1,6 +1,6 @@
 //! Helpers that sleep, wait for a store's lock, and retry reads when a writer removes files.
 //!
-//! Only the commands use this, not the engine, so it may read the real clock.
+//! Only the commands use this module, not the engine, so it may read the real clock.
 #![allow(clippy::disallowed_methods)]
 
 use std::hash::{BuildHasher, RandomState};
@@ -46,8 +46,8 @@ pub(crate) fn retry_while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Resul
     read()
 }
 
-/// Returns a random pause of 10 to 50 milliseconds. The hasher's random keys are random enough for
-/// this.
+/// Returns a random duration of 10 to 50 milliseconds. It comes from the random keys of
+/// `RandomState`, which is good enough for retry jitter.
 fn jitter() -> Duration {
     let random = RandomState::new().hash_one(0u8);
     Duration::from_micros(10_000 + random % 40_000)
@@ -70,7 +70,7 @@ mod tests {
         Error::Locked { path: PathBuf::from("db/LOCK"), pid: Some(42) }
     }
 
-    /// The third attempt gets the lock; the fourth must not be made.
+    /// The third attempt gets the lock, and there is no fourth attempt.
     #[test]
     fn the_lock_is_waited_for() {
         let mut attempts = 0;
@@ -82,8 +82,8 @@ mod tests {
         assert_eq!(attempts, 3);
     }
 
-    /// If the lock is never released, the wait ends on time, and the error has the holder's pid. Without
-    /// waiting, there is one attempt.
+    /// If the lock is never released, the wait ends on time, and the error has the holder's pid.
+    /// With a wait of zero, there is exactly one attempt.
     #[test]
     fn waiting_ends_and_names_the_holder() {
         for wait in [Duration::ZERO, Duration::from_millis(120)] {
@@ -98,7 +98,7 @@ mod tests {
         }
     }
 
-    /// Other errors are returned at once: nothing is retried.
+    /// Errors other than `Locked` and `Moved` are returned immediately, without a retry.
     #[test]
     fn other_errors_come_at_once() {
         let mut attempts = 0;

@@ -11,8 +11,8 @@
 //! - checkpoints hold what the store held when they were made.
 //!
 //! The store itself stays as the kill left it. The next worker recovers it, and may be killed
-//! during recovery. `power`, `faults` and `metamorphic` run similar checks on a simulated disk, one
-//! history at a time.
+//! during recovery. The `power`, `faults` and `metamorphic` campaigns run similar checks on a
+//! simulated disk, for one history (a generated list of steps) at a time.
 
 pub mod fuzz;
 pub mod kill;

@@ -29,7 +29,8 @@ pub struct Mutant {
 struct SourceChange {
     /// The file, relative to `src`.
     file: &'static str,
-    /// The original code, which occurs once in the file; if only a part is replaced, that part is between `«` and `»`.
+    /// The original code, which must occur exactly once in the file. If only a part of it is
+    /// replaced, `«` and `»` enclose that part.
     code: String,
     /// The replacement.
     replacement: String,
@@ -48,7 +49,8 @@ impl Mutant {
     }
 }
 
-/// The rules, numbered from 1. A test keeps them equal to the list in `docs/durability.md`.
+/// The rules that the engine depends on, numbered from 1. A `Rule N` comment in the engine refers
+/// to this list. A test keeps it equal to the list in `docs/durability.md`.
 pub const RULES: [&str; 20] = [
     "A torn tail is accepted only after the last sync promise.",
     "A sync mark promises only data that was synced, and close frames come in pairs.",
@@ -83,7 +85,7 @@ pub struct Campaign {
     pub is_long: bool,
 }
 
-/// The rule whose mutants only the simulated clusters reach.
+/// The number of the cluster rule. Only the cluster simulation runs the code of its mutants.
 const CLUSTER_RULE: u8 = 20;
 
 /// The name of the campaign for cluster mutants, which runs this crate's own tests.
@@ -113,8 +115,8 @@ pub const CAMPAIGNS: &[Campaign] = &[
         "power, long",
         &["power", "--length", "2", "--cycles", "40", "--seed", "9", "--duration", "30"],
     ),
-    // A failure is reported only after all tests have ended, so first run with the default small
-    // number of clusters.
+    // The simulation reports a failure only after all its tests have ended. So try a short run with
+    // the default, small number of clusters before the long run.
     short(SIMULATION, &["cluster::"]),
     long(SIMULATION, &["cluster::"]),
 ];
@@ -127,7 +129,7 @@ const fn long(name: &'static str, words: &'static [&'static str]) -> Campaign {
     Campaign { name, words, is_long: true }
 }
 
-/// Every mutant, by rule.
+/// All mutants, sorted by rule number.
 pub static MUTANTS: LazyLock<Vec<Mutant>> =
     LazyLock::new(|| parse(include_str!("../../tests/mutants.txt")));
 
@@ -170,7 +172,7 @@ pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
             mutant.changes.iter().filter(|it| it.file == file)
         {
             let Some((from, to)) = find(source, code) else {
-                return Err(format!("{}: src/{file} does not have, once:\n{code}", mutant.name));
+                return Err(format!("mutant {}: this code must occur exactly once in src/{file}:\n{code}", mutant.name));
             };
             let begin = format!("{{ if crate::mutant({:?}) {{ {replacement} }}", mutant.name);
             if from == to {
@@ -193,8 +195,9 @@ pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
     Ok(mutated + &source[done..])
 }
 
-/// Returns the byte range in `source` of the marked part of `code`, ignoring whitespace. Returns
-/// `None` unless `code` occurs exactly once.
+/// Returns the byte range in `source` of the part of `code` between `«` and `»`, or of all of
+/// `code` if it has no such markers. Ignores whitespace. Returns `None` unless `code` occurs
+/// exactly once.
 fn find(source: &str, code: &str) -> Option<(usize, usize)> {
     let (before, rest) = code.split_once('«').unwrap_or(("", code));
     let (marked, after) = rest.split_once('»').unwrap_or((rest, ""));
@@ -228,7 +231,7 @@ mod tests {
         assert!(include_str!("../../docs/durability.md").contains(&list), "{list}");
     }
 
-    /// Every rule has a mutant, names are unique, and there are about ten quick ones.
+    /// Every rule has a mutant, mutant names are unique, and about ten mutants are marked `quick`.
     #[test]
     fn every_rule_has_a_mutant() {
         for rule in 1..=RULES.len() {

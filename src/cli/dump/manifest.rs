@@ -106,7 +106,8 @@ pub(crate) struct HistoryArgs {
     #[arg(
         value_name = "DIR|FILE",
         env = "BEACH_DB",
-        // An empty variable must get through, for an error message of its own.
+        // Accept an empty `BEACH_DB` here, so that `HistoryArgs::path` can report it with a clearer
+        // message than clap's.
         value_parser = OsStringValueParser::new().map(PathBuf::from)
     )]
     path: Option<PathBuf>,
@@ -122,7 +123,7 @@ impl HistoryArgs {
 }
 
 fn no_manifest_error() -> CommandError {
-    CommandError::Usage("no manifest named; give DIR|FILE or set BEACH_DB=DIR".to_owned())
+    CommandError::Usage("no manifest specified; give DIR|FILE or set BEACH_DB=DIR".to_owned())
 }
 
 /// Parses a file number or name: `7`, `000007` or `000007.sst`.
@@ -165,21 +166,22 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
 /// Opens the history of a store or of one manifest.
 fn open(dump: &Dump<'_>, target: &HistoryArgs) -> CliResult<ManifestHistory> {
     let path = target.path()?;
-    foreign_log::reject_foreign(path, "every command but lsm")?;
+    foreign_log::reject_foreign(path, "every command except lsm")?;
     if live_files::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
     }
     Ok(ManifestHistory::of_file(dump.vfs.open(path, Access::Read)?)?)
 }
 
-/// The result of reading a history.
+/// The result of reading a store's manifest history.
 struct HistoryEnd {
     state: State,
     /// Whether the last edits could not be read.
     is_truncated: bool,
 }
 
-/// Reads the history, reports missing edits and corruption, and passes every event to `on_event`.
+/// Reads the manifest history, reports missing edits and corruption, and passes every event to
+/// `on_event`.
 fn read_history(
     dump: &mut Dump<'_>,
     target: &HistoryArgs,
@@ -259,7 +261,8 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let mut counts = EditCounts::default();
     let mut is_found = false;
     for path in &paths {
-        // Each foreign manifest numbers its own edits.
+        // A manifest of LevelDB, RocksDB or Pebble numbers its edits from 1, so `--at` applies to
+        // the current manifest only.
         let selection = (FileKind::Manifest, args.history && args.at.is_none());
         if dump.dump_foreign_files(path, selection, |dump, manifest, _| {
             foreign::dump(dump, manifest, (args.at, true), &mut counts)
@@ -298,7 +301,8 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     dump.end(counts)
 }
 
-/// Dumps the edits of one manifest, up to `at`.
+/// Dumps the edits of one manifest, up to edit `at`. Sets `is_found` when it reaches that edit.
+/// Returns whether the manifest is intact.
 fn dump_manifest(
     dump: &mut Dump<'_>,
     file: &dyn File,

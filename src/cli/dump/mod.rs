@@ -51,16 +51,16 @@ pub fn manifest(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// A file to dump, and the store's metadata about it.
 type OpenedFile<X> = (Result<Arc<dyn File>>, X);
 
-/// The dump of several files, and its outcome so far.
+/// The state of a dump over several files: its output, and its outcome so far.
 pub(crate) struct Dump<'o> {
     out: &'o mut Output,
     vfs: OsVfs,
     status: Status,
-    /// Files read to their end.
+    /// The number of files that were read to their end.
     files: u64,
     /// Whether a file could not be read to its end.
     is_incomplete: bool,
-    /// Findings in files that are not dumped, still to be printed.
+    /// Findings that are still to be printed, and that concern files which are not being dumped.
     elsewhere: Vec<Finding>,
 }
 
@@ -70,7 +70,7 @@ impl<'o> Dump<'o> {
         Dump { out, vfs: OsVfs, status, files, is_incomplete, elsewhere }
     }
 
-    /// Dumps each of the paths; `pick` chooses from the live files of a directory.
+    /// Dumps each path. For a store directory, `pick` selects which of its live files to dump.
     fn dump_paths<X: Default>(
         &mut self,
         paths: &[PathBuf],
@@ -84,7 +84,7 @@ impl<'o> Dump<'o> {
         Ok(())
     }
 
-    /// Dumps the files that one path expands to.
+    /// Dumps the opened files of one path argument. `dump_file` returns whether a file is intact.
     fn dump_files<X>(
         &mut self,
         targets: Result<Vec<OpenedFile<X>>>,
@@ -205,7 +205,8 @@ impl<'o> Dump<'o> {
         format!("\"{}\"", self.out.user_key(key))
     }
 
-    /// A stored key in quotes, after the number of its keyspace if it has one: `#2"ada"`.
+    /// Formats a stored key in quotes. The keyspace comes first, unless it is the default:
+    /// `#2"ada"`.
     fn quoted_key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key } = self.out.key_fields(stored);
         format!("{}{}", keyspace.unwrap_or_default(), self.quoted(key.0))
@@ -293,8 +294,8 @@ impl<'o> Dump<'o> {
         self.out.line(line)
     }
 
-    /// In NDJSON mode, prints a finding as its own line, after the part that it concerns. Does
-    /// nothing in text mode.
+    /// In NDJSON mode, prints a finding as a separate line. Callers print the affected part of the
+    /// file first. Does nothing in text mode.
     fn finding(&mut self, found: Option<&Finding>) -> CliResult<()> {
         found.map_or(Ok(()), |found| finding::report(self.out, found))
     }
@@ -312,7 +313,7 @@ fn open(vfs: &dyn Vfs, path: &Path, dir: &Path) -> Result<Arc<dyn File>> {
         return Ok(file);
     }
     Err(if live_files::live(vfs, dir)?.contains(path) {
-        Error::corruption(path, None, "it is missing, but the manifest names it")
+        Error::corruption(path, None, "the file is missing, but the manifest references it")
     } else {
         Error::Moved { path: path.to_owned() }
     })
@@ -324,14 +325,14 @@ fn verdict(found: &Finding) -> String {
     format!("{word} {}: {}", found.code, found.detail())
 }
 
-/// A value's attributes, printed after it: ` until 2026-12-17T20:00:00Z tag 7`.
+/// Formats a value's expiry time and tag, as in ` until 2026-12-17T20:00:00Z tag 7`.
 fn attributes_text(attributes: Attributes) -> String {
     let Attributes { expires_ms, tag } = attributes;
     let expires = expires_ms.map_or(String::new(), |at| format!(" until {}", utc(at)));
     if tag == 0 { expires } else { format!("{expires} tag {tag}") }
 }
 
-/// An offset in decimal or, with `0x`, in hexadecimal.
+/// Parses an offset in decimal, or in hexadecimal with the prefix `0x`.
 fn parse_offset(text: &str) -> Result<u64, &'static str> {
     let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => u64::from_str_radix(digits, 16).ok(),

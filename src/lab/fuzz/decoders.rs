@@ -28,7 +28,7 @@ pub(super) fn frame(bytes: &[u8]) {
         let head = frame::head(bytes, ID, at);
         if let Decoded::Frame { payload, size, .. } = frame::decode(bytes, ID, at) {
             assert!(size <= bytes.len() && payload.len() < size);
-            assert!(head.is_some_and(|head| head.is_whole(bytes)), "a frame without a head");
+            assert!(head.is_some_and(|head| head.is_whole(bytes)), "a frame decoded, but `frame::head` rejects it");
         }
     }
 }
@@ -66,7 +66,7 @@ pub(super) fn batch(bytes: &[u8]) {
     let valid = batch::validate(bytes);
     if let Ok(decoder) = batch::Decoder::new(bytes) {
         let ops: Result<Vec<_>, _> = decoder.collect();
-        assert_eq!(ops.is_ok(), valid.is_ok(), "the two readers of a batch disagree");
+        assert_eq!(ops.is_ok(), valid.is_ok(), "the batch decoder and `batch::validate` disagree");
     }
     if let Ok(batch) = WriteBatch::from_bytes(bytes) {
         assert_eq!(batch.as_bytes(), bytes);
@@ -96,7 +96,7 @@ pub(super) fn edit(bytes: &[u8]) {
     if state.apply(&edit).is_ok() {
         let _ = state.apply(&edit);
         let _ = state.tables().count();
-        assert!(Edit::decode(&state.to_edit().encode()).is_ok(), "a state that cannot be written");
+        assert!(Edit::decode(&state.to_edit().encode()).is_ok(), "the state encodes to an edit that cannot be decoded");
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) fn sealed_block(bytes: &[u8]) {
             let whole = block::unseal(kind, bytes.to_vec(), ID, 0);
             match block::unseal_into(kind, bytes, ID, 0, &mut content) {
                 Ok(_) => assert_eq!(whole.as_ref(), Ok(&content)),
-                Err(_) => assert!(whole.is_err(), "the two ways to unseal disagree"),
+                Err(_) => assert!(whole.is_err(), "`unseal` and `unseal_into` disagree"),
             }
         }
     }
@@ -171,7 +171,7 @@ pub(super) fn footer(bytes: &[u8]) {
         }
         let mut again = Vec::new();
         footer.encode(&mut again, 0);
-        assert!(footer.version > 1 || again == *bytes, "another footer than it was");
+        assert!(footer.version > 1 || again == *bytes, "the re-encoded footer differs from the input");
     }
     let _ = Handle::decode(bytes).map(Handle::check_size);
 }

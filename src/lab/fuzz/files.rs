@@ -22,7 +22,7 @@ use crate::types::{FileId, FileNumber, SeqNo};
 use crate::vfs::sim::SimVfs;
 use crate::vfs::{Access, File, Vfs};
 
-/// The file's path.
+/// The path of the fuzzed file on the simulated disk.
 const PATH: &str = "/hostile/000003.any";
 
 /// How many offsets to query, spread over the file.
@@ -71,7 +71,8 @@ pub(super) fn table(bytes: &[u8]) {
     });
 }
 
-/// Runs on the bytes as they are and with correct checksums, and checks that the file stays unchanged.
+/// Calls `run` on a file with the raw bytes, and again with corrected checksums. Checks that the
+/// file stays unchanged.
 fn with_raw_and_sealed(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
     for bytes in &seal::raw_and_sealed(bytes, seal::file) {
         let vfs = SimVfs::new();
@@ -80,11 +81,12 @@ fn with_raw_and_sealed(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
         let Ok(file) = opened else { continue };
         let _ = identify(&*file);
         run(&vfs, &file);
-        assert_eq!(vfs.read_file(PATH).as_ref().ok(), Some(bytes), "the file was written");
+        assert_eq!(vfs.read_file(PATH).as_ref().ok(), Some(bytes), "an inspection tool modified the file");
     }
 }
 
-/// Returns the expectations to read the file with: an empty one, and one that is probably wrong.
+/// Returns two `FileExpectation`s to read the file with: one that expects nothing, and one that
+/// probably contradicts the file.
 fn expectations(size: u64) -> [FileExpectation; 2] {
     let wrong = FileExpectation {
         id: Some(FileId(1)),

@@ -83,8 +83,8 @@ pub(super) fn store(bytes: &[u8]) {
     read(&prepare_files(plan::parse_files(bytes, name), *first));
 }
 
-/// Adds the marker file of the engine that the first input byte selects. If that byte is below 128,
-/// also corrects the checksums.
+/// Adds the marker file that identifies the store as LevelDB, RocksDB or Pebble, chosen by the
+/// first input byte. If that byte is below 128, also corrects the checksums.
 fn prepare_files(mut files: FuzzFiles, first: u8) -> FuzzFiles {
     for (name, bytes) in files.iter_mut().filter(|_| first < 128) {
         let _ = match name.rsplit_once('.').map(|it| it.1) {
@@ -105,7 +105,7 @@ fn read(files: &FuzzFiles) {
     }
     if let Ok(counted) = read_store(&vfs) {
         let size: usize = files.values().map(Vec::len).sum();
-        assert_eq!(counted, size as u64, "every byte has one use");
+        assert_eq!(counted, size as u64, "`du` must count every byte exactly once");
     }
 }
 
@@ -214,8 +214,8 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
 mod tests {
     use super::*;
 
-    /// Changes one checksum byte in each fixture. Sealing must restore that byte and change nothing
-    /// else.
+    /// Changes one checksum byte in each fixture. Recomputing the checksums must restore that byte
+    /// and change nothing else.
     #[test]
     fn sealing_restores_the_checksums_that_the_engines_wrote() {
         macro_rules! fixture {

@@ -1,5 +1,6 @@
-//! The fuzz target for the Lua libraries. The input is read as JSON, as MessagePack, and as three
-//! lines: a pattern or format, a subject, and a replacement.
+//! The fuzz target for the Lua libraries. Each input is interpreted in three ways: as JSON, as
+//! MessagePack, and as three lines that hold a pattern or format string, a subject string, and a
+//! replacement.
 
 use std::sync::Arc;
 use std::time::Duration;

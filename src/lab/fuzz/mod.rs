@@ -6,8 +6,9 @@
 //!   small stores in `fixtures/v1` that some targets start from. Any panic, including a target's
 //!   own assertion, is a bug in the code under test.
 //! - Any value that a decoder accepts must survive encoding and decoding again.
-//! - A checksum keeps random bytes from reaching the code behind it. So each target for checksummed
-//!   data also runs with corrected checksums, either always or depending on the first input byte.
+//! - Random bytes almost never pass a checksum, so they would not reach the code behind it. Each
+//!   target for checksummed data therefore also runs with corrected checksums, either always or
+//!   depending on the first input byte.
 //! - Inspection tools, read-only handles and a failed open leave every file unchanged.
 
 mod decoders;
@@ -43,7 +44,7 @@ use crate::{Db, Error, Options, Result};
 /// The store's directory.
 const DIR: &str = "/hostile";
 
-/// The directory for repairs.
+/// The directory in which a repair builds the new store.
 const OUT: &str = "/repaired";
 
 /// A target's name, which is also the name of its corpus directory, and its entry point.
@@ -88,10 +89,10 @@ pub const TARGETS: &[FuzzTarget] = &[
 /// Calls the target with this name.
 ///
 /// # Panics
-/// When there is no such target, or it found a bug.
+/// If no target has this name, or if the target finds a bug.
 pub fn run(name: &str, bytes: &[u8]) {
     let target = TARGETS.iter().find(|(own, _)| *own == name);
-    target.unwrap_or_else(|| panic!("no target is called {name}")).1(bytes);
+    target.unwrap_or_else(|| panic!("unknown fuzz target {name}")).1(bytes);
 }
 
 /// The output of `--decode` never contains a newline or a tab.
@@ -155,11 +156,11 @@ fn exercise_store(files: &plan::FuzzFiles) {
             let _ = write(&db);
             let _ = db.close();
         }
-        Err(_) => assert!(contents(&vfs) == before, "a refused opening changed a file"),
+        Err(_) => assert!(contents(&vfs) == before, "a failed open changed a file"),
     }
 }
 
-/// The store's files without the lock, and without the output of a repair.
+/// Returns the store's files, except for `LOCK` and the output of a repair.
 fn contents(vfs: &SimVfs) -> StoreFiles {
     let mut files = store_files(vfs);
     files.retain(|path, _| path.starts_with(DIR));
@@ -208,7 +209,7 @@ fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
             let expect = FileExpectation::default();
             let read = read_log(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
             let salvaged = salvage::salvage(&*file, &expect, None, &mut |_| Ok::<(), Error>(()))?;
-            assert_eq!(salvaged.found, read, "a salvage reads what the dump reads");
+            assert_eq!(salvaged.found, read, "salvage and the WAL dump must report the same totals");
         }
         FileType::Table => {
             let _ = doctor::doctor(&*file, &[]);
@@ -244,7 +245,7 @@ fn check_repair(vfs: &SimVfs) -> Result<()> {
     let plan = repair::plan(vfs, Path::new(DIR), &mut |_| {})?;
     plan.apply(vfs, Path::new(OUT), &InlineRuntime::new(2))?;
     if let Err(error) = options(vfs).create(false).open_read_only(OUT) {
-        panic!("what a repair built cannot be opened: {error}");
+        panic!("the repaired store cannot be opened: {error}");
     }
     Ok(())
 }

@@ -7,14 +7,14 @@ use super::seal;
 /// The files of a store by name.
 pub(super) type FuzzFiles = BTreeMap<String, Vec<u8>>;
 
-/// An embedded file of a store.
+/// Embeds the named files of a store in `fixtures/v1`.
 macro_rules! embedded {
     ($store:literal: $($name:literal)*) => {
         &[$(($name, include_bytes!(concat!("../../../fixtures/v1/", $store, "/", $name)))),*]
     };
 }
 
-/// The stores to start from.
+/// The intact stores that mutations are applied to.
 const STORES: &[&[(&str, &[u8])]] = &[
     embedded!("fresh": "CURRENT" "MANIFEST-000002" "000001.wal"),
     embedded!("crashed": "CURRENT" "MANIFEST-000002" "MANIFEST-000020" "000021.sst" "000023.wal"
@@ -25,7 +25,7 @@ const STORES: &[&[(&str, &[u8])]] = &[
         "000026.sst" "000027.sst" "000028.wal"),
 ];
 
-/// Replacements for a length: values that are likely to break a reader's arithmetic.
+/// Values to write over a length field. They are likely to break a reader's arithmetic.
 const LENGTHS: [u32; 8] = [0, 1, 0x7f, 0xff, 0x7fff_ffff, 0x8000_0000, 0xffff_fff0, 0xffff_ffff];
 
 /// The maximum number of mutations to one store.

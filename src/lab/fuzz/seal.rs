@@ -43,8 +43,8 @@ pub(super) fn header(bytes: &mut [u8]) {
     }
 }
 
-/// Corrects the checksums of consecutive frames. The first is at `start` in the bytes, which is
-/// offset `at` in the file `id`.
+/// Corrects the checksums of consecutive frames. The first frame begins at `bytes[start]`. Its
+/// checksum is computed as if it were at offset `at` in the file `id`.
 pub(super) fn frames(bytes: &mut [u8], id: FileId, mut start: usize, mut at: u64) {
     while let Some(frame) = bytes.get_mut(start..).filter(|rest| rest.len() >= FRAME_HEADER_SIZE) {
         let mut size = FRAME_ALIGN;

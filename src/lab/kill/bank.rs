@@ -93,13 +93,13 @@ pub(super) fn balances_after_transfer(
 /// Checks the total of all balances in a new snapshot, both with a scan and with gets.
 pub(crate) fn check_total(db: &Db) -> Result<(), Violation> {
     let snapshot = db.snapshot();
-    let values = expect_ok("gets of the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
+    let values = expect_ok("reading the accounts", snapshot.multi_get((0..ACCOUNTS).map(account)))?;
     let scanned = snapshot.prefix("account").map(|pair| pair.map(|(_, value)| Some(value)));
     for (way, values) in [("scan", expect_ok("a scan", scanned.collect())?), ("get", values)] {
         let balances: Vec<i64> = values.iter().flatten().filter_map(|it| balance(it)).collect();
         let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
-        let expected = format_args!("{TOTAL} on {ACCOUNTS} accounts");
-        let found = format_args!("{sum} on {count} by a {way} at snapshot {}", snapshot.seqno());
+        let expected = format_args!("a total of {TOTAL} in {ACCOUNTS} accounts");
+        let found = format_args!("{sum} in {count} accounts, read by a {way} at snapshot {}", snapshot.seqno());
         ensure((count, sum) == (ACCOUNTS, TOTAL), expected, found)?;
     }
     Ok(())
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
     use crate::lab::kill::workload::{StreamKind, StreamModel, Streams};
 
-    /// The sum stays the same, and a reader notices if one balance was changed.
+    /// Transfers preserve the total, and `check_total` fails if a single balance is changed.
     #[test]
     fn money_is_neither_made_nor_lost() {
         let mut model = StreamModel::new(Streams::new(StreamKind::Bank, 5, 0));

@@ -55,7 +55,7 @@ counts! {
     }
 }
 
-/// The disk after a crash, and the writes that had returned by then.
+/// The disk after a crash, and the writes that were acknowledged before it.
 struct CrashImage {
     disk: SimVfs,
     is_kill: bool,
@@ -111,18 +111,19 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         checkpoints: Vec::new(),
         send: Box::new(move |message| receiver.lock().messages.record(message)),
     };
-    // With the maintenance stream active, fewer writes share an fsync.
+    // Run the maintenance stream only in every third run, because it reduces the number of writes
+    // that share an fsync.
     let stream_ids = 0..if number.is_multiple_of(3) { MAINTENANCE_STREAM + 1 } else { WRITERS };
     let threads = expect_ok(
-        "a look at the start",
+        "the initial scan",
         WriterThreads::start(context, stream_ids, &[], WRITES, 1),
     )?;
     let began = runtime.monotonic_us();
     while threads.are_running() {
         if runtime.monotonic_us() - began > HANG_US {
-            // Hanging threads cannot be stopped.
+            // Hung threads cannot be stopped, so leak them.
             std::mem::forget(threads);
-            return Err(Violation::new("writers that come to an end", "they wait for ever"));
+            return Err(Violation::new("the writer threads to finish", "that they hang"));
         }
         runtime.sleep_us(200);
     }
@@ -134,13 +135,13 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     drop(db);
     let CrowdReport { messages, crashes } = report;
     if let Some(broken) = messages.violation {
-        return Err(Violation::new("a crowd without complaints", broken));
+        return Err(Violation::new("no violation in any writer or reader thread", broken));
     }
     for CrashImage { disk, is_kill, acked } in &crashes {
         let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
         let mut expected = ExpectedState::new(streams);
         let kept = if *is_kill { u64::MAX } else { expected.durable(acked) };
-        expected.check_recovered(&expect_ok("opening the store afterwards", db)?, acked, kept)?;
+        expected.check_recovered(&expect_ok("opening the store after the crash", db)?, acked, kept)?;
     }
     let written = messages.acked.iter().filter(|ack| ack.stream < WRITERS);
     let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_durable());

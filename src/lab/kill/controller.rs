@@ -21,10 +21,11 @@ use crate::runtime::Runtime;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};
 
-/// How long a worker may take to open the store and acknowledge something, or to close it.
+/// The time limit for a worker to open the store and acknowledge its first operation, or to close
+/// the store.
 const WORKER_TIMEOUT_US: u64 = 60_000_000;
 
-/// How long to wait for an armed failpoint.
+/// How long to wait for an armed failpoint to fire, in microseconds.
 const FAILPOINT_US: u64 = 250_000;
 
 /// The settings of a run.
@@ -40,9 +41,10 @@ pub struct Config {
     pub cycles: Option<u64>,
     /// No new cycle begins after this many milliseconds.
     pub duration_ms: Option<u64>,
-    /// Whether to arm failpoints, one after the other.
+    /// Whether to arm failpoints. Each cycle arms at most one, in round-robin order.
     pub failpoints: bool,
-    /// Removes an empty directory, which the engine's file system interface cannot do.
+    /// A function that removes an empty directory. The caller supplies it because `Vfs` has no such
+    /// call.
     pub remove_dir: fn(&Path) -> std::io::Result<()>,
     /// The program, with its first arguments, that runs [`super::work`] on `dir`.
     pub worker: Vec<std::ffi::OsString>,
@@ -77,13 +79,13 @@ pub struct Report {
     pub kills: u64,
     /// Kills before the store was open.
     pub kills_while_opening: u64,
-    /// Kills after the last operation, while the store was being closed or about to be.
+    /// Kills after the worker was asked to stop, just before or while it closed the store.
     pub kills_while_closing: u64,
     /// Kills after which the store held an unacknowledged operation.
     pub kills_in_flight: u64,
     /// Workers that were allowed to finish.
     pub closed: u64,
-    /// Stores created.
+    /// The number of stores created.
     pub stores: u64,
     /// Acknowledged operations of writers.
     pub operations: u64,
@@ -95,11 +97,11 @@ pub struct Report {
     pub checkpoints_again: u64,
     /// Times that the store was opened without having been closed.
     pub recoveries: u64,
-    /// The median time to open the store after a kill.
+    /// The median time to open the store after a kill, in microseconds.
     pub reopen_p50_us: u64,
-    /// The maximum time to open the store after a kill.
+    /// The maximum time to open the store after a kill, in microseconds.
     pub reopen_max_us: u64,
-    /// Edits in the stores' manifests, by reason.
+    /// The number of edits in the stores' manifests, by reason.
     pub edits: BTreeMap<String, u64>,
     /// The number of kills at each failpoint. 0 for a failpoint that was armed but never hit.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -167,7 +169,7 @@ pub fn run(
 /// The violation, if it still occurs, or an error if the artifact is invalid.
 pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Result<(), EarlyEnd> {
     let wrong = |what: &str| {
-        let what = format!("not an artifact of beach-crash run or bank: {what}");
+        let what = format!("not an artifact of beach-crash run or bank: the field \"{what}\" is missing or invalid");
         EarlyEnd::Engine(Error::InvalidArgument(what))
     };
     let number = |name: &str| artifact[name].as_u64().ok_or_else(|| wrong(name));
@@ -242,7 +244,7 @@ impl KillRun<'_> {
         Ok(())
     }
 
-    /// The number of the store in this run, from 0.
+    /// The index of the current store among the stores created in this run, from 0.
     fn epoch(&self) -> u64 {
         self.report.stores - 1
     }
@@ -262,8 +264,8 @@ impl KillRun<'_> {
         KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
     }
 
-    /// Returns the next failpoint in round-robin order, and the visit at which it fires. This is
-    /// the first visit until the failpoint has fired once, and a random visit afterwards.
+    /// Returns the next failpoint in round-robin order, and `n` such that it fires the `n`th time
+    /// it is reached. `n` is 1 until the failpoint has fired once, and random afterwards.
     fn arm(&mut self, rng: &mut SeededRng) -> (&'static str, u64) {
         let count = FAILPOINTS.len() as u64;
         let name = FAILPOINTS[(self.armed % count) as usize];
@@ -309,9 +311,9 @@ impl KillRun<'_> {
         let fired = plan.failpoint.filter(|_| ended && status.signal() == Some(9)).map(|it| it.0);
         let closed = plan.orderly && status.success();
         let is_gone = !closed && status.signal() != Some(9);
-        let gone = || format!("the worker ended by itself with {status}; it says why above");
+        let gone = || format!("the worker exited unexpectedly with {status}; see its error message above");
         if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {
-            let broken = Violation::new("a worker that is told nothing but yes", found);
+            let broken = Violation::new("a worker that runs without errors", found);
             return Err(self.violation(number, broken, &output));
         }
         self.count_end(plan, &output, fired, closed);
@@ -354,7 +356,8 @@ impl KillRun<'_> {
         Ok(cycle)
     }
 
-    /// Writes the artifact.
+    /// Writes `artifact.json` for a violation, and returns the violation as the reason to end the
+    /// run.
     fn violation(&self, cycle: u64, mut broken: Violation, output: &WorkerReport) -> EarlyEnd {
         let acked =
             output.acked.iter().map(|ack| json!([ack.stream, ack.n, ack.seqno, ack.checkpoint]));
@@ -411,7 +414,7 @@ impl RecoveryCheck<'_> {
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
         self.check_reopen(db).map_err(violated)?;
         if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
-            return Err(violated(Violation::new("a store without findings", what)));
+            return Err(violated(Violation::new("a store in which `check` finds no corruption", what)));
         }
         self.test_dir.wipe_checkpoints()?;
         // The store does not show how or where the worker was killed. The caller fills that in.
@@ -422,25 +425,25 @@ impl RecoveryCheck<'_> {
     /// Closes or drops the recovered store, and reopens it. The content must be unchanged, and the
     /// store must accept a write.
     fn check_reopen(&self, db: Db) -> Result<(), Violation> {
-        let open = || expect_ok("another opening", tiny_options().open(self.test_dir.copy()));
+        let open = || expect_ok("reopening the store", tiny_options().open(self.test_dir.copy()));
         let last = db.stats().last_seqno.0;
         match self.cycle.is_multiple_of(2) {
-            true => expect_ok("a close", db.close())?,
+            true => expect_ok("closing the store", db.close())?,
             false => drop(db),
         }
         let db = open()?;
         self.expected.check_content(&db).map_err(|broken| {
-            let found = format!("the second time: {}", broken.found);
+            let found = format!("after the second open: {}", broken.found);
             Violation { found, ..broken }
         })?;
         let written = expect_ok("a write", db.put("~~", "again"))?.0;
-        expect_ok("a close", db.close())?;
+        expect_ok("closing the store", db.close())?;
         let db = open()?;
         let found = (db.stats().last_seqno.0, expect_ok("a get", db.get("~~"))?.is_some());
-        let expected = format_args!("a write at {} and nothing after it", last + 1);
+        let expected = format_args!("the last write at sequence number {}", last + 1);
         let is_last = (written, found) == (last + 1, (last + 1, true));
-        ensure(is_last, expected, format_args!("{written}, {found:?}"))?;
-        expect_ok("a close", db.close())
+        ensure(is_last, expected, format_args!("a write at {written}, and after reopening (last sequence number, key present) = {found:?}"))?;
+        expect_ok("closing the store", db.close())
     }
 
     fn check_checkpoints(&mut self, db: &Db, acked: &[AckedOp]) -> Result<(), EarlyEnd> {
@@ -452,12 +455,12 @@ impl RecoveryCheck<'_> {
                 continue;
             }
             if !is_made && !self.test_dir.has_current(&dir)? {
-                let again = expect_ok("an unfinished checkpoint made again", db.checkpoint(&dir));
+                let again = expect_ok("retrying an interrupted checkpoint", db.checkpoint(&dir));
                 again.map_err(violated)?;
                 self.report.checkpoints_again += 1;
                 continue;
             }
-            let made = expect_ok("a checkpoint", tiny_options().open_read_only(&dir));
+            let made = expect_ok("opening a checkpoint", tiny_options().open_read_only(&dir));
             made.and_then(|made| self.expected.check_checkpoint(&made, slot, acked))
                 .map_err(violated)?;
             self.report.checkpoints += u64::from(is_made);

@@ -1,9 +1,10 @@
 //! What a store must hold if it was killed or lost power while several writers were active.
 //!
 //! Each writer's operations are ordered, with at most one in flight. So the store must hold each
-//! writer's acknowledged operations, and at most one more. Sequence numbers have no gaps: if the
-//! operations that the writers' counters record add up to the last sequence number, no operation is
-//! missing. The content must be exactly the result of these operations.
+//! writer's acknowledged operations, and at most one more. Each writer stores the number of its
+//! last operation in a counter key. Sequence numbers have no gaps, so no operation is missing if
+//! the operations up to these counters account for the store's last sequence number. The content
+//! must be exactly the result of these operations.
 
 use super::protocol::AckedOp;
 use super::workload::{StreamModel, Streams, WRITERS, counter_key, parse_counter};
@@ -19,7 +20,7 @@ pub(crate) struct ExpectedState {
     /// The content at the last check of the store.
     pub(crate) model: StreamModel,
     pub(crate) seqno: u64,
-    /// The sequence numbers skipped by ingests, and (next field) the number of ingests.
+    /// The total number of sequence numbers that ingests had skipped at the last check.
     skipped_seqnos: u64,
     ingests: u64,
 }
@@ -36,8 +37,8 @@ impl ExpectedState {
         }
     }
 
-    /// Rebuilds the state of an earlier check from each writer's last operation and the last
-    /// sequence number.
+    /// Rebuilds the expected state as of an earlier check. `done` holds the number of each writer's
+    /// last operation, and `seqno` is the store's last sequence number.
     pub(super) fn as_of(streams: Streams, done: &[u64], seqno: u64) -> ExpectedState {
         let mut state = ExpectedState::new(streams);
         let mut upto = [0; WRITERS as usize];
@@ -71,7 +72,7 @@ impl ExpectedState {
             let (floor, most) = (last(kept), last(u64::MAX) + 1);
             let (due, what) = match *found < floor {
                 true => (floor, "acknowledged"),
-                false => (most - 1, "acknowledged, one under way"),
+                false => (most - 1, "acknowledged, plus at most one in flight"),
             };
             let expected = format_args!("{due} operations of writer {writer} ({what})");
             ensure((floor..=most).contains(found), expected, format_args!("{found} of them"))?;
@@ -79,10 +80,10 @@ impl ExpectedState {
         }
         let last = db.stats().last_seqno.0;
         if let Some(ack) = acked.iter().find(|ack| ack.seqno <= kept && ack.seqno > last) {
-            let expected = format!("operation {} of writer {} at {}", ack.n, ack.stream, ack.seqno);
-            return Err(Violation::new(expected, format!("a store that ends at {last}")));
+            let expected = format!("operation {} of writer {} at sequence number {}", ack.n, ack.stream, ack.seqno);
+            return Err(Violation::new(expected, format!("a store that ends at sequence number {last}")));
         }
-        let expected = format_args!("sequence number {} at least, as before", self.seqno);
+        let expected = format_args!("a last sequence number of at least {}, as at the previous check", self.seqno);
         ensure(last >= self.seqno, expected, last)?;
         self.model.advance(&found);
         self.check_content(db)?;
@@ -105,7 +106,7 @@ impl ExpectedState {
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
         }
         let due = self.model.seqnos + self.skipped_seqnos;
-        let expected = format_args!("{due} as the last sequence number: what the counters say");
+        let expected = format_args!("{due} as the last sequence number, according to the writers' counters");
         ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
@@ -121,13 +122,13 @@ impl ExpectedState {
         let last = db.stats().last_seqno.0;
         let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
         let made = made.unwrap_or(last);
-        ensure(made == last, format_args!("checkpoint {slot} ends at {made}"), last)?;
+        ensure(made == last, format_args!("checkpoint {slot} to end at sequence number {made}"), last)?;
         let found = counters(db)?;
         for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
             let is_present = n <= found[stream as usize];
-            let expected = format_args!("checkpoint {slot} of {last} holds what came until then");
-            let there = if is_present { "there" } else { "missing" };
-            let found = format_args!("operation {n} of writer {stream}, at {seqno}, is {there}");
+            let expected = format_args!("checkpoint {slot} to hold exactly the writes up to sequence number {last}");
+            let there = if is_present { "present" } else { "missing" };
+            let found = format_args!("that operation {n} of writer {stream}, at sequence number {seqno}, is {there}");
             ensure(is_present == (seqno <= last), expected, found)?;
         }
         let mut then = self.clone();
@@ -140,7 +141,7 @@ impl ExpectedState {
 fn counters(db: &Db) -> Result<[u64; WRITERS as usize], Violation> {
     let mut found = [0; WRITERS as usize];
     for (writer, found) in (0..).zip(&mut found) {
-        let value = expect_ok("a get of a counter", db.get(counter_key(writer)))?;
+        let value = expect_ok("reading a writer's counter", db.get(counter_key(writer)))?;
         *found = value.and_then(|value| parse_counter(&value)).unwrap_or(0);
     }
     Ok(found)

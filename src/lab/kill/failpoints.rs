@@ -95,8 +95,8 @@ pub const FAILPOINTS: &[&str] = &[
     "write_write_table",
 ];
 
-/// Returns a file system that kills the process at the failpoint in `text`, which is `NAME` or
-/// `NAME:N` for the n-th visit. Set `closing` before closing the store.
+/// Returns a file system that kills the process at the failpoint in `text`. With `NAME` it kills at
+/// the first matching call, and with `NAME:N` at the Nth. Set `closing` before closing the store.
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] for an unknown failpoint, which would otherwise silently never fire.
@@ -107,7 +107,7 @@ pub fn with_failpoint(
 ) -> Result<Arc<dyn Vfs>> {
     let (name, visit) = text.split_once(':').unwrap_or((text, "1"));
     let (true, Ok(visit)) = (FAILPOINTS.contains(&name), visit.parse::<u64>()) else {
-        return Err(Error::InvalidArgument(format!("there is no failpoint \"{text}\"")));
+        return Err(Error::InvalidArgument(format!("unknown failpoint \"{text}\"")));
     };
     let (name, closing, visits) = (name.to_owned(), Arc::clone(closing), AtomicU64::new(0));
     Ok(Arc::new(FaultVfs::watched(vfs, move |op, path, _| {
@@ -120,7 +120,7 @@ pub fn with_failpoint(
     })))
 }
 
-/// The failpoint for a call, if the call changes anything.
+/// Returns the name of the failpoint for a file system call, or `None` if the call changes nothing.
 fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
     let does = match op {
         OpKind::Create => "create",

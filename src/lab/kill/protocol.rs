@@ -7,12 +7,12 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Where a worker continues its streams.
+/// The controller's instructions to a worker: which workload to run, and where each stream resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WorkOrder {
     /// The run's seed.
     pub(crate) seed: u64,
-    /// The store's number in the run.
+    /// The index of the store among the stores created in this run, from 0.
     pub(super) epoch: u64,
     /// The last completed operation of each stream.
     pub(crate) done: Vec<u64>,
@@ -28,7 +28,7 @@ pub(crate) struct AckedOp {
     /// The sequence number of the operation's last change. For a maintenance operation, the last
     /// sequence number that it covers.
     pub(crate) seqno: u64,
-    /// The slot of the checkpoint, if one was made.
+    /// The number of the checkpoint directory, if this operation created a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) checkpoint: Option<u64>,
 }
@@ -61,7 +61,7 @@ pub(crate) enum WorkerMessage {
 /// A summary of a worker's messages so far.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerReport {
-    /// The store is open.
+    /// Whether the worker has opened the store.
     pub(super) is_open: bool,
     /// The acknowledged operations, in output order.
     pub(super) acked: Vec<AckedOp>,
@@ -71,7 +71,7 @@ pub(crate) struct WorkerReport {
     pub(crate) errors: Vec<String>,
     /// The last violation that the worker reported.
     pub(crate) violation: Option<String>,
-    /// The output has ended.
+    /// Whether the worker's output has ended.
     pub(crate) ended: bool,
 }
 
@@ -89,7 +89,7 @@ impl WorkerReport {
     /// Returns the reported violation, or else the store's last error. No error is acceptable on a
     /// disk without faults.
     pub(crate) fn failure(&self) -> Option<String> {
-        let error = || self.errors.last().map(|error| format!("the store says: {error}"));
+        let error = || self.errors.last().map(|error| format!("an error from the store: {error}"));
         self.violation.clone().or_else(error)
     }
 }

@@ -20,10 +20,10 @@ pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;
     let again = content_of(&snapshot)?;
-    ensure(again == shown, "a snapshot that is the same twice", "other pairs the second time")?;
+    ensure(again == shown, "the same pairs from two reads of a snapshot", "different pairs in the second read")?;
     if let Some((stream, written)) = writer {
-        let expected = format_args!("what stream {stream} has written");
-        ensure(of_writer(stream, &shown) == *written, expected, "something else at a snapshot")?;
+        let expected = format_args!("a snapshot that shows what stream {stream} has written");
+        ensure(of_writer(stream, &shown) == *written, expected, "different pairs")?;
     }
     let counts =
         [0, 1, 2, 3].map(|stream| shown.get(&counter_key(stream)).and_then(|it| parse_counter(it)));
@@ -31,7 +31,7 @@ pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(
         let Some(writer) = owner(key).filter(|writer| *writer < WRITERS) else { continue };
         let known = counts[writer as usize].unwrap_or(0);
         let is_known = origin(value).is_some_and(|(stream, n)| stream == writer && n <= known);
-        let found = format_args!("\"{}\" of a later one at a snapshot", key.escape_ascii());
+        let found = format_args!("\"{}\" from a later operation in a snapshot", key.escape_ascii());
         ensure(is_known, format_args!("operations up to number {known}"), found)?;
     }
     Ok(())

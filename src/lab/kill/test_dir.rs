@@ -24,7 +24,7 @@ const MARKER_FILE: &str = "beach-crash";
 /// The maximum number of checkpoints that a worker creates.
 pub(super) const CHECKPOINT_SLOTS: u64 = 4;
 
-/// Removes an empty directory, which nothing else in the library does.
+/// A function that removes an empty directory. `Vfs` has no such call, so the caller supplies it.
 pub(crate) type RemoveDir = fn(&Path) -> io::Result<()>;
 
 /// The directory of a kill test.
@@ -73,13 +73,13 @@ impl TestDir {
         self.vfs.create_dir_all(&self.dir)?;
         let names = self.vfs.list(&self.dir)?;
         let refused = |why: &str| {
-            Err(Error::InvalidArgument(format!("{} {why}; take another", self.dir.display())))
+            Err(Error::InvalidArgument(format!("{} {why}; choose another directory", self.dir.display())))
         };
         if self.vfs.exists(&self.artifact())? {
-            return refused("holds what is left of a violation (artifact.json)");
+            return refused("holds the evidence of an earlier violation (artifact.json)");
         }
         if !names.is_empty() && !names.iter().any(|name| name == MARKER_FILE) {
-            return refused("holds other things than a crash test's");
+            return refused("holds files that do not belong to a crash test");
         }
         if names.is_empty() {
             self.vfs.create(&self.dir.join(MARKER_FILE))?;
@@ -142,7 +142,7 @@ impl TestDir {
         self.vfs.create(path)?.write_at(bytes, 0)
     }
 
-    /// The names in a directory, which need not exist.
+    /// Lists the file names in a directory. Returns an empty list if the directory does not exist.
     fn names(&self, dir: &Path) -> Result<Vec<String>> {
         if self.vfs.exists(dir)? { self.vfs.list(dir) } else { Ok(Vec::new()) }
     }

@@ -35,7 +35,7 @@ pub struct WorkerConfig {
     pub dir: PathBuf,
     /// Whether to run the bank workload.
     pub bank: bool,
-    /// Number of threads that check snapshots all the time.
+    /// The number of threads that continuously check snapshots.
     pub readers: u64,
     /// The store's file system.
     pub vfs: Arc<dyn Vfs>,
@@ -56,7 +56,8 @@ impl WorkerConfig {
 /// the store; or runs until the process is killed.
 ///
 /// # Errors
-/// From opening and closing the store; errors of operations go to `output`.
+/// If the store cannot be opened or closed. Errors of individual operations are written to `output`
+/// instead.
 pub fn work(
     config: &WorkerConfig,
     runtime: &Arc<dyn Runtime>,
@@ -108,7 +109,8 @@ pub(crate) struct WorkerContext {
     pub(crate) db: Db,
     pub(crate) streams: Streams,
     pub(crate) runtime: Arc<dyn Runtime>,
-    /// The paths for the first checkpoints. Later checkpoint operations are skipped.
+    /// The directories for the worker's checkpoints. Once all are used, further checkpoint
+    /// operations are skipped.
     pub(crate) checkpoints: Vec<PathBuf>,
     pub(crate) send: Box<dyn Fn(WorkerMessage) + Send + Sync>,
 }
@@ -122,8 +124,8 @@ pub(crate) struct WriterThreads {
 }
 
 impl WriterThreads {
-    /// Starts the readers, and a thread for each stream. A stream resumes after its operation
-    /// number in `done`, and stops after operation number `last`.
+    /// Starts the readers, and a thread for each stream. Stream `s` resumes after operation number
+    /// `done[s]`, and stops after operation number `last`.
     pub(crate) fn start(
         context: WorkerContext,
         streams: impl Iterator<Item = u64>,
@@ -228,7 +230,7 @@ impl Drop for PanicGuard<'_> {
 struct StreamRunner {
     context: Arc<WorkerContext>,
     stream: u64,
-    /// The number of the last completed operation, and (next field) of the last operation to run.
+    /// The number of the last completed operation. The stream stops when this reaches `last`.
     n: u64,
     last: u64,
     unfinished: Arc<AtomicU64>,
@@ -246,8 +248,8 @@ impl StreamRunner {
         let context = Arc::clone(&self.context);
         let op = context.streams.op(self.stream, self.n);
         let done = context.run_and_report(|| self.perform(&op));
-        // Retry an operation that failed without effect. An empty write succeeds only if the store
-        // is not poisoned.
+        // If the operation failed but did not poison the store, it had no effect, so retry it. An
+        // empty write tests for this: it fails only on a poisoned store.
         let nothing = || context.db.write(WriteBatch::new(), Durability::Buffered);
         if matches!(done, Err(OpError::Engine(_))) && nothing().is_ok() {
             self.n -= 1;

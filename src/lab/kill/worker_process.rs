@@ -38,7 +38,8 @@ impl<'r> WorkerProcess<'r> {
             command.env("BEACH_FAILPOINT", failpoint);
         }
         let mut child = ChildProcess::start(&mut command)?;
-        // If the worker has already exited, this fails, but its output is still read.
+        // Ignore a send error: it means that the worker has already exited, and its output is still
+        // read below.
         let _ = child.send(&protocol::line(order));
         let report = Arc::new((Mutex::new(WorkerReport::default()), Condvar::new()));
         let (mut lines, shared) = (child.output.take(), Arc::clone(&report));
@@ -67,7 +68,7 @@ impl<'r> WorkerProcess<'r> {
         }
     }
 
-    /// Ends the input, so that the worker closes the store and exits.
+    /// Closes the worker's standard input, so that the worker closes the store and exits.
     pub(crate) fn finish(&mut self) {
         self.child.close_input();
     }

@@ -20,8 +20,8 @@ pub(super) const MAINTENANCE_STREAM: u64 = WRITERS;
 /// The number of keys per writer and key prefix.
 const KEYS: u64 = 50;
 
-/// The first characters of keys. Every writer uses all of them. The last character selects another
-/// keyspace.
+/// The first characters of keys. Every writer uses all of them. The last prefix, U+0100, puts the
+/// key in a non-default keyspace.
 const KEY_PREFIXES: [char; 4] = ['a', 'h', 'p', '\u{100}'];
 
 /// How an operation gets into the store.
@@ -53,7 +53,7 @@ pub(crate) enum Maintenance {
 /// The work of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Task {
-    /// Changes that become visible together, along with the counter.
+    /// Changes that are written atomically, together with the writer's counter.
     Write {
         /// The changes in order. For an ingest, they are sorted by key.
         changes: Vec<KeyChange>,
@@ -73,7 +73,7 @@ pub(crate) enum Task {
     Maintain(Maintenance),
 }
 
-/// A key and its new value; none if it is deleted.
+/// A key and its new value, or `None` if the key is deleted.
 pub(crate) type NewValue = (Vec<u8>, Option<Vec<u8>>);
 
 /// One operation of a stream.
@@ -115,7 +115,7 @@ pub(crate) fn value(stream: u64, n: u64, index: u64, size: u64) -> Vec<u8> {
     value
 }
 
-/// Which operation of which stream wrote a value.
+/// Returns the stream and the operation number that are encoded in a value.
 #[must_use]
 pub(super) fn origin(value: &[u8]) -> Option<(u64, u64)> {
     let stamp = value.split(|byte| *byte == b';').next()?;
@@ -123,7 +123,7 @@ pub(super) fn origin(value: &[u8]) -> Option<(u64, u64)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// The writer that owns a key; none for a counter.
+/// Returns the writer that owns a key, or `None` for a counter key.
 #[must_use]
 pub(super) fn owner(key: &[u8]) -> Option<u64> {
     let (_, stream) = std::str::from_utf8(Keyspace::split(key).1).ok()?.split_once('-')?;
@@ -131,7 +131,8 @@ pub(super) fn owner(key: &[u8]) -> Option<u64> {
 }
 
 impl StreamOp {
-    /// What this operation changes in a store with these pairs. The last change is that of the counter.
+    /// Returns the changes that this operation makes to a store whose content is `before`. The last
+    /// change updates the writer's counter.
     #[must_use]
     pub(crate) fn effects(&self, before: &Pairs) -> Vec<NewValue> {
         let mut effects = match &self.task {
@@ -151,7 +152,7 @@ impl StreamOp {
         effects
     }
 
-    /// Applies the effects, and returns how many there are.
+    /// Applies this operation's changes to `content`, and returns how many there are.
     pub(crate) fn apply(&self, content: &mut Pairs) -> u64 {
         let effects = self.effects(content);
         let count = effects.len() as u64;
@@ -183,7 +184,7 @@ impl StreamOp {
         batch
     }
 
-    /// Whether everything up to the returned sequence number is durable afterwards.
+    /// Whether this operation makes all writes durable up to the sequence number that it returns.
     #[must_use]
     pub(super) fn is_durable(&self) -> bool {
         match &self.task {
@@ -208,7 +209,7 @@ pub enum StreamKind {
 }
 
 impl StreamKind {
-    /// `run` or `bank`, like the campaigns with real kills; or `crowd`.
+    /// The name of the campaign that uses this workload: `run`, `bank` or `crowd`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -224,8 +225,8 @@ impl StreamKind {
 pub(crate) struct Streams {
     pub(crate) kind: StreamKind,
     seed: u64,
-    /// The percentage of synced writes. It varies between stores, so that kills leave both much and
-    /// little unsynced data.
+    /// The percentage of synced writes. It varies between stores, so that some kills leave much
+    /// unsynced data and others leave little.
     synced: u64,
 }
 
@@ -242,7 +243,7 @@ impl Streams {
         Streams { kind, seed, synced }
     }
 
-    /// The operation with this number, from 1.
+    /// Generates operation number `n` of a stream. Operations are numbered from 1.
     #[must_use]
     pub(crate) fn op(self, stream: u64, n: u64) -> StreamOp {
         let mut rng = SeededRng::new(self.seed, stream << 48 | n);
@@ -315,8 +316,8 @@ pub(crate) struct StreamModel {
     pub(crate) content: Pairs,
     /// The last operation included for each writer.
     pub(crate) done: [u64; WRITERS as usize],
-    /// The number of sequence numbers that these operations used. An ingest counts as one, although
-    /// it may have skipped more.
+    /// How many sequence numbers the applied operations used. An ingest counts as one, although it
+    /// may also have skipped some.
     pub(crate) seqnos: u64,
     /// Number of ingests.
     pub(crate) ingests: u64,
@@ -352,7 +353,8 @@ impl StreamModel {
 mod tests {
     use super::*;
 
-    /// Compares two runs of a seed with each other, with another seed, and with a later store.
+    /// The same seed gives the same operations. Another seed or another epoch gives different
+    /// operations.
     #[test]
     fn a_seed_gives_one_workload() {
         for kind in [StreamKind::Workload, StreamKind::Bank, StreamKind::Crowd] {
@@ -368,8 +370,8 @@ mod tests {
         }
     }
 
-    /// Each kind of write and of maintenance operation that is checked here occurs within a few
-    /// hundred operations.
+    /// Buffered and synced writes, ingests, deletes, snapshot checks, flushes, checkpoints and
+    /// range compactions all occur within a few hundred operations.
     #[test]
     fn a_workload_covers_writes_ingests_and_maintenance() {
         let lives = (0..4).map(|epoch| Streams::new(StreamKind::Workload, 1, epoch));

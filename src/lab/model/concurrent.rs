@@ -49,7 +49,7 @@ struct WrittenBatch {
     is_ingest: bool,
 }
 
-/// Pairs that were read.
+/// The result of one read, which is checked after the threads have finished.
 struct ReadRecord {
     what: &'static str,
     /// The inclusive range of sequence numbers at which the read may have happened.
@@ -104,16 +104,17 @@ pub(super) fn run_threads(
         .collect();
     workers.iter().for_each(|worker| worker.wake());
     let mut turn = 0;
-    // A submitted transaction holds a reference to `records` until its callback has run.
+    // Loop until no other thread holds a reference to `shared` or `records`. This also waits for
+    // submitted transactions, which hold `records` until their callback has run.
     while Arc::strong_count(&shared) + Arc::strong_count(&records) > 2 {
         turn += 1;
         if !shared.runtime.step_one(turn) {
             system.sleep_us(OPERATION_US);
         }
         if system.monotonic_us() > HANG_US {
-            // Hanging threads cannot be stopped.
+            // Hung threads cannot be stopped, so leak them.
             std::mem::forget(workers);
-            return Err(Violation::new("threads that come to an end", "they wait for ever"));
+            return Err(Violation::new("the threads to finish", "that they hang"));
         }
     }
     drop(workers);
@@ -124,7 +125,7 @@ pub(super) fn run_threads(
 
 impl ThreadRecords {
     /// Adds the recorded writes to the oracle, and checks the recorded reads. Returns the snapshots
-    /// that are still held, with the number of batches that each shows.
+    /// that are still held, each with the number of batches that it sees.
     ///
     /// # Errors
     /// A thread's failure, a gap in the sequence numbers, or a read that matches no possible state.
@@ -146,7 +147,7 @@ impl ThreadRecords {
         let shown = |held: Snapshot| {
             let batches = ends.binary_search(&held.seqno().0);
             let odd =
-                |_| Violation::new("a snapshot between two batches", held.seqno().to_string());
+                |_| Violation::new("a snapshot's sequence number at a batch boundary", held.seqno().to_string());
             batches.map_err(odd).map(|batches| (held, batches))
         };
         self.held.into_iter().map(shown).collect()
@@ -169,8 +170,8 @@ impl ReadRecord {
             }
         }
         let Violation { expected, found } = differs
-            .unwrap_or_else(|| Violation::new("the end of a batch", "a moment between two ends"));
-        Err(Violation::new(expected, format!("{found}, by {what} between {from} and {to}")))
+            .unwrap_or_else(|| Violation::new("a read at a batch boundary", "a read in the middle of a batch"));
+        Err(Violation::new(expected, format!("{found}, read by {what} between sequence numbers {from} and {to}")))
     }
 }
 
@@ -192,7 +193,7 @@ impl Drop for HistoryThread {
         let mut records = self.records.lock();
         records.held.append(&mut self.held);
         if !self.is_done {
-            records.violation.get_or_insert_with(|| Violation::new("no panic", "one in a thread"));
+            records.violation.get_or_insert_with(|| Violation::new("no panic", "a panic in a thread"));
         }
     }
 }
@@ -216,7 +217,7 @@ impl HistoryThread {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             HistoryStep::Ingest { changes, .. } => self.ingest(changes)?,
-            HistoryStep::Sync => expect_ok("a sync", db.sync())?,
+            HistoryStep::Sync => expect_ok("an fsync", db.sync())?,
             HistoryStep::Flush => expect_ok("a flush", db.flush())?,
             HistoryStep::Compact { from, to } => {
                 expect_ok("a compaction", runner::compact(db, from, to))?;
@@ -235,8 +236,8 @@ impl HistoryThread {
             HistoryStep::Refresh => {
                 let before = db.stats().last_seqno.0;
                 let options = shared.shape.on(shared.vfs.clone(), &shared.runtime);
-                let reader = expect_ok("a reader", options.open_read_only(DIR))?;
-                self.read_copy("a reader", before, &reader)?;
+                let reader = expect_ok("opening a read-only handle", options.open_read_only(DIR))?;
+                self.read_copy("a read-only handle", before, &reader)?;
             }
             HistoryStep::Checkpoint => {
                 self.batch += 1;
@@ -259,7 +260,7 @@ impl HistoryThread {
     /// sequence number `before`.
     fn read_copy(&self, what: &'static str, before: u64, copy: &Db) -> Result<(), Violation> {
         let at = copy.stats().last_seqno.0;
-        ensure(at >= before, format_args!("{what} of {before} at least"), at)?;
+        ensure(at >= before, format_args!("{what} at sequence number {before} or later"), at)?;
         self.record_read(what, (at, at), content_of(&copy.snapshot())?);
         Ok(())
     }
@@ -297,11 +298,11 @@ impl HistoryThread {
                     Ok(reads) => reads.record(keyspace, written, &records),
                     Err(Error::NotInMemory) => {}
                     Err(error) => {
-                        let broken = Violation::new("a submitted transaction", error.to_string());
+                        let broken = Violation::new("a submitted transaction to succeed", error.to_string());
                         records.lock().violation.get_or_insert(broken);
                     }
                 };
-                expect_ok("a submission", db.submit(durability, turn(ops), on_done))?;
+                expect_ok("submitting a transaction", db.submit(durability, turn(ops), on_done))?;
             }
             _ => {
                 let last = expect_ok("a write", db.write(ops, durability))?.0;
@@ -347,8 +348,8 @@ impl TransactionReads {
         records: &Mutex<ThreadRecords>,
     ) {
         let written = written(self.after.0);
-        // A transaction reads at the time when it began. If it advanced the time, its second read
-        // cannot be compared with the oracle.
+        // A transaction checks expiry against the store's time at its start. So if its batch
+        // advanced that time, its second read would disagree with the oracle, and is not recorded.
         let has_time =
             written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
         let after = (!has_time).then_some(self.after);
@@ -361,8 +362,8 @@ impl TransactionReads {
     }
 }
 
-/// Collects an iterator's pairs by stored key. For an iterator over the keyspace `of`, restores the
-/// keyspace prefix.
+/// Collects an iterator's pairs by stored key. An iterator over a single keyspace strips the
+/// keyspace prefix, so pass that keyspace as `of` to restore it.
 fn pairs(iter: Iter, of: Option<Keyspace>) -> crate::Result<Pairs> {
     let stored = |key: Vec<u8>| of.map_or_else(|| key.clone(), |it| it.key(&key).into_stored());
     iter.map(|pair| pair.map(|(key, value)| (stored(key), value.to_vec()))).collect()

@@ -63,7 +63,8 @@ struct Consumer {
     position: Option<ChangePosition>,
     /// The feed, if this consumer keeps it open between polls.
     feed: Option<Changes>,
-    /// This flag and the next two record events that may justify a resync at the next poll.
+    /// Whether the store's directory was replaced since the last poll. This flag and the next two
+    /// each justify a resync at the next poll.
     was_replaced: bool,
     has_lost_wals: bool,
     has_own_keyspace: bool,
@@ -103,14 +104,14 @@ pub(crate) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
         made: 0,
     };
     let mut db =
-        world.open(STORE).map_err(|error| Violation::new("a new store", error.to_string()))?;
+        world.open(STORE).map_err(|error| Violation::new("creating the store to succeed", error.to_string()))?;
     for step in 1..=steps {
         db = world.step(db).map_err(|failure| {
             let (expected, found) = match failure {
                 StepError::Violation(expected, found) => (expected, found),
                 StepError::Engine(error) => ("no error", error.to_string()),
             };
-            Violation::new(expected, format!("{found} (step {step} of the history of copies)"))
+            Violation::new(expected, format!("{found} (step {step} of the `copies` test)"))
         })?;
     }
     Ok(())
@@ -188,8 +189,8 @@ impl World {
         Ok(db)
     }
 
-    /// Writes a random batch. Generated values have one size and some writes recur, so that
-    /// different histories often look alike.
+    /// Writes a random batch. All generated values have the same size, and some writes repeat
+    /// exactly, so that different histories are often hard to distinguish.
     fn write(&mut self, db: &Db) -> Result<()> {
         let keyspace = db.keyspace(KEYSPACES[self.random.below(6).saturating_sub(3) as usize])?;
         let (key, mut batch) = (format!("k{}", self.random.below(8)), WriteBatch::new());
@@ -275,7 +276,8 @@ impl World {
         let must_resync = match &result {
             Err(StepError::Engine(Error::BeginAgain(_))) => was_replaced || has_lost_wals,
             Err(StepError::Engine(Error::InvalidArgument(_))) => has_own_keyspace,
-            // S75 allows a wrong copy only if the directory was replaced and WALs were also lost.
+            // Guarantee S75 allows a wrong copy only if the directory was replaced and WALs were
+            // also lost.
             Err(StepError::Violation(..)) => was_replaced && has_lost_wals,
             _ => false,
         };
@@ -322,7 +324,7 @@ fn compare(expected: &'static str, copy: &Db, store: &Db) -> Result<(), StepErro
     if found == original {
         Ok(())
     } else {
-        Err(StepError::Violation(expected, format!("{found:?} in place of {original:?}")))
+        Err(StepError::Violation(expected, format!("{found:?} instead of {original:?}")))
     }
 }
 

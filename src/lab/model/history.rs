@@ -8,22 +8,24 @@ use serde::{Deserialize, Serialize};
 use super::rng::SeededRng;
 use crate::{Clock, Compression, Keyspace, Options, Strategy};
 
-/// A store's thresholds, and the steps performed on it.
+/// One test case: the store's thresholds, and the steps to perform on the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestCase {
-    /// Determines the ids of files, the order of background work, and the crash plans.
+    /// The seed that determines file ids, the order of background work, and the crash plans.
     pub seed: u64,
-    /// The thresholds.
+    /// The store's size thresholds, compaction strategy and compression setting.
     #[serde(flatten)]
     pub shape: Thresholds,
     /// The steps, in order. The store is opened before and closed afterwards.
     pub steps: Vec<HistoryStep>,
 }
 
-/// Thresholds, all small enough for every kind of background work to happen within a few steps.
+/// The store options of a test case. The sizes are small enough for every kind of background work
+/// to happen within a few steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thresholds {
-    /// 0 hybrid, 1 leveled, 2 size-tiered, 3 FIFO with a limit of one kilobyte.
+    /// The compaction strategy: 0 is hybrid, 1 leveled, 2 size-tiered, and 3 FIFO with a limit of
+    /// one kilobyte.
     pub strategy: u8,
     /// [`Options::memtable_size`].
     pub memtable_size: u64,
@@ -50,7 +52,7 @@ impl Default for Thresholds {
     }
 }
 
-/// A threshold that no history reaches.
+/// A size threshold so large that no history reaches it.
 pub(crate) const LARGE: u64 = 1 << 20;
 
 impl Thresholds {
@@ -102,18 +104,20 @@ impl Thresholds {
     }
 }
 
-/// One operation of a batch: a value of `size` bytes, or a delete of one key or of a range.
+/// One operation of a batch: a put of `size` bytes, a delete of a key or range, or an advance of
+/// the store's time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "ChangeJson", into = "ChangeJson")]
 pub struct KeyChange {
     /// The key. Each character stands for one byte (U+00FF is 0xff), so that any key can be written
-    /// as text. A first character of U+0100 or above selects another keyspace, and the rest is the
-    /// key.
+    /// as text. If the first character is U+0100 or above, it selects a non-default keyspace and is
+    /// not part of the key.
     pub key: String,
     /// The size of the value, whose bytes identify the operation that wrote it. `None` deletes the
     /// key.
     pub size: Option<u64>,
-    /// The value expires after this many milliseconds. Without a value, the store's time advances by this much.
+    /// For a put, the TTL in milliseconds. If `size` is `None`, the number of milliseconds by which
+    /// the store's time advances.
     pub ms: Option<u64>,
     /// The exclusive end key of a range delete.
     pub to: Option<String>,
@@ -132,7 +136,7 @@ impl KeyChange {
         KeyChange { ms: Some(ms), ..KeyChange::new(key, Some(size)) }
     }
 
-    /// Advances the store's time.
+    /// Creates a change that advances the store's time by `ms` milliseconds.
     #[must_use]
     pub fn time(ms: u64) -> KeyChange {
         KeyChange { ms: Some(ms), ..KeyChange::new("", None) }
@@ -157,7 +161,7 @@ pub fn key_bytes(key: &str) -> Vec<u8> {
     stored.into_stored()
 }
 
-/// The form of a change in an artifact.
+/// The JSON form of a `KeyChange` in a failure artifact.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum ChangeJson {
@@ -246,7 +250,7 @@ pub enum HistoryStep {
     },
     /// Takes a snapshot and holds it.
     Snapshot,
-    /// Creates an iterator, takes a pair from each end, and holds it.
+    /// Creates an iterator, reads one pair from each end, and keeps the iterator open.
     Iterate,
     /// Reads the oldest snapshot or iterator once more, and drops it.
     Release,
@@ -265,7 +269,8 @@ pub enum HistoryStep {
     /// Releases all snapshots and iterators, runs a full compaction, and checks that only live
     /// values remain.
     Settle {
-        /// Whether to hold a new snapshot meanwhile. It must not keep any older version alive.
+        /// Whether to hold a new snapshot during the compaction. That snapshot must not keep any
+        /// older version alive.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         held: bool,
     },
@@ -347,7 +352,8 @@ impl TestCase {
         TestCase { seed, shape, steps }
     }
 
-    /// The number of histories with exactly `length` steps of [`ALPHABET`].
+    /// The number of distinct histories of exactly `length` steps, with [`ALPHABET`] choices for
+    /// each step.
     #[must_use]
     pub fn exhaustive_count(length: u32) -> u64 {
         (ALPHABET as u64).pow(length)
@@ -393,8 +399,9 @@ fn random_key_namer(rng: &mut SeededRng) -> impl Fn(u64) -> String + use<> {
     move |key| if key == 0 { keyspace.to_owned() } else { format!("{keyspace}k{key}") }
 }
 
-/// Generates a change to one of `keys` keys. With probability `values / all` it is a put of one of
-/// the `sizes`, sometimes with a TTL. Otherwise it is a delete, or advances the store's time.
+/// Generates a change to a random key among `keys` distinct keys. With probability `values / all`,
+/// the change is a put with a value size from `sizes`, sometimes with a TTL. Otherwise it is a
+/// delete, or advances the store's time.
 pub(crate) fn random_change(
     rng: &mut SeededRng,
     keys: u64,
@@ -548,7 +555,7 @@ mod tests {
         assert!(serde_json::from_str::<HistoryStep>(r#"{"do":"dance"}"#).is_err());
     }
 
-    /// There are as many distinct histories as expected.
+    /// All 512 exhaustive histories of three steps are distinct.
     #[test]
     fn the_exhaustive_histories_are_distinct() {
         let all: std::collections::HashSet<String> = (0..TestCase::exhaustive_count(3))

@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 /// An operation on a key with numeric values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyAction {
-    /// Read this value.
+    /// A read that returned this value.
     Read(Option<i64>),
-    /// Wrote this value, or deleted the key.
+    /// A write of this value, or a delete if it is `None`.
     Write(Option<i64>),
-    /// Wrote this value if the key was absent. The flag is whether it wrote, or `None` without a
-    /// reply.
+    /// A write of this value only if the key is absent. The flag is whether the value was written,
+    /// or `None` if no reply arrived.
     WriteNew(i64, Option<bool>),
-    /// Added one. Holds the returned sum, or `None` without a reply.
+    /// An increment by one. Holds the returned value, or `None` if no reply arrived.
     Increment(Option<i64>),
 }
 
@@ -92,7 +92,8 @@ mod tests {
     fn only_linearizable_histories_are_accepted() {
         use KeyAction::*;
         let write = action(1, 4, Write(Some(7)));
-        // During the write both results are possible, but not a value that appears and disappears again.
+        // A read during the write may return the old or the new value. Once a read has returned the
+        // new value, no later read may return the old value.
         let [early, late] = [action(2, 3, Read(None)), action(5, 6, Read(None))];
         let found = action(2, 2, Read(Some(7)));
         assert!(is_linearizable(&[write, early]) && is_linearizable(&[write, found]));

@@ -88,8 +88,8 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Creates the oracle for an empty store. With `forgets` (FIFO compaction), the store may drop
-    /// old pairs, but must never return an older version again.
+    /// Creates the oracle for an empty store. If `forgets` is set, as for FIFO compaction, the
+    /// store may drop old pairs, but must never return an older version of a key.
     #[must_use]
     pub fn new(forgets: bool) -> Oracle {
         Oracle { forgets, ..Oracle::default() }
@@ -129,7 +129,7 @@ impl Oracle {
     ) -> Result<(), Violation> {
         let before = self.ops(self.batches.len());
         let due = before + if is_ingest { 1 } else { batch.len() as u64 };
-        let expected = format_args!("sequence number {due} for what was written after {before}");
+        let expected = format_args!("sequence number {due} for the batch written after sequence number {before}");
         ensure(last == due || last > due && is_ingest, expected, last)?;
         self.push(batch);
         self.ingested(last);
@@ -222,7 +222,7 @@ impl Oracle {
         self.hash
     }
 
-    /// How many sequence numbers the first `batches` took.
+    /// The number of sequence numbers that the first `batches` batches used.
     #[must_use]
     pub fn ops(&self, batches: usize) -> u64 {
         self.seqnos[..batches].iter().sum()
@@ -285,7 +285,8 @@ impl Oracle {
         ops.any(|(of, with)| of == key && matches!(with, OpEffect::Expiring(..)))
     }
 
-    /// Returns the number of batches that ends exactly at this sequence number, if there is one.
+    /// Returns `n` such that the first `n` batches end exactly at `last_seqno`, if there is such an
+    /// `n`.
     #[must_use]
     pub fn batches_of(&self, last_seqno: u64) -> Option<usize> {
         let all = self.batches.len();
@@ -304,14 +305,14 @@ impl Oracle {
             let expected = "a sequence number at the end of a batch";
             return Err(Violation::new(expected, format!("last sequence number {last}")));
         };
-        let expected = format_args!("the first {floor} batches at least");
+        let expected = format_args!("at least the first {floor} batches");
         ensure(kept >= floor, expected, format_args!("{kept} batches"))?;
         self.check_shown(&db.snapshot(), kept)?;
         Ok(kept)
     }
 
-    /// Checks that `found` is the expected content after the first `batches`, and returns that
-    /// content.
+    /// Checks that `found` equals the expected content after the first `batches` batches, and
+    /// returns that content.
     ///
     /// # Errors
     /// When the contents differ.
@@ -321,7 +322,7 @@ impl Oracle {
             due.retain(|key, _| found.contains_key(key));
         }
         if *found != due {
-            let expected = format!("after {batches} batches {}", format_content(&due));
+            let expected = format!("the content after {batches} batches: {}", format_content(&due));
             return Err(Violation::new(expected, format_content(found)));
         }
         Ok(due)
@@ -338,7 +339,7 @@ impl Oracle {
         for (key, _) in self.batches.iter().flatten().filter(|(key, _)| !due.contains_key(key)) {
             let value = expect_ok("a get", get_stored(snapshot, key))?;
             let expected = format_args!("no value under {}", key.escape_ascii());
-            ensure(value.is_none(), expected, "one that only a get sees")?;
+            ensure(value.is_none(), expected, "a value that a get returns but a scan does not")?;
         }
         Ok(due)
     }
@@ -368,12 +369,12 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
         let found = format!("{} before {}", two[0].0.escape_ascii(), two[1].0.escape_ascii());
         return Err(Violation::new("each key once, in order", found));
     }
-    ensure(forwards == backwards, "a reverse scan like the scan", "other pairs")?;
+    ensure(forwards == backwards, "the same pairs from forward and reverse scans", "different pairs")?;
     let content: Pairs = forwards.into_iter().collect();
     for (key, value) in &content {
         let gotten = expect_ok("a get", get_stored(snapshot, key))?;
-        let found = format_args!("another under {}", key.escape_ascii());
-        ensure(gotten.as_deref() == Some(&value[..]), "a get with the value of the scan", found)?;
+        let found = format_args!("a different value under {}", key.escape_ascii());
+        ensure(gotten.as_deref() == Some(&value[..]), "the same value from a get as from the scan", found)?;
     }
     let mut keyspaces: Vec<Keyspace> = content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.dedup();
@@ -382,7 +383,7 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
         let pairs = read("a scan of a keyspace", &mut snapshot.prefix(keyspace))?;
         apart.extend(pairs.into_iter().map(|(key, it)| (keyspace.key(key).into_stored(), it)));
     }
-    ensure(apart == content, "keyspaces that hold what the store does", "other pairs")?;
+    ensure(apart == content, "the same pairs from per-keyspace scans as from a full scan", "different pairs")?;
     Ok(content)
 }
 
@@ -390,7 +391,7 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
 /// expected pair, and the scan must end after an error. Returns the error, if any.
 ///
 /// # Errors
-/// An extra pair, a missing one, or one after an error.
+/// If the scan returns an extra pair, omits a pair, or continues after an error.
 pub fn scan_to_error<'d>(
     mut pairs: impl DoubleEndedIterator<Item = crate::Result<(Vec<u8>, Value)>>,
     mut due: impl Iterator<Item = (&'d Vec<u8>, &'d Vec<u8>)>,
@@ -407,7 +408,7 @@ pub fn scan_to_error<'d>(
                 return Ok(Some(error));
             }
             Err(_) => {
-                return Err(Violation::new("nothing after an error", format!("more of {what}")));
+                return Err(Violation::new("no pairs after an error", format!("{what} that continued")));
             }
         }
     }
@@ -430,8 +431,8 @@ pub fn get_past_errors<'k>(
         match get_stored(snapshot, key) {
             Ok(value) if value.as_deref() == due.get(key).map(Vec::as_slice) => {}
             Ok(_) => {
-                let expected = format!("what was written under {}", key.escape_ascii());
-                return Err(Violation::new(expected, "something else, by a get"));
+                let expected = format!("the value written under {}", key.escape_ascii());
+                return Err(Violation::new(expected, "a different result from a get"));
             }
             Err(error) => errors.push(error),
         }
@@ -439,7 +440,7 @@ pub fn get_past_errors<'k>(
     Ok(errors)
 }
 
-/// The first key where two contents differ.
+/// Returns a violation for the first key at which the two contents differ, if there is one.
 #[must_use]
 pub fn first_difference(expected: &Pairs, found: &Pairs) -> Option<Violation> {
     let mut keys = expected.keys().chain(found.keys());

@@ -7,7 +7,7 @@ use crate::runtime::inline::SplitMix64;
 pub struct SeededRng(pub(crate) SplitMix64);
 
 impl SeededRng {
-    /// The `stream`th independent stream for this seed.
+    /// Creates the generator for a seed. Different `stream` numbers give independent sequences.
     #[must_use]
     pub fn new(seed: u64, stream: u64) -> SeededRng {
         let mut numbers = SplitMix64::new(seed ^ stream.wrapping_mul(0xd134_2543_de82_ef95));

@@ -27,7 +27,8 @@ pub const DIR: &str = "/beach/sand";
 /// Files by path.
 pub type StoreFiles = BTreeMap<PathBuf, Vec<u8>>;
 
-/// Returns all files on a disk except retained WALs and LOCK, whose content is only informative.
+/// Returns all files on a disk except retained WALs and `LOCK`, because the store's data does not
+/// depend on those.
 #[must_use]
 pub fn store_files(disk: &SimVfs) -> StoreFiles {
     let mut files = disk.dump();
@@ -41,7 +42,7 @@ pub fn store_files(disk: &SimVfs) -> StoreFiles {
 /// # Errors
 /// When the directory cannot be listed.
 pub fn table_files(vfs: &SimVfs) -> Result<BTreeSet<u64>, Violation> {
-    let names = expect_ok("a listing", vfs.list(Path::new(DIR)))?;
+    let names = expect_ok("listing the store's directory", vfs.list(Path::new(DIR)))?;
     Ok(names.iter().filter_map(|name| name.split_once(".sst")?.0.parse().ok()).collect())
 }
 
@@ -71,10 +72,10 @@ counts! {
         /// Tombstones dropped by compactions.
         #[serde(skip)]
         dropped_tombstones: u64,
-        /// Refreshed read-only handles.
+        /// Refreshes of read-only handles.
         #[serde(skip)]
         refreshes: u64,
-        /// Iterators that continued after a compaction.
+        /// Iterators that were read again after a compaction had run.
         #[serde(skip)]
         late_iterators: u64,
     }
@@ -148,7 +149,7 @@ pub(crate) fn begin_ingest<'d>(db: &'d Db, ops: &Batch) -> crate::Result<IngestW
     Ok(writer)
 }
 
-/// Creates a checkpoint and opens it after a simulated power failure. It must be durable already.
+/// Creates a checkpoint, and opens it after a simulated power failure to prove that it is durable.
 pub(crate) fn checkpoint(
     db: &Db,
     shape: Thresholds,
@@ -163,16 +164,18 @@ pub(crate) fn checkpoint(
 
 /// A snapshot or iterator that is kept open across steps.
 struct HeldRead {
-    /// `None` for an iterator on the store itself, which has returned a pair from each end.
+    /// The snapshot, or `None` for an iterator created directly on the store. Such an iterator has
+    /// already returned its first and last pair.
     snapshot: Option<Snapshot>,
     pairs: Iter,
-    /// The number of batches that it must show.
+    /// The number of batches that this read must see.
     batches: usize,
-    /// The number of compactions when it was taken.
+    /// The store's compaction count when this read began.
     merges: u64,
 }
 
-/// Called with each disk that the store runs on, and the number of operations on earlier disks.
+/// A callback for each simulated disk that the store runs on. It receives the disk, and the total
+/// number of operations on the earlier disks.
 type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
 
 /// Runs the steps of a history against a store, and checks the results with an oracle.
@@ -186,7 +189,7 @@ pub struct HistoryRunner {
     pub oracle: Arc<Mutex<Oracle>>,
     db: Option<Db>,
     held: Vec<HeldRead>,
-    /// A read-only handle, and how many batches it shows.
+    /// A read-only handle, and the number of batches that it must see.
     reader: Option<(Db, usize)>,
     /// The number of operations on earlier disks. Each kill moves the store to a new disk.
     ops_before: u64,
@@ -230,8 +233,8 @@ impl HistoryRunner {
         self.finish().map(|_| (disk.kill(), oracle.lock().clone()))
     }
 
-    /// Calls `on_disk` with the disk and the number of operations on earlier ones, immediately and
-    /// whenever a kill moves the store to a new disk.
+    /// Calls `on_disk` now, and again whenever a kill moves the store to a new disk. The arguments
+    /// are the disk and the total number of operations on the earlier disks.
     pub fn watch(&mut self, on_disk: impl Fn(&SimVfs, u64) + 'static) {
         on_disk(&self.vfs, self.ops_before);
         self.on_disk = Some(Box::new(on_disk));
@@ -269,13 +272,13 @@ impl HistoryRunner {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             HistoryStep::Ingest { changes, meanwhile } => self.ingest(changes, meanwhile)?,
-            HistoryStep::Sync => self.durable_by("a sync", Db::sync)?,
+            HistoryStep::Sync => self.durable_by("an fsync", Db::sync)?,
             HistoryStep::Flush => self.durable_by("a flush", Db::flush)?,
             HistoryStep::Compact { from, to } => {
                 self.durable_by("a compaction", |db| compact(db, from, to))?;
             }
             HistoryStep::WaitForCompactions => {
-                expect_ok("the tree in shape", self.db()?.wait_for_compactions())?;
+                expect_ok("waiting for compactions", self.db()?.wait_for_compactions())?;
             }
             HistoryStep::Background => self.runtime.run_until_idle(),
             HistoryStep::BackgroundStep { worker } => {
@@ -293,7 +296,7 @@ impl HistoryRunner {
                 self.let_go()?;
                 self.close()?;
                 self.open()?;
-                ensure(self.db()?.recovery().clean, "a clean end", "an unclean one after a close")?;
+                ensure(self.db()?.recovery().clean, "a clean shutdown", "an unclean shutdown after a successful close")?;
             }
             HistoryStep::Drop => {
                 self.let_go()?;
@@ -309,7 +312,7 @@ impl HistoryRunner {
         Ok(())
     }
 
-    /// Runs a call that makes everything acknowledged durable.
+    /// Runs a call that must make all acknowledged writes durable, and records that in the oracle.
     fn durable_by(
         &self,
         what: &str,
@@ -331,8 +334,9 @@ impl HistoryRunner {
             on_disk(&self.vfs, self.ops_before);
         }
         self.open()?;
-        // Recovery from an unclean shutdown syncs the replayed data. After a clean close nothing is
-        // replayed or synced, and an unsynced close also survives a kill.
+        // Recovery from an unclean shutdown syncs the replayed data, so all writes become durable.
+        // If the store was closed cleanly, nothing is replayed or synced. The close itself may
+        // still be unsynced, because a kill keeps unsynced data.
         if !self.db()?.recovery().clean {
             self.oracle.lock().all_durable();
         }
@@ -360,7 +364,8 @@ impl HistoryRunner {
         if changes.is_empty() {
             return Ok(());
         }
-        // The ingest's values depend on its batch number, which comes after that of `meanwhile`.
+        // The ingested values encode their batch number, and the ingest commits after `meanwhile`.
+        // So generate them from a copy of the oracle that already has `meanwhile`.
         let mut then = self.oracle.lock().clone();
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
@@ -387,8 +392,8 @@ impl HistoryRunner {
         let ends = [pairs.next(), pairs.next_back()];
         let (mut expected, _) = self.oracle.lock().current_state();
         for (end, expected) in ends.into_iter().zip([expected.pop_first(), expected.pop_last()]) {
-            let end = expect_ok("an end of an iterator", end.map(owned).transpose())?;
-            ensure(end == expected, "an iterator with the ends of the store", "others")?;
+            let end = expect_ok("reading an end of an iterator", end.map(owned).transpose())?;
+            ensure(end == expected, "the store's first and last pair from an iterator", "different pairs")?;
         }
         self.hold(None, pairs)
     }
@@ -405,12 +410,12 @@ impl HistoryRunner {
         if let Some(snapshot) = snapshot {
             oracle.check_shown(&snapshot, batches)?;
         }
-        let shown: Pairs = expect_ok("an old iterator", pairs.map(owned).collect())?;
+        let shown: Pairs = expect_ok("reading a held iterator", pairs.map(owned).collect())?;
         if is_begun {
             let mut expected = oracle.content(batches);
             expected.pop_first();
             expected.pop_last();
-            return ensure(shown == expected, "the rest of an old iterator", "something else");
+            return ensure(shown == expected, "the remaining pairs of a held iterator", "different pairs");
         }
         oracle.due(batches, &shown).map(drop)
     }
@@ -425,7 +430,7 @@ impl HistoryRunner {
             }
             none => {
                 let options = self.shape.on(self.vfs.clone(), &self.runtime);
-                *none = Some((expect_ok("a reader", options.open_read_only(DIR))?, batches));
+                *none = Some((expect_ok("opening a read-only handle", options.open_read_only(DIR))?, batches));
             }
         }
         Ok(())
@@ -453,7 +458,7 @@ impl HistoryRunner {
             visit(snapshot, &plain.collect());
         }
         let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
-        let expected = format_args!("files for the tables {tree:?}");
+        let expected = format_args!("a file for each of the live SSTables {tree:?}");
         ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
     }
 
@@ -470,9 +475,9 @@ impl HistoryRunner {
         let (content, now_ms) = self.oracle.lock().current_state();
         tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
-        let plan = expect_ok("a plan", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
+        let plan = expect_ok("planning a repair", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
         let is_whole = !plan.is_needed() && plan.losses.is_empty();
-        ensure(is_whole, "nothing to repair", "a plan to do so")?;
+        ensure(is_whole, "nothing to repair", "a repair plan with fixes or losses")?;
         expect_ok("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;
         tool_checks::check_tools(&copy, out, &content, now_ms)
     }
@@ -481,16 +486,16 @@ impl HistoryRunner {
     fn settle(&mut self, held: bool) -> Result<(), Violation> {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
-        self.durable_by("a compaction of everything", |db| compact(db, &None, &None))?;
+        self.durable_by("a full compaction", |db| compact(db, &None, &None))?;
         let (content, now_ms) = self.oracle.lock().current_state();
         let [live, in_logs, shadowed, tombstones] =
             tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
         let ranges: usize =
             self.db()?.tables().iter().map(|(_, table)| table.ranges.tombstones.len()).sum();
         let others = in_logs + shadowed + tombstones + ranges as u64;
-        let expected = format_args!("{} live values in tables, and nothing else", content.len());
+        let expected = format_args!("{} live values in SSTables, and nothing else", content.len());
         let found = format_args!(
-            "{live}, and {in_logs} in logs, {shadowed} obsolete ones, {tombstones} tombstones, {ranges} deleted ranges"
+            "{live} in SSTables, {in_logs} in WALs, {shadowed} obsolete versions, {tombstones} tombstones, {ranges} range tombstones"
         );
         ensure((live, others) == (content.len() as u64, 0), expected, found)
     }
@@ -510,7 +515,7 @@ impl HistoryRunner {
             let pairs = snapshot.everything();
             HeldRead { snapshot: Some(snapshot), pairs, batches, merges }
         }));
-        self.durable_by("a sync", Db::sync)
+        self.durable_by("an fsync", Db::sync)
     }
 
     fn release_all(&mut self) -> Result<(), Violation> {
@@ -542,7 +547,7 @@ impl HistoryRunner {
 
     fn close(&mut self) -> Result<(), Violation> {
         if let Some(db) = self.db.take() {
-            expect_ok("a close", db.close())?;
+            expect_ok("closing the store", db.close())?;
         }
         self.oracle.lock().all_durable();
         Ok(())
@@ -561,7 +566,7 @@ impl HistoryRunner {
     }
 }
 
-/// Compacts a range of keys given as in a history.
+/// Compacts a key range whose bounds are in the text form of `KeyChange::key`.
 pub(crate) fn compact(db: &Db, from: &Option<String>, to: &Option<String>) -> crate::Result<()> {
     let stored = |key: &String| StoredKey::from_stored(key_bytes(key));
     let from = from.as_ref().map_or(Bound::Unbounded, |from| Bound::Included(stored(from)));

@@ -31,9 +31,9 @@ pub(super) fn check_tools(
     let own = content.iter().filter(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
     shown.extend(own.map(|(key, value)| (key.clone(), value.clone())));
     if let Some(Violation { expected, found }) = first_difference(content, &shown) {
-        return Err(Violation::new(expected, format!("{found}, by `diff`")));
+        return Err(Violation::new(expected, format!("{found}, according to `diff`")));
     }
-    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
+    let view = expect_ok("opening the store's files for inspection", StoreView::take(vfs, dir))?;
     let mut keyspaces: BTreeSet<Keyspace> =
         content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.insert(Keyspace::DEFAULT);
@@ -49,17 +49,18 @@ pub(super) fn check_tools(
         expect_ok("`find`", found)?;
     }
     if let Some(key) = content.keys().find(|key| !returned.contains(*key)) {
-        let found = "a read returns nothing, by `find`";
+        let found = "no readable value, according to `find`";
         return Err(Violation::new(format!("a value for {}", key.escape_ascii()), found));
     }
     let (count, found) = (content.len(), returned.len());
-    ensure(found == count, format_args!("{count} keys"), format_args!("{found}, by `find`"))?;
+    ensure(found == count, format_args!("{count} keys"), format_args!("{found}, according to `find`"))?;
     let [in_tables, in_logs, ..] = usage(vfs, dir, now_ms)?;
-    let found = format_args!("{}, by `du`", in_tables + in_logs);
+    let found = format_args!("{}, according to `du`", in_tables + in_logs);
     ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)
 }
 
-/// Returns every pair outside the system keyspace, by running `diff` against an empty side.
+/// Returns every pair outside the system keyspace, by running `diff` between the store and an empty
+/// key range.
 ///
 /// # Errors
 /// When `diff` fails or finds corruption.
@@ -77,7 +78,7 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
     });
     expect_ok("`diff`", done)?;
     let damaged = totals.damaged;
-    ensure(damaged == 0, "no damage", format_args!("{damaged} findings, by `diff`"))?;
+    ensure(damaged == 0, "no damage", format_args!("{damaged} findings, according to `diff`"))?;
     Ok(pairs)
 }
 
@@ -86,8 +87,8 @@ pub(super) fn pairs_by_diff(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<Pa
 /// # Errors
 /// The first finding.
 pub(crate) fn ensure_intact(vfs: &dyn Vfs, dir: &Path) -> Result<(), Violation> {
-    let damage = expect_ok("a check", damage_in(vfs, dir))?;
-    damage.map_or(Ok(()), |found| Err(Violation::new("a sound store", found)))
+    let damage = expect_ok("`check`", damage_in(vfs, dir))?;
+    damage.map_or(Ok(()), |found| Err(Violation::new("an intact store", found)))
 }
 
 /// Returns the first corruption that `check` finds, or else the first file that it cannot read.
@@ -109,7 +110,7 @@ pub(crate) fn damage_in(vfs: &dyn Vfs, dir: &Path) -> crate::Result<Option<Strin
 /// # Errors
 /// When `du` fails.
 pub(crate) fn usage(vfs: &dyn Vfs, dir: &Path, now_ms: u64) -> Result<[u64; 4], Violation> {
-    let view = expect_ok("a look at the files", StoreView::take(vfs, dir))?;
+    let view = expect_ok("opening the store's files for inspection", StoreView::take(vfs, dir))?;
     let query = VersionQuery { now_ms, ..VersionQuery::default() };
     let du = expect_ok("`du`", du(vfs, &view, None, query, &mut |_| Ok::<(), Error>(())))?;
     let uses = [ByteUse::Live, ByteUse::LogLive, ByteUse::Shadowed, ByteUse::Tombstones];

@@ -1,8 +1,8 @@
 //! Artifacts: a failure in one JSON file, with everything needed to reproduce it.
 //!
 //! A campaign on the simulated disk is deterministic, so the test case and the fault scenario
-//! reproduce its failure exactly. A failure of `beach-crash run` is instead rechecked in the
-//! directory that the kill left.
+//! reproduce its failure exactly. `beach-crash run` kills real processes, so its failures are not
+//! replayed: they are rechecked in the directory that the kill left.
 
 use std::fmt;
 
@@ -35,9 +35,9 @@ pub struct Artifact {
 pub enum FaultScenario {
     /// The power fails or the process is killed.
     Power {
-        /// The first crash happens during the history, and each later crash during the recovery
-        /// from the previous one. Empty if the history failed without a crash, or the crash point
-        /// is unknown.
+        /// The crashes, in order. The first happens during the history, and each later crash during
+        /// recovery from the previous crash. Empty if the history failed without a crash, or if the
+        /// crash point is unknown.
         crashes: Vec<Crash>,
     },
     /// The file system fails.
@@ -85,7 +85,7 @@ impl fmt::Display for FaultScenario {
             FaultScenario::Power { crashes } if crashes.is_empty() => f.write_str("no crash"),
             FaultScenario::Power { crashes } => {
                 for (index, Crash { op, plan }) in crashes.iter().enumerate() {
-                    f.write_str(if index == 0 { "" } else { ", then in the opening, " })?;
+                    f.write_str(if index == 0 { "" } else { ", then during recovery, " })?;
                     match plan {
                         Some(CrashPlan { data, dir, .. }) => write!(
                             f,
@@ -136,7 +136,7 @@ impl Artifact {
             Some("power" | "faults" | "damage" | "repair" | "metamorphic" | "mixed") => {
                 Artifact::deserialize(value).map_err(|error| error.to_string())
             }
-            other => Err(format!("not an artifact of the simulated disk: {other:?}")),
+            other => Err(format!("not an artifact of a simulated-disk campaign: its kind is {other:?}")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests that corruption, which no crash can cause, is never mistaken for the result of a crash.
+//! Tests that the store never mistakes corruption for the normal result of a crash.
 //!
 //! The test runs a short history, and kills or closes its store. It then corrupts one file at a
 //! time: the file gets a flipped bit, or is overwritten, truncated, emptied, deleted, or replaced.
@@ -108,11 +108,12 @@ pub fn run(setup: &TestCase, number: u64) -> Result<(), Violation> {
 struct BaseStore {
     disk: SimVfs,
     oracle: Oracle,
-    /// The store's files. The next two fields hold their earlier versions and the twin's files.
+    /// The store's files. For comparison, `older` holds the files after each step, and `twin` holds
+    /// the twin store's files.
     files: StoreFiles,
     older: Vec<StoreFiles>,
     twin: StoreFiles,
-    /// For each WAL, the offset up to which the manifest promises that it is synced.
+    /// For each WAL, the offset up to which the manifest records it as synced.
     promises: BTreeMap<PathBuf, u64>,
     /// The sampled corruption cases. The exhaustive bit flips are numbered after them.
     sampled: Vec<DamagedFile>,
@@ -176,7 +177,7 @@ impl BaseStore {
         })?;
         let must_refuse = self.must_refuse(case);
         let is_refused = found == DetectionPoint::AtOpen;
-        ensure(is_refused || !must_refuse, format_args!("({case}) a refusal"), "it opens")?;
+        ensure(is_refused || !must_refuse, format_args!("({case}) the store to refuse to open"), "that it opens")?;
         let size = self.files.get(path).map_or(0, Vec::len);
         let is_earlier = kept.is_some_and(|kept| kept < self.oracle.acknowledged());
         counts.at(self.file_kind(path), size, &case.kind).record(found, must_refuse, is_earlier);
@@ -197,7 +198,7 @@ impl BaseStore {
 
     /// Whether the store must refuse to open, even if no data depends on the corrupt part. The
     /// store can detect these cases because the manifest records the size of each WAL, and because
-    /// each history ends with a write whose frames promise that the whole manifest is synced.
+    /// each history ends with a write whose WAL frames record the whole manifest as synced.
     fn must_refuse(&self, case: &DamagedFile) -> bool {
         let path = case.path.as_path();
         match &case.kind {
@@ -216,9 +217,9 @@ impl BaseStore {
 /// Returns the minimum number of batches that the store must hold if it opens and is readable
 /// despite this corruption.
 ///
-/// Data that no sync promise covers may be missing after a crash. The promise itself is lost if the
-/// corruption reaches the WAL's last frame, which carries it. That frame has at most `last_frame`
-/// bytes.
+/// Data that is not recorded as synced may be missing after a crash. The WAL's last frame holds the
+/// latest such record, so the record is lost if the corruption reaches that frame. The frame has at
+/// most `last_frame` bytes.
 pub(super) fn min_batches(
     case: &DamagedFile,
     last_frame: usize,
@@ -227,7 +228,8 @@ pub(super) fn min_batches(
 ) -> usize {
     let is_log = is_log(&case.path);
     let end = match case.kind {
-        // The older WAL is intact, and the manifest promises nothing beyond its end.
+        // An older copy of a WAL is intact. If the store opens with it, the manifest records
+        // nothing beyond its end as synced, so any number of batches is allowed.
         DamageKind::Older(_) if is_log => return 0,
         DamageKind::Fill { at, size, .. }
         | DamageKind::Twin { at, size }
@@ -246,8 +248,8 @@ fn live_manifest(files: &StoreFiles) -> Option<&Path> {
     files.keys().filter(is_manifest).max().map(PathBuf::as_path)
 }
 
-/// Returns the synced offset that the manifest promises for each WAL, as the inspection tools read
-/// it.
+/// Returns, for each WAL, the offset up to which the manifest records it as synced. The manifest is
+/// read with the inspection tools.
 fn promises(disk: &SimVfs, files: &StoreFiles) -> Result<BTreeMap<PathBuf, u64>, Violation> {
     let path = live_manifest(files).ok_or_else(|| Violation::new("a manifest", "none"))?;
     let file = expect_ok("opening the manifest", disk.open(path, Access::Read))?;
@@ -317,14 +319,14 @@ fn examine(
         Ok(db) => db,
         Err(error) => {
             ensure_corruption(&error)?;
-            ensure(store_files(image) == before, "a refused store as it was", "another")?;
+            ensure(store_files(image) == before, "unchanged files after a failed open", "changed files")?;
             return Ok((DetectionPoint::AtOpen, None));
         }
     };
     let last = db.stats().last_seqno.0;
     let kept = oracle.batches_of(last).filter(|&kept| kept >= floor).ok_or_else(|| {
         let due = oracle.ops(floor);
-        let expected = format!("a refusal, or {due} operations at least, in whole batches");
+        let expected = format!("a failed open, or at least {due} operations in whole batches");
         Violation::new(expected, format!("{last} operations"))
     })?;
     let errors = read(&db, oracle, kept)?;
@@ -340,7 +342,7 @@ fn examine(
 fn ensure_corruption(error: &Error) -> Result<(), Violation> {
     match error {
         Error::Corruption(_) | Error::NotOurs { .. } | Error::Unsupported { .. } => Ok(()),
-        other => Err(Violation::new("an error that speaks of damage", other.to_string())),
+        other => Err(Violation::new("a corruption error", other.to_string())),
     }
 }
 
@@ -431,8 +433,8 @@ mod tests {
         );
     }
 
-    /// The twin has the same file names and the same number of keys. It shares only the empty keys
-    /// and the time key.
+    /// The twin store has the same file names and the same number of keys as the original. The only
+    /// keys in both are the empty keys and the key that holds the store's time.
     #[test]
     fn a_twin_has_the_same_shape_and_other_keys() {
         let setup = setup(3);

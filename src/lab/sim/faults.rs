@@ -73,9 +73,9 @@ counts! {
         poisoned: u64,
         /// Runs with a batch of unknown outcome.
         unknown: u64,
-        /// Runs in which nothing was reported, because nothing was lost.
+        /// Runs in which the store returned no error, because the fault lost no data.
         silent: u64,
-        /// Silent runs in which every reopen also found the store cleanly closed.
+        /// Runs without an error in which every reopen also found the store cleanly closed.
         #[serde(skip)]
         unnoticed: u64,
     }
@@ -119,7 +119,7 @@ pub fn run(setup: &TestCase, fault: &Fault) -> Result<FaultCounts, Violation> {
         counts.unnoticed = u64::from(counts.told == 0 && !run.was_unclean);
         counts.poisoned = counts.poisoned.min(1);
         let is_hidden = counts.unnoticed > 0 && must_be_reported(fault);
-        ensure(!is_hidden, "an error", "silence about a fault in the log")?;
+        ensure(!is_hidden, "an error", "no error despite a fault in the WAL")?;
     }
     run.check_after_crashes([CrashPlan::LOSE_ALL])?;
     Ok(counts)
@@ -153,8 +153,8 @@ pub fn run_at_random(setup: &TestCase) -> Result<u64, Violation> {
 }
 
 /// Whether the store must report a fault. Failed writes and fsyncs of the WAL must be reported. The
-/// exception is a write to a full disk, because it may be only a sync mark, and then no data is
-/// lost.
+/// exception is a write that fails on a full disk: it may be only a sync mark (a frame that records
+/// the synced offset), and then no data is lost.
 fn must_be_reported(fault: &Fault) -> bool {
     let is_refusal = (fault.op, fault.error) == (OpKind::Write, FaultError::Enospc);
     let is_lost = matches!(fault.op, OpKind::Write | OpKind::Sync) && !is_refusal;
@@ -171,7 +171,7 @@ struct FaultyRun<'s> {
     snapshots: Vec<(Snapshot, usize)>,
     checkpoints: u64,
     counts: FaultCounts,
-    /// The WALs when the current handle was opened.
+    /// The content of the WAL files when the current handle was opened.
     logs: StoreFiles,
     /// Whether the next open must report an unclean shutdown, because the previous handle had a
     /// failure.
@@ -228,8 +228,8 @@ impl<'s> FaultyRun<'s> {
         };
         let is_clean = db.recovery().clean;
         self.was_unclean |= !is_clean;
-        let found = "the mark of a close after a failure";
-        ensure(!(self.expects_unclean && is_clean), "an unclean end", found)?;
+        let found = "a clean shutdown recorded after a failure";
+        ensure(!(self.expects_unclean && is_clean), "an unclean shutdown", found)?;
         self.expects_unclean = false;
         self.logs = self.logs();
         let kept = db.recovery().last_seqno.0;
@@ -238,7 +238,7 @@ impl<'s> FaultyRun<'s> {
         let Some(batches) = (acknowledged..=oracle.issued()).find(|&it| oracle.ops(it) == kept)
         else {
             let due = oracle.ops(acknowledged);
-            return Err(Violation::new(format!("{due} operations at least"), format!("{kept}")));
+            return Err(Violation::new(format!("at least {due} operations"), format!("{kept}")));
         };
         oracle.keep_first(batches);
         if !is_clean {
@@ -292,14 +292,14 @@ impl<'s> FaultyRun<'s> {
         Ok(())
     }
 
-    /// An empty write touches no file, and reveals a poisoned handle.
+    /// Whether the handle is poisoned. Tests this with an empty write, which touches no file.
     fn is_poisoned(&self) -> Result<bool, Violation> {
         let nothing = self.db()?.write(WriteBatch::new(), Durability::Buffered);
         Ok(matches!(nothing, Err(Error::Poisoned(_))))
     }
 
-    /// Whether the handle changed any WAL. If it did not, the previous handle's close mark is still
-    /// valid.
+    /// Whether the current handle changed any WAL. If it did not, the WAL still records the
+    /// previous handle's clean close.
     fn has_written(&self) -> bool {
         self.logs() != self.logs
     }
@@ -336,7 +336,7 @@ impl<'s> FaultyRun<'s> {
         };
         match self.db()?.write(batch, durability(sync)) {
             Ok(_) if was_poisoned => {
-                Err(Violation::new("a refusal", "a write that was acknowledged after a failure"))
+                Err(Violation::new("a poisoned handle to reject the write", "a write that was acknowledged after a failure"))
             }
             Ok(seqno) => self.oracle.acknowledge_at(seqno, sync),
             Err(error) if was_poisoned => self.may_fail(Err(error)),
@@ -387,7 +387,7 @@ impl<'s> FaultyRun<'s> {
     /// Counts a reported error, and checks that it is an I/O error.
     fn expect_io_error(&mut self, error: &Error) -> Result<(), Violation> {
         self.counts.told += 1;
-        ensure(matches!(error, Error::Io { .. }), "the system's error", error)
+        ensure(matches!(error, Error::Io { .. }), "an I/O error", error)
     }
 
     /// Checks that the result is success, an I/O error, or `Poisoned` after an injected fault.
@@ -459,7 +459,7 @@ mod tests {
         let seeds = std::env::var("BEACH_FAULT_SEEDS").ok().and_then(|n| n.parse().ok());
         let (count, mut errors) = (seeds.unwrap_or(by_tier(6, 400)), 0);
         for seed in 0..count {
-            // Two histories in one, to leave time for several faults.
+            // Concatenate two histories, so that there are enough steps for several faults.
             let mut setup = TestCase::seeded(seed);
             setup.steps.extend(TestCase::seeded(seed + count).steps);
             errors += run_at_random(&setup).unwrap_or_else(|broken| panic!("{seed}: {broken:?}"));

@@ -81,8 +81,8 @@ pub fn compare(setup: &TestCase) -> Result<u64, Box<Artifact>> {
         let other = run(setup, number).map_err(|broken| failed(number, broken))?;
         compared += other.len() as u64;
         if let Some(step) = (0..first.len()).find(|&step| other.get(step) != Some(&first[step])) {
-            let expected = format!("the answers of variant 0 after step {}", step + 1);
-            return Err(failed(number, Violation::new(expected, "others")));
+            let expected = format!("the same results as variant 0 after step {}", step + 1);
+            return Err(failed(number, Violation::new(expected, "different results")));
         }
     }
     Ok(compared)

@@ -100,7 +100,7 @@ fn fails(cause: &FaultScenario, setup: &TestCase) -> Option<Artifact> {
             let place = (fault.op, fault.path_contains.as_str());
             faults::sweep(setup, place, (fault.times, fault.error)).err()
         }
-        // Flipping every bit takes seconds, so it comes second.
+        // Try the sampled corruptions first, because flipping every bit takes seconds.
         FaultScenario::Damage { .. } => {
             damage::sweep(setup, false).and_then(|_| damage::sweep(setup, true)).err()
         }
@@ -144,8 +144,9 @@ impl Shrinker<'_, '_> {
         (self.fails)(&setup).map(|artifact| self.best = artifact).is_some()
     }
 
-    /// Removes steps from the history. Then serializes each concurrent step if the failure allows
-    /// that, and otherwise shortens its threads.
+    /// Removes steps from the history. Then, for each concurrent step, tries running its threads
+    /// one after another. If the failure then disappears, keeps the threads and shortens them
+    /// instead.
     fn shrink_steps(&mut self) {
         self.shorten(None);
         for index in (0..self.best.setup.steps.len()).rev() {
@@ -160,8 +161,9 @@ impl Shrinker<'_, '_> {
         }
     }
 
-    /// Removes steps from the history, or from the given (step, thread). Tries halves first, then
-    /// smaller runs down to single steps.
+    /// Removes steps from the history, or from one thread of a concurrent step if `thread` holds
+    /// their indexes as (step, thread). Tries removing halves first, then smaller ranges down to
+    /// single steps.
     fn shorten(&mut self, thread: Option<(usize, usize)>) {
         let mut size = list(&mut self.best.setup, thread).len().div_ceil(2).max(1);
         loop {
@@ -235,7 +237,7 @@ mod tests {
         }
     }
 
-    /// The position of a put of this key.
+    /// Returns the index of the first step that puts this key.
     fn put_of(setup: &TestCase, key: &str) -> Option<usize> {
         let is_put = |step: &HistoryStep| match step {
             HistoryStep::Write { changes, .. } => {

@@ -17,7 +17,7 @@ use crate::lab::model::runner::{Happened, HistoryRunner};
 /// The number of steps between full comparisons of the store with the model.
 const CHECK_INTERVAL: usize = 6;
 
-/// How often to rerun a multi-threaded history to reproduce its failure.
+/// How many times to rerun a multi-threaded history to reproduce its failure.
 const TRIES: usize = 12;
 
 counts! {

@@ -2,8 +2,9 @@
 //!
 //! After each operation that changes the disk, each [`CrashPlan`] produces a disk image. Each new
 //! image is opened, checked against the oracle, written to, and opened again. For some images, the
-//! recovery is also crashed at each of its operations, and for some of the resulting images once
-//! more. A kill, which keeps the kernel's page cache, is checked at each operation too.
+//! recovery is itself crashed at each of its operations. For some of the resulting images, the next
+//! recovery is crashed too. A kill, which keeps the kernel's page cache, is also checked at each
+//! operation.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -25,14 +26,15 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 
-/// Recovery is crashed for one in this many images, and again for the same share of the resulting
-/// images.
+/// The recovery of one in this many disk images is itself crashed. The same ratio applies to the
+/// images that those crashes leave.
 const RECOVERY_CRASH_ONE_IN: u64 = 61;
 
 /// When recovery is crashed, only one in this many crash plans is tried at each operation.
 const RECOVERY_PLAN_STRIDE: usize = 7;
 
-/// File ids are derived from the seed, so these seeds differ from those of the histories.
+/// The seed for opening a disk image to check it. File ids are derived from the seed, so this seed
+/// and `RECOVERY_SEED` must differ from the seeds of the histories.
 const CHECK_SEED: u64 = 7000;
 const RECOVERY_SEED: u64 = 3000;
 
@@ -54,7 +56,7 @@ impl Crash {
     }
 }
 
-/// The form of a crash in an artifact.
+/// The JSON form of a `Crash` in a failure artifact.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum CrashJson {
@@ -93,7 +95,7 @@ counts! {
         /// Histories that were run.
         #[serde(rename = "cycles")]
         histories: u64,
-        /// Images created.
+        /// Disk images created by simulated crashes.
         states: u64,
         /// Images that differed from all earlier images in their content or in the data they had to
         /// hold.
@@ -108,9 +110,10 @@ counts! {
         torn_tails: u64,
         /// Images that lost a batch which was only buffered.
         lost_batches: u64,
-        /// Images with a batch whose write had not returned yet.
+        /// Images that held a batch whose write had not returned before the crash.
         unknown_kept: u64,
-        /// Images with a flipped bit in synced data that were then refused, and left unchanged.
+        /// Images that the store refused to open, and left unchanged, after a bit of synced data
+        /// was flipped.
         refused: u64,
         /// Orphaned SSTables removed when the store was opened.
         #[serde(skip)]
@@ -236,8 +239,8 @@ fn crash_recovery(
     std::mem::take(&mut *left.lock())
 }
 
-/// Returns the minimum number of batches that must survive: all acknowledged batches after kills
-/// only, otherwise all durable batches.
+/// Returns the minimum number of batches that must survive. If all the crashes are kills, that is
+/// every acknowledged batch. If any is a power failure, it is every durable batch.
 fn min_batches(oracle: &Oracle, crashes: &[Crash]) -> usize {
     let power = crashes.iter().any(|crash| crash.plan.is_some());
     if power { oracle.durable() } else { oracle.acknowledged() }
@@ -286,14 +289,14 @@ impl Crasher {
         counts.kills += u64::from(is_kill);
         counts.recoveries_crashed += u64::from(crashes.len() > 1);
         let floor = min_batches(oracle, crashes);
-        // LOCK contains this process's id, which must not affect the campaign.
+        // Exclude `LOCK` from the hash: it contains the process id, which differs between runs.
         let hash = image.image_hash_but("LOCK");
         let acknowledged = oracle.acknowledged() as u64;
         let parts = [hash, floor as u64, acknowledged, oracle.hash()].map(u64::to_le_bytes);
-        // The key includes the kind and number of crashes. An image left by a kill can still lose
-        // data, so it differs from an equal image left by a power failure. Only the key decides
-        // whether recovery is crashed too, so the order in which threads reach equal images does
-        // not matter.
+        // The deduplication key includes the kind and number of crashes. An image left by a kill
+        // can still lose unsynced data, so it is not equivalent to an equal image left by a power
+        // failure. The key alone decides whether the recovery is crashed too, so the result does
+        // not depend on which thread reaches an image first.
         let key = xxh3_64_with_seed(&parts.concat(), crashes.len() as u64 * 2 + u64::from(is_kill));
         if !self.checked.0.lock().insert(key) {
             return Ok(());
@@ -318,8 +321,8 @@ impl Crasher {
     }
 }
 
-/// Flips a bit in `CURRENT` or in the start of the manifest, both synced before they were used: the
-/// store must refuse to open, and leave its files unchanged.
+/// Flips a bit in `CURRENT` or in the start of the manifest. Both are synced before they are used,
+/// so no crash explains the flip. The store must refuse to open, and leave its files unchanged.
 fn check_corruption_rejected(
     setup: &TestCase,
     before: &SimVfs,
@@ -337,15 +340,15 @@ fn check_corruption_rejected(
         let count = bytes.len().min(64) as u64;
         bytes[(place % count) as usize] ^= 1 << ((place >> 32) % 8);
     });
-    expect_ok("a flipped bit", flipped)?;
+    expect_ok("flipping a bit", flipped)?;
     let due = store_files(&damaged);
     let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
     let (is_refused, found) = match options.open(DIR) {
         Err(error) => (matches!(error, Error::Corruption(_)), error.to_string()),
-        Ok(_) => (false, format!("it opens with a flipped bit in {}", target.display())),
+        Ok(_) => (false, format!("that the store opens with a flipped bit in {}", target.display())),
     };
-    ensure(is_refused, "a refusal for corruption", found)?;
-    ensure(store_files(&damaged) == due, "a refused store as it was", "another")?;
+    ensure(is_refused, "the open to fail with a corruption error", found)?;
+    ensure(store_files(&damaged) == due, "unchanged files after a failed open", "changed files")?;
     counts.refused += 1;
     Ok(())
 }
@@ -358,15 +361,15 @@ pub(super) fn check_image(
     floor: usize,
     counts: &mut PowerCounts,
 ) -> Result<(), Violation> {
-    if !expect_ok("a look", vfs.exists(Path::new(DIR)))? {
-        return ensure(floor == 0, format_args!("{floor} batches at least"), "no store");
+    if !expect_ok("checking for the store's directory", vfs.exists(Path::new(DIR)))? {
+        return ensure(floor == 0, format_args!("at least {floor} batches"), "no store");
     }
     let runtime = InlineRuntime::new(CHECK_SEED);
     let open = || setup.shape.on(vfs.clone(), &runtime).open(Path::new(DIR));
     let before = table_files(vfs)?;
     let db = expect_ok("opening the store", open())?;
     let (files, tree) = (table_files(vfs)?, live_tables(&db));
-    let expected = format_args!("the files of the tables {tree:?}");
+    let expected = format_args!("exactly the files of the live SSTables {tree:?}");
     ensure(files == tree, expected, format_args!("{files:?}"))?;
     counts.orphans += before.difference(&files).count() as u64;
     counts.unclean += u64::from(!db.recovery().clean);
@@ -375,13 +378,13 @@ pub(super) fn check_image(
     counts.lost_batches += u64::from(kept < oracle.acknowledged());
     counts.unknown_kept += u64::from(kept > oracle.acknowledged());
     let due = db.stats().last_seqno.0 + 1;
-    let after = expect_ok("a write afterwards", db.put(b"~afterwards", b"1"))?;
-    ensure(after.0 == due, format_args!("sequence number {due} afterwards"), after)?;
+    let after = expect_ok("a write after recovery", db.put(b"~afterwards", b"1"))?;
+    ensure(after.0 == due, format_args!("sequence number {due} for the write after recovery"), after)?;
     drop(db);
-    let db = expect_ok("opening it again", open())?;
-    let value = expect_ok("a get afterwards", db.get(b"~afterwards"))?;
+    let db = expect_ok("reopening the store", open())?;
+    let value = expect_ok("a get after reopening", db.get(b"~afterwards"))?;
     let is_present = db.stats().last_seqno == after && value.as_deref() == Some(b"1");
-    ensure(is_present, "the write after the crash", "it is gone at the next opening")
+    ensure(is_present, "the write after recovery to survive a reopen", "that it is missing")
 }
 
 #[cfg(test)]
@@ -402,7 +405,7 @@ mod tests {
         all
     }
 
-    /// All histories of up to two steps.
+    /// Crashes all exhaustive histories of up to two steps (one step in the quick tier).
     #[test]
     fn a_crash_in_any_short_history_leaves_a_prefix() {
         let setups = (0..=by_tier(1, 2)).flat_map(|length| {
@@ -426,7 +429,7 @@ mod tests {
         assert!(seen.happened.flushes > 0 && seen.happened.merges > 3, "{seen:?}");
     }
 
-    /// A state from a campaign can be reproduced from its crashes alone.
+    /// A campaign's disk image can be reproduced from its list of crashes alone.
     #[test]
     fn a_crash_can_be_repeated() {
         let steps = vec![HistoryStep::put("a", 20, true), HistoryStep::put("b", 20, false)];

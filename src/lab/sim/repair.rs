@@ -219,19 +219,19 @@ fn check_repair(
     (floor, only_metadata): (usize, bool),
     counts: &mut RepairCounts,
 ) -> Result<(), Violation> {
-    let plan = expect_ok("a plan", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
+    let plan = expect_ok("planning a repair", repair::plan(disk, Path::new(DIR), &mut |_| {}))?;
     let open = |dir: &str| {
         let options = setup.shape.on(disk.clone(), &InlineRuntime::new(4000));
         options.create(false).open(Path::new(dir))
     };
     if !plan.is_needed() {
         counts.unnoticed += 1;
-        return expect_ok("opening what is not damaged", open(DIR)).map(drop);
+        return expect_ok("opening a store that needs no repair", open(DIR)).map(drop);
     }
     let made = plan.apply(disk, Path::new(OUT), &InlineRuntime::new(4001));
     expect_ok("a repair", made)?;
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
-    let db = expect_ok("opening what was made", open(OUT))?;
+    let db = expect_ok("opening the repaired store", open(OUT))?;
     let content = content_of(&db.snapshot())?;
     let allowed: Vec<Pairs> =
         (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
@@ -245,22 +245,23 @@ fn check_repair(
         return Ok(());
     }
     if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
-        return Err(Violation::new("only what was written", format!("{}", key.escape_ascii())));
+        return Err(Violation::new("only values that were written", format!("a value that was never written under {}", key.escape_ascii())));
     }
     let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
     for key in keys {
         let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
-        // If the store's time was lost, expired values reappear.
+        // If the key that holds the store's time is reported as lost, expired values may reappear.
         let is_revived = || oracle.expires(key) && is_reported(&plan, &TIME_KEY, only_metadata);
         if !is_due && !is_reported(&plan, key, only_metadata) && !is_revived() {
             return Err(value_mismatch(key, &content, &allowed, plan.losses.is_empty()));
         }
     }
-    ensure(!plan.losses.is_empty(), "whole batches where nothing is lost", "parts of some")
+    ensure(!plan.losses.is_empty(), "whole batches, because the repair reports no loss", "partial batches")
 }
 
-/// Whether the report lists this key as possibly changed. If only `CURRENT` and manifests are
-/// corrupt, the store-wide loss for a missing manifest does not excuse a change.
+/// Whether the repair report lists this key as possibly changed. A missing manifest is reported as
+/// a loss that covers the whole store. That loss is ignored if only `CURRENT` and manifests are
+/// corrupt, because no key may change then.
 fn is_reported(plan: &RepairPlan, key: &[u8], only_metadata: bool) -> bool {
     plan.losses.iter().any(|loss| {
         let in_range = loss.keys.as_ref().is_none_or(|(first, last)| {
@@ -278,7 +279,7 @@ fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool
     let expected: BTreeSet<String> =
         allowed.iter().map(|allowed| shown(allowed.get(key))).collect();
     let expected: Vec<String> = expected.into_iter().collect();
-    let said = if is_whole { "nothing is lost" } else { "other losses" };
+    let said = if is_whole { "the repair reports no loss" } else { "the repair reports only other losses" };
     let (key, found) = (key.escape_ascii(), shown(content.get(key)));
     Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
 }

@@ -122,7 +122,7 @@ pub(super) fn report(dump: &mut Dump<'_>, report: &ManifestEdit) -> CliResult<()
     ))
 }
 
-/// The content of an edit; empty lists are left out.
+/// Returns the NDJSON fields of an edit's content. Empty lists are omitted.
 fn content(edit: &Edit) -> impl Serialize {
     let sized = |(number, size): &(FileNumber, u64)| fields!(number: *number, size: *size);
     let ended = |(number, end): &(FileNumber, u64)| fields!(number: *number, end: *end);

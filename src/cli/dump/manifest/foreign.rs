@@ -14,8 +14,8 @@ use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};
 
-/// Dumps the version after edit `at`, and with `with_edits` also the edits that lead to it. Returns
-/// whether the manifest is intact.
+/// Dumps the version after edit `at`, or after the last edit if `at` is `None`. If `with_edits` is
+/// set, also dumps the edits that lead to that version. Returns whether the manifest is intact.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     journal: &ForeignJournal,
@@ -24,7 +24,8 @@ pub(super) fn dump(
 ) -> CliResult<bool> {
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
-    // The number and end offset of the last applied edit. No edit is applied after a lost edit.
+    // `last` and `end` are the number and end offset of the last applied edit. `is_partial` is set
+    // once an edit is lost, and no later edit is applied.
     let (mut last, mut end, mut is_partial) = (0, 0, false);
     let size = dump.journal_header(journal)?;
     journal.source.walk::<CommandError>(file, size, &mut |part| {
@@ -60,7 +61,7 @@ pub(super) fn dump(
         let cut = Finding::new(
             Code::ManifestCut,
             file.path(),
-            "it ends before it says which files count",
+            "the manifest ends before its list of live files is complete",
         );
         totals.damaged += 1;
         dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(&cut)))?;

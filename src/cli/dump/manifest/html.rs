@@ -20,13 +20,13 @@ use crate::{Level, page};
 /// The first bytes of every generated page.
 const DOCTYPE: &str = "<!doctype html>";
 
-/// How many bytes of a key are kept, so that memory does not grow with the keys.
+/// Keys are truncated to this many bytes, so that long keys do not increase memory use.
 const KEY_KEPT_MAX: usize = 256;
 
 /// Runs `beach-manifest html`.
 pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>) -> CliResult {
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
-        return Err(CommandError::Usage("name the file of the page with -o FILE".to_owned()));
+        return Err(CommandError::Usage("specify the HTML output file with -o FILE".to_owned()));
     }
     let mut film = Animation::default();
     let end = read_history(dump, target, &mut |event| film.add_event(event))?;
@@ -58,13 +58,14 @@ fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
             if !start.is_empty() && start != DOCTYPE.as_bytes() {
                 let path = path.display();
                 return Err(CommandError::Usage(format!(
-                    "{path} exists and is not a page: not replaced"
+                    "{path} exists and is not a generated HTML page, so it was not replaced"
                 )));
             }
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let source = if source.is_dir() { source.join("CURRENT") } else { source.to_owned() };
-            // If this fails, so does the write below, with the better message.
+            // Create the file with the permissions of `source`. If that fails, the write below
+            // fails too, and reports a clearer error.
             let _ = OsVfs.with_permissions_of(&source).map(|vfs| vfs.create(path));
         }
         Err(error) => return Err(could_not(error)),
@@ -123,12 +124,13 @@ impl Animation {
         });
     }
 
-    /// Serializes the edits as events. Each event lists the SSTables that the edit added to each
-    /// level.
+    /// Serializes the edits as a JSON array of events for the page. Each event lists, by level, the
+    /// SSTables that the edit added.
     fn events(&self, name: &str, end: &State) -> String {
         let left: Vec<_> = end.tables().collect();
         let all = self.edits.iter().flat_map(|edit| &edit.added).map(|(level, it)| (*level, it));
-        // If the tree ends up empty, the largest SSTable in its history determines the key axis.
+        // The key axis is derived from the final tree's SSTables. If that tree is empty, use the
+        // largest SSTable in the history instead.
         let largest = all.max_by_key(|(_, table)| table.size).map(|(_, table)| (Level(0), table));
         let axis = KeyAxis::of(if left.is_empty() { largest.as_slice() } else { &left });
         let mut events = vec![line(&fields!("named", name))];

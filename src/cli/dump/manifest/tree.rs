@@ -1,4 +1,5 @@
-//! The tree after an edit, and what changed in it between two edits.
+//! `beach-manifest lsm` and `diff`: show the LSM tree after an edit, and the changes between two
+//! edits.
 
 use super::{HistoryArgs, read_history};
 use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
@@ -6,10 +7,10 @@ use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
 use crate::{Level, LevelStats};
 
-/// The store after an edit.
+/// The store's state after a manifest edit.
 pub(super) struct StoreVersion {
     pub(super) state: State,
-    /// Where the edit ends in its manifest.
+    /// The offset at which the edit ends in its manifest.
     pub(super) end: u64,
     /// Whether later edits could not be applied.
     pub(super) is_partial: bool,
@@ -118,7 +119,8 @@ fn read<const N: usize>(
     Ok(found)
 }
 
-/// The error when the history lacks this edit, or has none at all.
+/// Returns the error for a history that lacks edit `at`. If `at` is `None`, the history has no
+/// readable edit at all.
 pub(super) fn no_such_edit(at: Option<u64>) -> CommandError {
     match at {
         Some(at) => CommandError::Usage(format!("the history has no readable edit {at}")),
@@ -146,7 +148,7 @@ fn table_change(
     dump.out.line(format!("{sign} {level}{to} table {number}, {bytes}, {keys}"))
 }
 
-/// Prints the WAL files that were removed and added, and returns their number.
+/// Prints the WAL files that were removed or added, and returns how many there are.
 fn log_changes(dump: &mut Dump<'_>, before: &State, after: &State) -> CliResult<u64> {
     let mut count = 0;
     let gone = before.logs.keys().filter(|log| !after.logs.contains_key(log));
@@ -187,7 +189,7 @@ pub(super) fn version_rows(dump: &mut Dump<'_>, state: &State) -> CliResult<()> 
     Ok(())
 }
 
-/// Prints the version after the edits of a dump.
+/// Prints the version that results from the dumped edits.
 pub(super) fn version(dump: &mut Dump<'_>, version: &StoreVersion) -> CliResult<()> {
     if dump.out.is_json() {
         return report_version(dump, version);

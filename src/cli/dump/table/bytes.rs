@@ -60,7 +60,7 @@ fn region_line(region: &Region) -> String {
     line
 }
 
-/// Shows one part of each SSTable.
+/// Runs `--block`: shows the named part, such as a data block or the footer, of each SSTable.
 pub(super) fn block(mut dump: Dump<'_>, paths: &[PathBuf], name: PartName, hex: bool) -> CliResult {
     let mut missing = 0;
     dump.tables(paths, |dump, file, _level| {
@@ -144,13 +144,13 @@ fn region_text(dump: &mut Dump<'_>, part: &PartBytes, region: &Region, hex: bool
     Ok(())
 }
 
-/// Explains one byte.
+/// Runs `beach-sstDump at`: shows the part and field that the byte at `offset` belongs to.
 pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> CliResult {
     let file = dump.vfs.open(path, Access::Read)?;
     super::foreign::reject_foreign(dump, &*file, "`at`")?;
     let Some(place) = table::at(&*file, offset)? else {
         let size = file.size()?;
-        let text = format!("{} has only {size} bytes, none at {offset:#x}", path.display());
+        let text = format!("offset {offset:#x} is past the end of {}, which has only {size} bytes", path.display());
         return Err(CommandError::Usage(text));
     };
     if dump.out.is_json() {

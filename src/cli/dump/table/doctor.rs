@@ -13,7 +13,7 @@ use crate::vfs::{Access, File, Vfs};
 /// Diagnoses corrupt SSTables. With `copy`, writes a fixed copy of a single SSTable.
 pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>) -> CliResult {
     if copy.is_some() && paths.len() > 1 {
-        return Err(CommandError::Usage("--write-fixed takes one table".to_owned()));
+        return Err(CommandError::Usage("--write-fixed takes only one SSTable".to_owned()));
     }
     let others = open_all(&dump, paths);
     let (mut damaged, mut fixable) = (0, 0);
@@ -52,8 +52,8 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
     dump.end(fields!(damaged, mendable: fixable, left: written))
 }
 
-/// Opens all SSTables at the paths. Skips those that cannot be opened, which the dump reports
-/// later.
+/// Opens all SSTables at the paths. Skips any SSTable that cannot be opened, because the dump
+/// reports that error later.
 fn open_all(dump: &Dump<'_>, paths: &[PathBuf]) -> Vec<Arc<dyn File>> {
     let mut files = Vec::new();
     for path in paths {
@@ -131,7 +131,7 @@ fn write(
     let left = write_fixed(&dump.vfs, file, &changes, copy)?;
     let copy = copy.display();
     match left {
-        0 => dump.out.hint(format!("wrote {copy}; it is sound")),
+        0 => dump.out.hint(format!("wrote {copy}; the copy is intact")),
         _ => dump.out.warn(format!("wrote {copy}, with {} left", plural(left, "damaged place"))),
     }
     Ok(Some(left))

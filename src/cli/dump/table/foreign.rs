@@ -22,7 +22,8 @@ impl Dump<'_> {
         live_files::is_dir(&self.vfs, path) && dialect_of(&self.vfs, path).is_some()
     }
 
-    /// Opens the live SSTables of a foreign store, and reports corruption in its other files.
+    /// Opens the live SSTables of a LevelDB, RocksDB or Pebble store, and reports corruption in the
+    /// store's other files.
     pub(in crate::cli::dump) fn foreign_tables(
         &mut self,
         dir: &Path,
@@ -42,12 +43,12 @@ pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
     dump.vfs.open(file.path(), Access::Read).ok().filter(is_foreign_table)
 }
 
-/// Fails if the file is another engine's SSTable. `what` names the byte-level feature that supports
-/// only BeachDB's format.
+/// Fails if the file is another engine's SSTable. `what` names the requested option or command,
+/// which supports only BeachDB's format.
 pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> CliResult<()> {
     let Some(file) = open(dump, file) else { return Ok(()) };
     let detail = format!(
-        "LevelDB, RocksDB or Pebble wrote it, and {what} is only for BeachDB's own; run: beach-sstDump --entries {}",
+        "LevelDB, RocksDB or Pebble wrote it, and {what} supports only BeachDB's SSTables; run: beach-sstDump --entries {}",
         file.path().display()
     );
     Err(Error::NotOurs { path: file.path().to_owned(), expected: "table", detail }.into())
@@ -178,7 +179,7 @@ fn head(
         dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
     }
     if head.properties.ingested() == Some(0) && head.properties.family().is_none() {
-        dump.out.hint("it was made to be ingested: in a store, the manifest says what its sequence number 0 stands for");
+        dump.out.hint("this SSTable was built for ingestion: its sequence number 0 is a placeholder, and the store's manifest holds the real one");
     }
     report(dump, findings, level)
 }
@@ -229,8 +230,8 @@ fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Cli
     report(dump, findings, level)
 }
 
-/// Prints an entry, using `line` as a buffer. If `position` is given, prints it as the result of a
-/// lookup.
+/// Prints an entry, using `line` as a buffer. A lookup passes the entry's index as `position`,
+/// which selects the output format of `get`.
 fn entry(
     dump: &mut Dump<'_>,
     line: &mut Vec<u8>,
@@ -264,7 +265,7 @@ fn entry(
     dump.out.buffered_line(line)
 }
 
-/// Appends `"bar"#14,DEL`.
+/// Appends an internal key to `line`, as in `"bar"#14,DEL`.
 fn version_into(
     dump: &Dump<'_>,
     line: &mut Vec<u8>,

@@ -14,7 +14,7 @@ use crate::{Error, Keyspace};
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
     if dump.is_foreign_store(path) {
         let detail = format!(
-            "another engine wrote it, and `get` takes only one of its tables; run: beach --db {} find KEY",
+            "another engine wrote it, so `get` accepts only a single SSTable from it; run: beach --db {} find KEY",
             path.display()
         );
         return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
@@ -56,7 +56,7 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
     })?;
     if all.versions == 0 && !dump.is_incomplete {
         dump.out.flush_stdout()?;
-        dump.out.hint("no table has the key; `beach find` looks into the logs too");
+        dump.out.hint("no SSTable has the key; `beach find` also searches the WAL files");
     }
     Ok(all)
 }

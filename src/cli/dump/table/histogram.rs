@@ -9,7 +9,7 @@ use crate::inspect::table::{Histogram, Sizes};
 /// The width of the longest bar, in terminal columns.
 const BAR_WIDTH: u64 = 40;
 
-/// How many prefixes are listed: those with the most entries.
+/// The maximum number of prefixes to list. The prefixes with the most entries are chosen.
 const PREFIXES_SHOWN: usize = 64;
 
 /// Counts sizes and prefixes over all given SSTables.
@@ -97,7 +97,8 @@ fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<(
     }
 }
 
-/// A bar in proportion to the largest count; any count but 0 has at least one column.
+/// Draws a bar for `count`, scaled to the largest count, `most`. A nonzero count is at least one
+/// column wide.
 fn bar(count: u64, most: u64) -> String {
     let width = (count * BAR_WIDTH).div_ceil(most.max(1));
     "#".repeat(usize::try_from(width).unwrap_or_default())

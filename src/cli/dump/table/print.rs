@@ -13,10 +13,10 @@ use crate::{Attributes, FileNumber, Level, ValueKind};
 #[derive(Debug, Default)]
 pub(super) struct Printer {
     level: Option<Level>,
-    /// The offset of the last corruption. If a part follows at the same offset, it was corrected in
-    /// memory.
+    /// The offset of the last reported corruption. If the next part has this same offset, the
+    /// reader corrected that part in memory.
     last_damage_offset: Option<u64>,
-    /// A buffer for lines.
+    /// A reusable buffer for formatting entries.
     line: Vec<u8>,
 }
 
@@ -25,7 +25,8 @@ impl Printer {
         Printer { level, ..Printer::default() }
     }
 
-    /// Prints a part. In NDJSON mode, also prints its finding.
+    /// Prints one part of an SSTable. In NDJSON mode, also prints the part's finding, if it has
+    /// one.
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &TableItem<'_>) -> CliResult<()> {
         if let TableItem::Entry(report) = item {
             return entry(dump, &mut self.line, report);
@@ -131,7 +132,7 @@ impl Printer {
     }
 }
 
-/// The keys that a finding is about.
+/// Formats the key range that a finding affects, or returns an empty string if it has none.
 pub(super) fn keys(dump: &Dump<'_>, found: &Finding) -> String {
     match &found.keys {
         Some((first, last)) => {
@@ -228,7 +229,7 @@ pub(super) fn entry_fields<'a>(
     fields!(..key: dump.out.key_fields(key), ..trailer, value, ..attributes, to)
 }
 
-/// The beginning of a part's line.
+/// Formats the start of the line for an SSTable part: offset, size, name and verdict.
 fn place(handle: Handle, name: &str, verdict: &str) -> String {
     format!("{:#010x} {:>8} {name:<11} {verdict}", handle.offset, handle.size)
 }

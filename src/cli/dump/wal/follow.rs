@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output) -> CliResult {
     let [path] = args.paths.as_slice() else {
         return Err(CommandError::Usage(
-            "--follow takes one log or one store directory".to_owned(),
+            "--follow takes one WAL file or one store directory".to_owned(),
         ));
     };
     let mut following = Following {
@@ -60,7 +60,7 @@ impl Following<'_, '_> {
         let Some((mut path, mut expect)) =
             (if args.tail { live.logs.last() } else { live.logs.first() }).cloned()
         else {
-            let detail = "it has no log".to_owned();
+            let detail = "it has no WAL file".to_owned();
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
         if args.wants_old_logs() {
@@ -75,15 +75,16 @@ impl Following<'_, '_> {
                 return Err(Error::Moved { path }.into());
             };
             path = next;
-            // After a crash, the next WAL starts with the records of this WAL that no sync promise
-            // covered. So the next sequence number is known only if this WAL ended cleanly.
+            // After a crash, the next WAL repeats the records of this WAL that were not recorded as
+            // synced. So the next WAL's first sequence number is known only if this WAL ended
+            // cleanly.
             let continued = last.last_seqno.filter(|_| last.prefix.is_ended);
             let first_seqno = continued.map(|last| last.plus(1));
             expect = FileExpectation { first_seqno, ..FileExpectation::default() };
         }
     }
 
-    /// Follows one WAL file until it is complete.
+    /// Follows one WAL file until it stops growing.
     fn log(
         &mut self,
         path: &Path,

@@ -14,8 +14,8 @@ use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::{Hole, HoleClass};
 use crate::inspect::wal::LogTotals;
 
-/// The prepared transactions that are still open, by name. Each has its number of operations, and
-/// whether any of them matched the key filter.
+/// The prepared transactions that are not yet committed or rolled back, by name. Each value holds
+/// the transaction's number of operations, and whether any of them matched the key filter.
 pub(super) type OpenTransactions = HashMap<Vec<u8>, (u64, bool)>;
 
 /// The dump of one foreign WAL file.
@@ -27,7 +27,8 @@ pub(super) struct ForeignLogDump<'a> {
     totals: LogTotals,
     /// The size of the timestamp suffix of keys, in bytes, by column family.
     timestamp_sizes: BTreeMap<u32, usize>,
-    /// A corrupt region that is printed once the sequence number after it is known.
+    /// A corrupt region that is not printed yet, because its line includes the sequence number of
+    /// the next batch.
     hole: Option<Box<Hole>>,
     has_warned: bool,
 }
@@ -154,12 +155,13 @@ impl ForeignLogDump<'_> {
         if self.filter.shown().is_none() {
             announce(dump, self.filter)?;
         }
-        // `preparing` tracks the transaction that is being prepared. `is_numbered` is whether
-        // sequence numbers are known, which ends at the commit of a transaction of unknown size.
+        // `preparing` holds the operation count of the transaction being prepared, and whether it
+        // matched the key filter. `is_numbered` is whether sequence numbers are still known. It
+        // becomes false at the commit of a transaction whose prepare record was not seen.
         let (mut preparing, mut is_numbered) = ((0, false), true);
         while let Some(item) = batch.next() {
-            // The count of sequence numbers that the item uses, the first of them, and whether the
-            // item affects the requested key.
+            // Determine how many sequence numbers the item uses, its first sequence number, and
+            // whether it affects the requested key.
             let (count, seqno, has_key) = match item {
                 BatchItem::Op(op) if op.is_prepared => {
                     let has_key = self.has_key(&op);
@@ -182,7 +184,7 @@ impl ForeignLogDump<'_> {
                 BatchItem::Begin { is_early: true }
                     if !std::mem::replace(&mut self.has_warned, true) =>
                 {
-                    dump.out.warn("its transactions write before they commit, so sequence numbers within batches are uncertain");
+                    dump.out.warn("transactions in this WAL write before they commit, so sequence numbers within batches are uncertain");
                     (0, first, false)
                 }
                 BatchItem::Begin { .. } | BatchItem::Note(_) => (0, first, false),
@@ -211,8 +213,8 @@ impl ForeignLogDump<'_> {
         self.state?.families.get(&op.family)
     }
 
-    /// Whether an operation may change the requested key. With a comparator that is not bytewise,
-    /// any range delete may change it.
+    /// Whether an operation may change the requested key. If the comparator is not bytewise, every
+    /// range delete is assumed to cover the key.
     fn has_key(&self, op: &ForeignOp<'_>) -> bool {
         let Some(key) = self.filter.key.as_deref() else { return false };
         let time = self.timestamp_sizes.get(&op.family).copied().unwrap_or(0);

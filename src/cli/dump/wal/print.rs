@@ -13,7 +13,7 @@ use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
 use crate::inspect::{Op, Period, Trailer, utc};
 
-/// Prints a part, and in NDJSON its finding.
+/// Prints one item of a WAL file. In NDJSON mode, also prints the item's finding, if it has one.
 pub(super) fn item(
     dump: &mut Dump<'_>,
     item: &LogItem<'_>,
@@ -79,8 +79,8 @@ fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
     }
 }
 
-/// Formats a frame. If a filter is active (`is_selected`), a batch includes its write time, because
-/// the preceding time mark may be far away.
+/// Formats a frame. If a filter is active (`is_selected`), a batch's line includes its write time,
+/// because the frame that records that time may be far earlier in the WAL.
 fn frame_line(frame: &LogFrame<'_>, is_selected: bool) -> String {
     let LogFrame { offset, size, kind, synced_upto, .. } = frame;
     let content = match &frame.content {
@@ -159,7 +159,8 @@ fn affects_key(op: &Op<'_>, key: &[u8]) -> bool {
     }
 }
 
-/// Selects records by window, by key, or by both. Corruption and gaps are always shown.
+/// Selects WAL records by a window of times and sequence numbers, by key, or by both. Corruption
+/// and gaps are always shown.
 #[derive(Debug)]
 pub(super) struct RecordFilter {
     pub(super) window: LogWindow,
@@ -203,7 +204,7 @@ impl RecordFilter {
         shown
     }
 
-    /// Whether an operation of a shown record is shown too.
+    /// Whether to show this operation of a batch that passed the filter.
     pub(super) fn shows_op(&self, seqno: SeqNo, op: &Op<'_>) -> bool {
         self.window.overlaps_seqnos(seqno, seqno)
             && self.key.as_deref().is_none_or(|key| affects_key(op, key))

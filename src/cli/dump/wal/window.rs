@@ -87,8 +87,8 @@ impl LogWindow {
         if let Some(last) = missing {
             let time = timeline.period_of(last).map(|it| format!(", written by {}", utc(it.to_ms)));
             out.warn(format_args!(
-                "not all of it is in logs: they have everything after seqno {last}{}; of what came before, \
-                 `beach find` shows what tables have kept. `--old-logs SIZE` makes a writer keep more",
+                "the WAL files cover only the writes after seqno {last}{}; `beach find` shows the earlier writes \
+                 that remain in SSTables. To retain more WAL files, run the writer with `--old-logs SIZE`",
                 time.unwrap_or_default()
             ));
         }
@@ -99,7 +99,7 @@ impl LogWindow {
         if let Some((_, last)) =
             ends().find(|(_, last)| *last > earlier && timeline.period_of(*last).is_none())
         {
-            out.warn(format_args!("up to seqno {last} the logs do not know the time, and are left out; --old shows them"));
+            out.warn(format_args!("writes up to seqno {last} have no recorded time in the WAL and are omitted; --old shows them"));
         }
         let last = timeline.stretches().last().map(|it| it.period);
         if let Some(last) = last.filter(|last| last.to_ms < since) {
@@ -109,13 +109,14 @@ impl LogWindow {
             && let Some(time) = timeline.period_of(last)
         {
             out.hint(format_args!(
-                "a crash ended log {}; the last write that it has for sure was at {time}",
+                "a crash ended WAL {}; the last write known to be in it was at {time}",
                 log.number
             ));
         }
     }
 
-    /// Returns the last flushed operation that may be in the window but is in no WAL file.
+    /// Returns the sequence number of the last flushed operation that may be in the window but is
+    /// in no WAL file. `in_tables` is the last flushed sequence number.
     fn last_missing(&self, history: &LogHistory, in_tables: SeqNo) -> Option<SeqNo> {
         let since =
             self.since.map(|since| history.timeline.last_at(since.saturating_sub(1)).0.plus(1));

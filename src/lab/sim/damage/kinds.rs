@@ -11,7 +11,7 @@ use crate::lab::model::runner::StoreFiles;
 use crate::vfs::Vfs;
 use crate::vfs::sim::SimVfs;
 
-/// The unit in which a disk writes.
+/// The size of a disk sector, in bytes.
 const SECTOR_SIZE: usize = 512;
 
 /// One way to corrupt a file.
@@ -117,7 +117,7 @@ pub(crate) fn damage(
         },
         _ => disk.corrupt(path, |bytes| apply(&case.kind, bytes, twin.get(path))),
     };
-    expect_ok("a damage", harmed)
+    expect_ok("injecting the corruption", harmed)
 }
 
 /// Corrupts a file's bytes in place. `twin` is the content of the twin's file. The caller handles
@@ -142,7 +142,8 @@ fn apply(kind: &DamageKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
         }
         DamageKind::Moved { from, to, size } => {
             let chunk = bytes[within(from, size, bytes.len())].to_vec();
-            // The file may already have been truncated through another hard link.
+            // Clamp the range, because an earlier corruption may have truncated the file through
+            // another hard link.
             let range = within(to, chunk.len(), bytes.len());
             bytes[range.clone()].copy_from_slice(&chunk[..range.len()]);
         }

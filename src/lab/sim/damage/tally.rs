@@ -23,7 +23,7 @@ pub(super) enum DetectionPoint {
 }
 
 counts! {
-    /// The responses to one kind of corruption.
+    /// Counts of how stores responded to one kind of corruption.
     DamageAnswers {
         /// Corrupted files.
         damages: u64,
@@ -37,7 +37,8 @@ counts! {
         as_tail: u64,
         /// Stores that were not affected.
         harmless: u64,
-        /// Stores that opened without the last acknowledged batches, which no sync promise covered.
+        /// Stores that opened without their last acknowledged batches. Those batches were not
+        /// recorded as synced.
         earlier: u64,
     }
 }
