@@ -272,7 +272,8 @@ pub(crate) fn all(path: &Path) -> Result<Vec<PathBuf>> {
     }
     let found = if path.is_dir() { complete_backups(path)? } else { Vec::new() };
     Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
-        let detail = if path.is_dir() { "the directory contains no backups" } else { "no such directory" };
+        let detail =
+            if path.is_dir() { "the directory contains no backups" } else { "no such directory" };
         Error::NotOurs { path: path.to_owned(), expected: "backup", detail: detail.to_owned() }
     })
 }
@@ -426,7 +427,8 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
     match foreign() {
         Ok(None) => Ok(()),
         Ok(Some(path)) => {
-            let what = format!("{} does not belong to a checkpoint; move it elsewhere", path.display());
+            let what =
+                format!("{} does not belong to a checkpoint; move it elsewhere", path.display());
             Err(Error::InvalidArgument(what))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -96,7 +96,9 @@ pub enum Error {
     },
 
     /// The data is not in memory, and this call does not read from disk.
-    #[error("the requested data is not in memory; read it with a call that may block, then try again")]
+    #[error(
+        "the requested data is not in memory; read it with a call that may block, then try again"
+    )]
     NotInMemory,
 
     /// The handle was opened read-only.
@@ -196,7 +198,9 @@ fn holder(lock: &Path, pid: Option<u32>) -> String {
         Some(pid) if pid == std::process::id() => {
             let holders = HOLDERS.lock().clone();
             match holders.iter().find_map(|it| it.upgrade()?.describe(lock)) {
-                Some(left) => format!("this process: the store was closed, but is still held by {left}"),
+                Some(left) => {
+                    format!("this process: the store was closed, but is still held by {left}")
+                }
                 None => "this process: the store is already open".to_owned(),
             }
         }

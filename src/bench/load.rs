@@ -79,10 +79,19 @@ impl CommandMix {
             let command = name
                 .parse()
                 .map_err(|_| format!("unknown command {name:?}: use get, set or incr"))?;
-            Ok((command, share.parse().map_err(|_| format!("invalid share {share:?}: use a whole number, as in get=50"))?))
+            Ok((
+                command,
+                share.parse().map_err(|_| {
+                    format!("invalid share {share:?}: use a whole number, as in get=50")
+                })?,
+            ))
         };
         let mix = CommandMix(text.split(',').map(share).collect::<Result<_, String>>()?);
-        if mix.sum() == 0 { Err("at least one share must be greater than 0".to_owned()) } else { Ok(mix) }
+        if mix.sum() == 0 {
+            Err("at least one share must be greater than 0".to_owned())
+        } else {
+            Ok(mix)
+        }
     }
 
     fn sum(&self) -> u64 {

@@ -61,7 +61,9 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
             return wrong(format!("the store contains the unexpected key \"{shown}\""));
         }
         if count % SAMPLE_EVERY == 0 && db.get(&key)?.as_ref() != Some(&value) {
-            return wrong(format!("a get and a scan return different results for the key \"{shown}\""));
+            return wrong(format!(
+                "a get and a scan return different results for the key \"{shown}\""
+            ));
         }
         count += 1;
         last = key;
@@ -71,8 +73,6 @@ pub(super) fn verify(db: &Db, key_size: usize, expected: Option<&[bool]>) -> Res
         Some(expected_count) if expected_count == count => {
             Ok(Verification::Correct { keys: count })
         }
-        Some(expected_count) => {
-            wrong(format!("expected {expected_count} keys, found {count}"))
-        }
+        Some(expected_count) => wrong(format!("expected {expected_count} keys, found {count}")),
     }
 }

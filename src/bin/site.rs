@@ -36,8 +36,8 @@ fn main() -> ExitCode {
 fn build(dir: Option<PathBuf>) -> Result<(), String> {
     // This executable is `debug/beach-site` in cargo's target directory, so that directory is two
     // levels up.
-    let program =
-        env::current_exe().map_err(|error| format!("could not determine the path of this executable: {error}"))?;
+    let program = env::current_exe()
+        .map_err(|error| format!("could not determine the path of this executable: {error}"))?;
     let built = program.ancestors().nth(2).unwrap_or(Path::new("target"));
     let dir = dir.unwrap_or_else(|| built.join("site"));
     let is_taken = fs::read_dir(&dir).is_ok_and(|mut names| names.next().is_some());

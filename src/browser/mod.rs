@@ -45,8 +45,7 @@ extern "C" fn command(size: usize) -> u8 {
         "beach-sstDump" => cli::dump::table(words),
         "beach-manifest" => cli::dump::manifest(words),
         _ => {
-            let wanted =
-                "beach, beach-walDump, beach-sstDump or beach-manifest, and all quotes must be closed";
+            let wanted = "beach, beach-walDump, beach-sstDump or beach-manifest, and all quotes must be closed";
             let _ = writeln!(stderr(), "error: the command must begin with {wanted}");
             Status::Usage.code().into()
         }

@@ -141,7 +141,8 @@ impl CommandError {
     /// Returns the error for a command that writes or waits, which the browser build does not
     /// support.
     pub(crate) fn needs_the_program() -> CommandError {
-        let what = "this command needs the installed program: the browser version can only read files";
+        let what =
+            "this command needs the installed program: the browser version can only read files";
         CommandError::Usage(what.to_owned())
     }
 

@@ -137,9 +137,13 @@ fn check_start_options(
 ) -> Result<()> {
     let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
     match known {
-        Some(known) if options.number.is_some_and(|it| it != known.node) => Err(invalid_argument(
-            format!("--node does not match: {} is node {} of its cluster", dir.display(), known.node),
-        )),
+        Some(known) if options.number.is_some_and(|it| it != known.node) => {
+            Err(invalid_argument(format!(
+                "--node does not match: {} is node {} of its cluster",
+                dir.display(),
+                known.node
+            )))
+        }
         Some(known) if options.start == NodeStart::Bootstrap && has_joined => {
             Err(invalid_argument(format!(
                 "{} is already node {} of a cluster; start it without --bootstrap",
@@ -151,9 +155,9 @@ fn check_start_options(
             Err(invalid_argument("a server needs a number in its cluster: give --node, 1 or more"))
         }
         _ if has_joined => Ok(()),
-        _ if options.start == NodeStart::Again => {
-            Err(invalid_argument("this server has not joined its cluster yet; start it with --join again"))
-        }
+        _ if options.start == NodeStart::Again => Err(invalid_argument(
+            "this server has not joined its cluster yet; start it with --join again",
+        )),
         _ if options.start != NodeStart::Bootstrap
             && let Some(pair) = db.and_then(|db| db.everything().next()) =>
         {
@@ -296,7 +300,10 @@ pub fn leave(db: Arc<Db>, dir: &Path) -> Result<u64> {
     let log_path = log_dir(dir);
     let log = match RaftLog::open(&log_path, Options::new().create(false)) {
         Err(Error::NoStore { .. }) => {
-            return Err(invalid_argument(format!("{} does not belong to a cluster", dir.display())));
+            return Err(invalid_argument(format!(
+                "{} does not belong to a cluster",
+                dir.display()
+            )));
         }
         opened => opened?,
     };

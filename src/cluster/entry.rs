@@ -227,7 +227,9 @@ pub(super) fn decode_entry(index: u64, bytes: &[u8]) -> io::Result<EntryOf<RaftT
         1 => {
             let after = reader.varint().ok_or_else(|| wrong("is truncated"))?.checked_sub(1);
             let batch = WriteBatch::from_bytes(&bytes[reader.position()..]);
-            let batch = Arc::new(batch.map_err(|why| wrong(&format!("has an invalid write batch: {why}")))?);
+            let batch = Arc::new(
+                batch.map_err(|why| wrong(&format!("has an invalid write batch: {why}")))?,
+            );
             EntryPayload::Normal(Proposal { after, batch })
         }
         2 => {

@@ -152,7 +152,9 @@ impl RaftLog {
         if let Some(pair) = db.range(key(0)..=key(u64::MAX)).next_back() {
             let (name, entry) = pair?;
             let index = str::from_utf8(&name).ok().and_then(|name| name.parse().ok());
-            let index = index.ok_or_else(|| no_log(io_error("not a Raft log: its keys are not entry indexes")))?;
+            let index = index.ok_or_else(|| {
+                no_log(io_error("not a Raft log: its keys are not entry indexes"))
+            })?;
             ends.last = ends.last.max(Some(decode_entry(index, &entry).map_err(no_log)?.log_id));
         }
         ends.written = ends.last.map_or(0, |last| last.index + 1);

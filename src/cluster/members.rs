@@ -265,7 +265,8 @@ impl NodeShared {
             };
             let last = metrics.last_log_index.unwrap_or(0);
             if self.applied_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
-                let why = "this server was removed from the cluster; see: beach cluster recover --help";
+                let why =
+                    "this server was removed from the cluster; see: beach cluster recover --help";
                 return (self.on_event)(ClusterEvent::Ended(why.to_owned()));
             }
             let own_node = self.changed_address();
@@ -375,5 +376,7 @@ async fn transfer_leadership_to(raft: &RaftHandle, target: u64) -> Result<(), St
             }
         }
     };
-    timeout(HANDOVER_MAX, done).await.map_err(|_| format!("the leadership transfer timed out: node {target} has not become the leader"))
+    timeout(HANDOVER_MAX, done).await.map_err(|_| {
+        format!("the leadership transfer timed out: node {target} has not become the leader")
+    })
 }

@@ -82,11 +82,15 @@ impl NodeShared {
             let previous_term = self.term.swap(term, Ordering::AcqRel);
             if previous_term != term || *self.leader.borrow() != leader {
                 match &leader {
-                    Some((number, _)) if term > 0 => tracing::info!(term, number, "this server is now the leader"),
+                    Some((number, _)) if term > 0 => {
+                        tracing::info!(term, number, "this server is now the leader")
+                    }
                     // Log nothing yet: this server was elected, but acts as leader only after it
                     // has applied the entries that earlier leaders committed.
                     Some((number, _)) if *number == self.me.node => {}
-                    Some((number, _)) => tracing::info!(leader = number, "this server is now a follower"),
+                    Some((number, _)) => {
+                        tracing::info!(leader = number, "this server is now a follower")
+                    }
                     None => tracing::info!("the cluster has no leader"),
                 }
                 self.leader.send_replace(leader);
@@ -206,7 +210,9 @@ impl Replica {
     ) {
         let shared = Arc::clone(&self.shared);
         let commit = async move {
-            let Ok(raft) = shared.raft() else { return Err(not_written("Raft has not started yet on this server")) };
+            let Ok(raft) = shared.raft() else {
+                return Err(not_written("Raft has not started yet on this server"));
+            };
             match proposal {
                 Some(proposal) => commit(&shared, raft, term, proposal).await.map(Some),
                 None => confirm_read(raft, term).await.map(|()| None),
@@ -281,7 +287,9 @@ async fn commit(
         Err(_) => {
             // If this server's own disk is the bottleneck, another server is a better leader.
             shared.transfer_leadership().await;
-            Err(CommitFailure::Unknown("timed out waiting for the cluster to commit the write".to_owned()))
+            Err(CommitFailure::Unknown(
+                "timed out waiting for the cluster to commit the write".to_owned(),
+            ))
         }
     }
 }
@@ -317,7 +325,9 @@ pub(super) async fn confirm_read(
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
         Ok(upto) if upto.read_log_id().committed_leader_id().term == term => Ok(()),
         Ok(_) => Err(not_written("another server has been the leader in the meantime")),
-        Err(_) => Err(not_written("a majority of the servers does not respond, or another server is the leader")),
+        Err(_) => Err(not_written(
+            "a majority of the servers does not respond, or another server is the leader",
+        )),
     }
 }
 

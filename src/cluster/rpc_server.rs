@@ -46,8 +46,7 @@ pub(super) async fn accept_peers(node: Arc<NodeShared>, listener: TcpListener) {
 async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
     let accepting = async {
         let accepted = PeerConnection::accept(stream, &node.transport).await;
-        let log_rejection =
-            |why: &io::Error| tracing::warn!(%why, %from, "rejected a connection from another server");
+        let log_rejection = |why: &io::Error| tracing::warn!(%why, %from, "rejected a connection from another server");
         let mut connection = accepted.inspect_err(log_rejection)?;
         let (handshake, _) = connection.receive_handshake::<Handshake>().await?;
         Ok::<_, io::Error>((connection, handshake))
@@ -125,7 +124,9 @@ async fn serve_rpcs(node: &NodeShared, mut connection: PeerConnection) -> io::Re
             PeerRequest::Snapshot(vote, meta) => {
                 connection = receive_snapshot(node, connection, vote, meta).await?
             }
-            PeerRequest::Pairs => return Err(io_error("received snapshot data outside a snapshot transfer")),
+            PeerRequest::Pairs => {
+                return Err(io_error("received snapshot data outside a snapshot transfer"));
+            }
         }
     }
 }

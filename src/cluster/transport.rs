@@ -160,7 +160,9 @@ impl PeerTransport {
     /// not.
     pub(super) fn check(&self, handshake: &Handshake) -> Result<(), String> {
         let why = match (handshake.protocol == PROTOCOL, handshake.asks_who, self.requires_auth) {
-            (false, ..) => "the servers run different versions of beach: all servers need the same version",
+            (false, ..) => {
+                "the servers run different versions of beach: all servers need the same version"
+            }
             (_, false, true) => {
                 "the connecting server requires no password from clients, but the other does: all servers need the same users"
             }
@@ -320,7 +322,9 @@ pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8
 pub(super) fn read_entries(index: u64, bytes: &[u8]) -> io::Result<Vec<EntryOf<RaftTypes>>> {
     let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
     while !reader.is_empty() {
-        let entry = reader.sized(bytes.len()).ok_or_else(|| io_error("a Raft log entry from the peer is truncated"))?;
+        let entry = reader
+            .sized(bytes.len())
+            .ok_or_else(|| io_error("a Raft log entry from the peer is truncated"))?;
         entries.push(decode_entry(index + entries.len() as u64, entry)?);
     }
     Ok(entries)

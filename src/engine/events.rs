@@ -202,7 +202,9 @@ fn trace(event: &Event) {
         Event::Opened { clean, replayed_bytes, dropped_tails, .. } => {
             tracing::info!(target: TARGET, clean, replayed_bytes, dropped_tails, "opened the store");
         }
-        Event::Slowed { slowed } => tracing::info!(target: TARGET, slowed, "write throttling changed"),
+        Event::Slowed { slowed } => {
+            tracing::info!(target: TARGET, slowed, "write throttling changed")
+        }
         Event::Logged { .. } | Event::Synced { .. } | Event::Merging { .. } => {}
         other => tracing::debug!(target: TARGET, event = ?other),
     }

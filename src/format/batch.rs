@@ -477,7 +477,9 @@ impl<'a> Decoder<'a> {
             Some(byte) => {
                 ValueKind::from_repr(byte).ok_or_else(|| format!("unsupported kind {byte}"))?
             }
-            None => return Err(format!("batch is truncated: {} more operations expected", self.left)),
+            None => {
+                return Err(format!("batch is truncated: {} more operations expected", self.left));
+            }
         };
         let key = self.cursor.sized(KEY_SIZE_MAX).ok_or_else(|| truncated("key"))?;
         match kind {
@@ -497,7 +499,9 @@ impl<'a> Decoder<'a> {
                 let to = self.cursor.sized(KEY_SIZE_MAX + 1).ok_or_else(|| truncated("key"))?;
                 match to.is_empty() || key < to {
                     true => Ok(Op::DeleteRange { from: key, to }),
-                    false => Err("a range delete's end key is not greater than its start key".to_owned()),
+                    false => {
+                        Err("a range delete's end key is not greater than its start key".to_owned())
+                    }
                 }
             }
         }

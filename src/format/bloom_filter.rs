@@ -84,10 +84,15 @@ impl Filter {
             return Err("reserved bytes of the header are not zero".to_owned());
         }
         if u64::from(count) * LINE_SIZE as u64 != bytes.len() as u64 {
-            return Err(format!("the header records {count} cache lines, but {} bytes follow it", bytes.len()));
+            return Err(format!(
+                "the header records {count} cache lines, but {} bytes follow it",
+                bytes.len()
+            ));
         }
         if probes > PROBES_MAX || (probes == 0) != (count == 0) {
-            return Err(format!("invalid Bloom filter header: {probes} probes and {count} cache lines"));
+            return Err(format!(
+                "invalid Bloom filter header: {probes} probes and {count} cache lines"
+            ));
         }
         let lines = bytes.chunks_exact(LINE_SIZE).map(Line::from_bytes).collect();
         Ok(Filter { probes, lines })

@@ -170,8 +170,9 @@ impl Edit {
         let mut seen = 0u128;
         while !cursor.is_empty() {
             let at = cursor.position();
-            let (tag, bytes) =
-                cursor.field().ok_or_else(|| format!("edit ends inside the field at offset {at}"))?;
+            let (tag, bytes) = cursor
+                .field()
+                .ok_or_else(|| format!("edit ends inside the field at offset {at}"))?;
             if tag >= HINT_TAG_MIN {
                 fields::decode_hint(&mut edit, tag, bytes);
                 continue;

@@ -300,7 +300,8 @@ fn decode_body<'a>(head: &Head, bytes: &'a [u8]) -> Decoded<'a> {
         };
     }
     if !is_terminated(end) {
-        let detail = format!("{} frame ends with {}, expected only b7 padding bytes", head.kind, hex(end));
+        let detail =
+            format!("{} frame ends with {}, expected only b7 padding bytes", head.kind, hex(end));
         return Decoded::Damaged { detail, flipped: flipped_bit_in_terminator(head, end) };
     }
     let (kind, synced_upto) = (head.kind, head.synced_upto);

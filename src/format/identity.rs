@@ -35,7 +35,8 @@ pub(crate) fn header_mismatch(
 
 /// Checks the size of an SSTable, which never changes.
 pub(crate) fn size_mismatch(size: u64, meta: &TableMeta) -> Option<String> {
-    (size != meta.size).then(|| format!("the file has {size} bytes, the manifest records {}", meta.size))
+    (size != meta.size)
+        .then(|| format!("the file has {size} bytes, the manifest records {}", meta.size))
 }
 
 /// Checks the file id of an SSTable. The store id is not compared, because a checkpoint links the

@@ -85,7 +85,9 @@ impl Keyspace {
     #[inline]
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
-            Keyspace::NONEXISTENT => Err("the keyspace does not exist: create it with Db::keyspace"),
+            Keyspace::NONEXISTENT => {
+                Err("the keyspace does not exist: create it with Db::keyspace")
+            }
             _ => Ok(()),
         }
     }
@@ -175,7 +177,9 @@ impl FromStr for Keyspace {
         };
         let keyspace = number.map(Keyspace).filter(|it| *it < Keyspace::NONEXISTENT);
         match keyspace {
-            Some(Keyspace::SYSTEM) => Err(format!("keyspace {name} is reserved for the store's own metadata")),
+            Some(Keyspace::SYSTEM) => {
+                Err(format!("keyspace {name} is reserved for the store's own metadata"))
+            }
             Some(keyspace) => Ok(keyspace),
             None => Err(format!("{name:?} is not a valid keyspace number")),
         }

@@ -117,7 +117,10 @@ impl State {
     fn advance_numbers(&mut self, edit: &Edit) -> Result<(), String> {
         if let Some(next) = edit.next_file {
             if next < self.next_file {
-                return Err(format!("next file number decreases from {} to {next}", self.next_file));
+                return Err(format!(
+                    "next file number decreases from {} to {next}",
+                    self.next_file
+                ));
             }
             self.next_file = next;
         }
@@ -138,15 +141,23 @@ impl State {
             }
         }
         for (number, size) in &edit.logs_grown {
-            let log = self.logs.get_mut(number).ok_or(format!("the edit grows WAL {number}, which is not live"))?;
+            let log = self
+                .logs
+                .get_mut(number)
+                .ok_or(format!("the edit grows WAL {number}, which is not live"))?;
             log.meta.size = log.meta.size.max(*size);
         }
         for (number, end) in &edit.logs_ended {
-            let log = self.logs.get_mut(number).ok_or(format!("the edit ends WAL {number}, which is not live"))?;
+            let log = self
+                .logs
+                .get_mut(number)
+                .ok_or(format!("the edit ends WAL {number}, which is not live"))?;
             log.end = Some(*end);
         }
         for number in &edit.logs_dropped {
-            self.logs.remove(number).ok_or(format!("the edit drops WAL {number}, which is not live"))?;
+            self.logs
+                .remove(number)
+                .ok_or(format!("the edit drops WAL {number}, which is not live"))?;
             self.logs_dropped_upto = self.logs_dropped_upto.max(*number);
         }
         if let Some(number) = edit.logs_dropped_upto {

@@ -65,7 +65,10 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
 
 /// Checks that a live file's number is below the manifest's next file number.
 fn check_number_allocated(state: &State, file: &dyn File) -> Option<Finding> {
-    let what = format!("the manifest references this file, but its next unused file number is {}", state.next_file);
+    let what = format!(
+        "the manifest references this file, but its next unused file number is {}",
+        state.next_file
+    );
     let is_unused = number_of(file.path()) >= state.next_file;
     is_unused.then(|| Finding::new(Code::FileNumberReused, file.path(), what))
 }
@@ -112,7 +115,9 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Findi
             }
             FileName::CheckpointTemp => "the marker file of an unfinished checkpoint",
             FileName::CurrentTemp => "a temporary CURRENT that was never renamed",
-            FileName::TableAside(_) => "an SSTable that is unfinished, or is obsolete but still being read",
+            FileName::TableAside(_) => {
+                "an SSTable that is unfinished, or is obsolete but still being read"
+            }
         };
         findings.push(Finding::new(Code::Leftover, path, leftover).because(removed));
     }
@@ -148,9 +153,10 @@ fn check_unreferenced_file(
 fn orphan(path: PathBuf, name: FileName, state: &State, current: Option<FileNumber>) -> Finding {
     let number = name.number().unwrap_or_default();
     let (what, why) = match name {
-        FileName::Manifest(_) if current.is_some_and(|current| number > current) => {
-            ("a manifest that CURRENT never pointed to", "a crash during a manifest rollover can leave this behind")
-        }
+        FileName::Manifest(_) if current.is_some_and(|current| number > current) => (
+            "a manifest that CURRENT never pointed to",
+            "a crash during a manifest rollover can leave this behind",
+        ),
         FileName::Log(_) if number <= state.logs_dropped_upto => {
             ("an obsolete WAL", "all its data is in SSTables")
         }

@@ -304,7 +304,10 @@ fn inverted(version: &KeyVersion<'_>) -> Finding {
 }
 
 fn hidden(path: &Path, version: &KeyVersion<'_>) -> Finding {
-    let what = format!("the Bloom filter wrongly excludes \"{}\"", Keyspace::split(version.key).1.escape_ascii());
+    let what = format!(
+        "the Bloom filter wrongly excludes \"{}\"",
+        Keyspace::split(version.key).1.escape_ascii()
+    );
     with_location(Finding::new(Code::FilterHides, path, what), version)
 }
 

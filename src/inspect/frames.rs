@@ -357,8 +357,11 @@ impl<'f> FrameWalk<'f> {
         if self.promised <= offset && !self.has_recovered_end {
             return RawPart::Unused { offset, size: end - offset };
         }
-        let end_of =
-            if self.has_recovered_end { "the end offset recorded by recovery" } else { "the end of the fsynced data" };
+        let end_of = if self.has_recovered_end {
+            "the end offset recorded by recovery"
+        } else {
+            "the end of the fsynced data"
+        };
         let mut hole =
             hole(self.file, self.kind, HoleClass::ZeroFilled, (offset, end - offset), "zeros");
         let upto = if self.has_recovered_end { self.end } else { self.promised };
@@ -405,7 +408,9 @@ impl<'f> FrameWalk<'f> {
         hole.flipped = flipped;
         if why.is_empty() {
             hole.finding.code = of_kind(self.kind, Code::LogTorn, Code::ManifestTorn);
-            why.push("no fsync is recorded for these bytes, so a crash can explain this".to_owned());
+            why.push(
+                "no fsync is recorded for these bytes, so a crash can explain this".to_owned(),
+            );
         }
         hole.finding.why = why.join("; ");
         self.finished = false;

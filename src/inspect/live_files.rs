@@ -242,7 +242,9 @@ pub(super) fn from_manifest(
     let promise = read.header.and_then(|header| WalEvidence::promise(&logs, header.store));
     if let Some((newer, _)) = promise.filter(|(newer, _)| *newer > number) {
         let (path, what) = if vfs.exists(&dir.join(filename::manifest(newer)))? {
-            let what = format!("it names manifest {number}, but a WAL references the newer manifest {newer}");
+            let what = format!(
+                "it names manifest {number}, but a WAL references the newer manifest {newer}"
+            );
             (dir.join(filename::CURRENT), what)
         } else {
             (path, format!("a WAL references the newer manifest {newer}"))
@@ -309,7 +311,10 @@ fn check_manifest_owner(
     if tables.any(|(_, table)| is_present(table).is_some()) {
         return None;
     }
-    let what = format!("the manifest belongs to store {}, but the WALs belong to store {other}", header.store);
+    let what = format!(
+        "the manifest belongs to store {}, but the WALs belong to store {other}",
+        header.store
+    );
     Some(Finding::new(Code::ManifestStranger, path, what).at(0, HEADER_BYTES))
 }
 

@@ -302,13 +302,15 @@ impl RepairPlan {
             for SurveyedTable { table, meta, is_intact, is_patched, .. } in &unit.tables {
                 self.build_plan.in_tables = self.build_plan.in_tables.max(meta.max_seqno);
                 let (action, why) = match unit.tables.len() {
-                    1 if *is_intact && *is_patched => (
-                        RepairAction::Copy,
-                        "corrected, as verified by its checksums".to_owned(),
-                    ),
+                    1 if *is_intact && *is_patched => {
+                        (RepairAction::Copy, "corrected, as verified by its checksums".to_owned())
+                    }
                     1 if *is_intact => (RepairAction::Copy, String::new()),
                     1 => (RepairAction::Rewrite, "from its readable blocks".to_owned()),
-                    count => (RepairAction::Merge, format!("{count} SSTables overlap in keys and sequence numbers")),
+                    count => (
+                        RepairAction::Merge,
+                        format!("{count} SSTables overlap in keys and sequence numbers"),
+                    ),
                 };
                 let (path, level) = (table.path().to_owned(), Some(unit.level));
                 self.steps.push(RepairStep { action, path, level, why });

@@ -172,7 +172,10 @@ pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
             mutant.changes.iter().filter(|it| it.file == file)
         {
             let Some((from, to)) = find(source, code) else {
-                return Err(format!("mutant {}: this code must occur exactly once in src/{file}:\n{code}", mutant.name));
+                return Err(format!(
+                    "mutant {}: this code must occur exactly once in src/{file}:\n{code}",
+                    mutant.name
+                ));
             };
             let begin = format!("{{ if crate::mutant({:?}) {{ {replacement} }}", mutant.name);
             if from == to {

@@ -63,13 +63,16 @@ impl ShownFiles {
                 self.open(name).and_then(|file| table_part(&*file, part))
             }
             (FileName::Log(_), None, Some(at)) => {
-                let wrong = |_| Error::InvalidArgument("invalid at= parameter: expected a byte offset".to_owned());
+                let wrong = |_| {
+                    Error::InvalidArgument(
+                        "invalid at= parameter: expected a byte offset".to_owned(),
+                    )
+                };
                 let at = at.parse().map_err(wrong)?;
                 self.open(name).and_then(|file| log_record(&*file, at))
             }
             _ => {
-                let what =
-                    "expected an SSTable with part= (000001.sst?part=0 or ?part=footer) or a WAL with at= (000001.wal?at=0)";
+                let what = "expected an SSTable with part= (000001.sst?part=0 or ?part=footer) or a WAL with at= (000001.wal?at=0)";
                 Err(Error::InvalidArgument(what.to_owned()))
             }
         };

@@ -151,7 +151,8 @@ pub fn read_header(file: &dyn File, kind: FileKind) -> Result<Header> {
     let read = file.read_at(&mut bytes, 0)?;
     Header::decode(&bytes[..read], kind).map_err(|error| match error {
         HeaderError::TooShort => {
-            let detail = format!("the file has {read} bytes, but the header alone needs {HEADER_SIZE}");
+            let detail =
+                format!("the file has {read} bytes, but the header alone needs {HEADER_SIZE}");
             Error::corruption(file.path(), 0, detail)
         }
         HeaderError::Damaged(detail) => Error::corruption(file.path(), 0, detail),

@@ -185,7 +185,9 @@ impl<'f> Scanner<'f> {
         } else if let (true, Some((at, bit))) = (end == self.window.end(), content.only_bit)
             && (self.is_after_end || at / SECTOR_SIZE == offset / SECTOR_SIZE)
         {
-            detail = format!("only zeros up to the end of the file, except for one flipped bit: bit {bit} at {at:#x}");
+            detail = format!(
+                "only zeros up to the end of the file, except for one flipped bit: bit {bit} at {at:#x}"
+            );
             flipped = content.only_bit;
         }
         self.offset = end;

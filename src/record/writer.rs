@@ -79,7 +79,10 @@ impl Writer {
         uncopied_min: usize,
     ) -> u64 {
         let offset = self.end();
-        debug_assert!(synced_upto <= self.written, "`synced_upto` must not exceed the written offset");
+        debug_assert!(
+            synced_upto <= self.written,
+            "`synced_upto` must not exceed the written offset"
+        );
         let header = frame::encode_header(self.id, offset, kind, synced_upto, payload);
         frame::assemble(&mut self.buffer, &header, payload, |buffer, part| {
             match part.len() < uncopied_min {
@@ -166,7 +169,10 @@ impl Writer {
     #[cold]
     fn parts<'a>(&'a self, uncopied: &[&'a [u8]]) -> Vec<&'a [u8]> {
         let sizes = self.gaps.iter().map(|(_, size)| *size);
-        assert!(sizes.eq(uncopied.iter().map(|part| part.len())), "`uncopied` must match the payload parts that were not copied");
+        assert!(
+            sizes.eq(uncopied.iter().map(|part| part.len())),
+            "`uncopied` must match the payload parts that were not copied"
+        );
         let (mut parts, mut done) = (Vec::new(), 0);
         for (&(at, _), part) in self.gaps.iter().zip(uncopied) {
             parts.extend([&self.buffer[std::mem::replace(&mut done, at)..at], part]);

@@ -117,7 +117,8 @@ impl User {
         let role = role
             .parse()
             .map_err(|_| format!("{role:?} is not a role; use read, write or admin"))?;
-        PasswordHash::new(hash).map_err(|error| format!("invalid password hash for user {name}: {error}"))?;
+        PasswordHash::new(hash)
+            .map_err(|error| format!("invalid password hash for user {name}: {error}"))?;
         let prefixes = words
             .map(|it| Encoding::Escape.decode(it.as_bytes()))
             .collect::<std::result::Result<_, _>>()?;

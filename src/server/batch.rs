@@ -31,7 +31,8 @@ impl QueuedBatch {
     pub(crate) fn new(batch: &PendingBatch) -> Result<QueuedBatch, BatchEnd> {
         match batch.operations().find(|it| it.words[1].len() > NAME_SIZE_MAX) {
             Some(long) => {
-                let why = format!("the key is too long: the server's limit is {NAME_SIZE_MAX} bytes");
+                let why =
+                    format!("the key is too long: the server's limit is {NAME_SIZE_MAX} bytes");
                 Err(BatchEnd::Refused(long.line, why))
             }
             None => Ok(QueuedBatch { lines: Vec::new() }),

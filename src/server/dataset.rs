@@ -537,7 +537,9 @@ impl<'a> Dataset<'a> {
     }
 
     fn writer(&mut self) -> &mut Transaction {
-        self.transaction.as_deref_mut().expect("a command that writes must be flagged to run in a transaction")
+        self.transaction
+            .as_deref_mut()
+            .expect("a command that writes must be flagged to run in a transaction")
     }
 }
 

@@ -45,7 +45,8 @@ pub(crate) enum BlockReason {
 const OUTPUT_SIZE_MAX: usize = 1 << 20;
 
 /// The error for a command that may grow the store while the disk is nearly full.
-pub(crate) const DISK_FULL: &str = "MISCONF the disk is nearly full; only reads and deletes are allowed";
+pub(crate) const DISK_FULL: &str =
+    "MISCONF the disk is nearly full; only reads and deletes are allowed";
 
 /// The target size of one commit, in bytes. A commit may be slightly larger.
 const COMMIT_SIZE: usize = 4 << 20;

@@ -108,11 +108,7 @@ impl Reopening {
         self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         self.due_ms = Some(state.ticks_ms() + self.pause_ms);
         let again_ms = self.pause_ms;
-        tracing::warn!(
-            why,
-            again_ms,
-            "cannot reopen the store yet: keys can only be read"
-        );
+        tracing::warn!(why, again_ms, "cannot reopen the store yet: keys can only be read");
     }
 
     /// How long to wait for busy worker threads. The timeout grows with each attempt, so that one

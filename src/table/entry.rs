@@ -32,7 +32,8 @@ impl BlockEntry {
     #[must_use]
     #[inline]
     pub fn into_value(self) -> BlockValue {
-        let block = BlockGuard::into_inner(self.block).expect("the guard of a BlockEntry always holds a block");
+        let block = BlockGuard::into_inner(self.block)
+            .expect("the guard of a BlockEntry always holds a block");
         BlockValue { block, range: self.value }
     }
 }

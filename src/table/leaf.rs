@@ -151,7 +151,8 @@ impl TableRoot {
         let (mut offset, mut first) = (meta.index.offset, 0);
         let starts = (0..keys.block.count()).map(|number| {
             let place = LeafPlace::decode(keys.block.value(number)).filter(|it| it.blocks > 0);
-            let place = place.ok_or_else(|| format!("entry {number} is not a valid index leaf handle"))?;
+            let place =
+                place.ok_or_else(|| format!("entry {number} is not a valid index leaf handle"))?;
             let start = (offset, first);
             offset += u64::from(place.size);
             first += place.blocks as usize;

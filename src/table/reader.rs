@@ -261,7 +261,9 @@ impl Table {
                 number if number == root.count() => return Ok(None),
                 number => self.leaf(root, number, fill_cache, observer)?,
             },
-            (whole, _) => LeafRef::Borrowed(whole.expect("an SSTable without a root block has its whole index loaded")),
+            (whole, _) => LeafRef::Borrowed(
+                whole.expect("an SSTable without a root block has its whole index loaded"),
+            ),
         };
         let position = leaf.find(user, trailer);
         Ok((position < leaf.positions().end).then_some((leaf, position)))
@@ -273,7 +275,9 @@ impl Table {
             (None, Some(root)) => {
                 self.leaf(root, root.leaf_of(position), fill_cache, &mut NoObserver)
             }
-            (whole, _) => Ok(LeafRef::Borrowed(whole.expect("an SSTable without a root block has its whole index loaded"))),
+            (whole, _) => Ok(LeafRef::Borrowed(
+                whole.expect("an SSTable without a root block has its whole index loaded"),
+            )),
         }
     }
 

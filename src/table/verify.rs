@@ -28,7 +28,10 @@ impl Table {
                 let user = block.user_key(entry);
                 if !found.may_contain(bloom_filter::hash(&user)) {
                     let key = user.escape_ascii();
-                    return Err(self.damaged(handle, format!("the Bloom filter wrongly rules out key \"{key}\"")));
+                    return Err(self.damaged(
+                        handle,
+                        format!("the Bloom filter wrongly rules out key \"{key}\""),
+                    ));
                 }
             }
         }

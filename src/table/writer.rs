@@ -196,7 +196,11 @@ impl TableWriter {
     /// an error.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.check()?;
-        assert!(value.len() <= VALUE_SIZE_MAX, "a value of {} bytes exceeds VALUE_SIZE_MAX", value.len());
+        assert!(
+            value.len() <= VALUE_SIZE_MAX,
+            "a value of {} bytes exceeds VALUE_SIZE_MAX",
+            value.len()
+        );
         assert!(trailer.kind().is_some(), "unknown entry kind {}", trailer.0 as u8);
         // `self.user` starts out empty, so an equal key is still new if it is the first entry and
         // its key is empty.
@@ -334,7 +338,10 @@ impl TableWriter {
         let index = self.put_block(BlockKind::Index, &content)?;
         let parts = ((filter.offset, &*filter_content), (index.offset, &*content));
         let root = Root::build(properties.id, parts.0, parts.1);
-        self.put_block(BlockKind::Root, &root.expect("a newly built index and Bloom filter are well-formed"))?;
+        self.put_block(
+            BlockKind::Root,
+            &root.expect("a newly built index and Bloom filter are well-formed"),
+        )?;
         let footer = Footer {
             id: properties.id,
             filter,

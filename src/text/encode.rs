@@ -198,8 +198,9 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
 
 /// Decodes the `\xNN` at `at`.
 fn two_digits(text: &[u8], at: usize) -> Result<u8, String> {
-    let digits =
-        text.get(at + 2..at + 4).ok_or_else(|| format!("bad escape at {at}: \\x needs two hexadecimal digits, but the text ends"))?;
+    let digits = text.get(at + 2..at + 4).ok_or_else(|| {
+        format!("bad escape at {at}: \\x needs two hexadecimal digits, but the text ends")
+    })?;
     let mut byte = [0];
     hex::decode_to_slice(digits, &mut byte)
         .map_err(|_| format!("bad escape at {at}: \\x needs two hexadecimal digits"))?;

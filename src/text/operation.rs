@@ -94,7 +94,8 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
         "put" => Ok(Operation::Put(stored_under("key")?, ttl(fields)?)),
         "append" => Ok(Operation::Append(stored_under("prefix")?, ttl(fields)?)),
         "incr" if fields.non_null("ttl").or(fields.non_null("expires_ms")).is_some() => {
-            Err("incr keeps the key's expiry time and does not accept \"ttl\" or \"expires_ms\"".to_owned())
+            Err("incr keeps the key's expiry time and does not accept \"ttl\" or \"expires_ms\""
+                .to_owned())
         }
         "incr" => {
             let by = fields.get("by").map_or(Ok(1), |by| by.get().parse());
@@ -104,7 +105,9 @@ pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
         "expect" => {
             let value = bytes_field(fields, "value")?;
             if value.is_some() == fields.is_true("absent") {
-                return Err("a condition needs exactly one of \"value\" and \"absent\":true".to_owned());
+                return Err(
+                    "a condition needs exactly one of \"value\" and \"absent\":true".to_owned()
+                );
             }
             Ok(Operation::Expect(fields.text("keyspace")?, key()?, value))
         }

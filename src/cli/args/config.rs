@@ -36,7 +36,9 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
             read_line(line, &options).map_err(|why| invalid(format!(":{number}: {why}")))?;
         let name = option.get_id();
         if seen.contains(&name) {
-            return Err(invalid(format!(":{number}: {line:?} repeats an option from an earlier line")));
+            return Err(invalid(format!(
+                ":{number}: {line:?} repeats an option from an earlier line"
+            )));
         }
         seen.push(name);
         let source = matches.value_source(name.as_str());

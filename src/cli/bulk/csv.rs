@@ -85,7 +85,11 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         rows::check_not_utf16(cells.iter().map(Vec::as_slice))?;
     }
     if cells.len() != columns.len() {
-        return Err(format!("the row has {} cells, but the header has {} columns", cells.len(), columns.len()));
+        return Err(format!(
+            "the row has {} cells, but the header has {} columns",
+            cells.len(),
+            columns.len()
+        ));
     }
     if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
         return Err(NOT_UTF8.to_owned());
@@ -124,7 +128,9 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         Some(b"summary") => {
             let mut text = |name| String::from_utf8(cell(name).unwrap_or_default()).ok();
             let total = text("key").zip(text("value")).and_then(|(a, b)| Total::parse(&a, &b));
-            Ok(DumpItem::End(total.ok_or("invalid end line: expected a record count and a CRC-32")?))
+            Ok(DumpItem::End(
+                total.ok_or("invalid end line: expected a record count and a CRC-32")?,
+            ))
         }
         Some(other) => Err(format!("unknown kind \"{}\" in column t", excerpt(other))),
     }
@@ -142,7 +148,9 @@ fn decode_cell_pair(
 ) -> Result<Vec<u8>, String> {
     let base64 = base64.unwrap_or_default();
     match plain.filter(|text| !text.is_empty()) {
-        Some(_) if !base64.is_empty() => Err(format!("{name} and {name}_b64 are both filled; only one of them may have a value")),
+        Some(_) if !base64.is_empty() => {
+            Err(format!("{name} and {name}_b64 are both filled; only one of them may have a value"))
+        }
         Some(text) => Ok(text),
         None => decode_base64(&base64).map_err(|why| format!("{name}_b64: {why}")),
     }

@@ -32,7 +32,8 @@ impl Documents {
             match (found?, text.last()) {
                 (false, _) if self.open_arrays > 0 => {
                     self.open_arrays = 0;
-                    let why = "the JSON array is truncated: its closing bracket is missing".to_owned();
+                    let why =
+                        "the JSON array is truncated: its closing bracket is missing".to_owned();
                     return Err(InputError::Line { number: self.first_line, lines: Some(0), why });
                 }
                 (false, _) => return Ok(None),

@@ -363,7 +363,8 @@ impl DumpReader {
     fn end(&mut self) -> Option<Result<Record, InputError>> {
         if self.has_header && !self.ended {
             self.ended = true;
-            let text = format!("the dump is truncated: no end line after {}", self.checksum.total());
+            let text =
+                format!("the dump is truncated: no end line after {}", self.checksum.total());
             return Some(Err(InputError::Damaged(text)));
         }
         None

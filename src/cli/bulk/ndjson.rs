@@ -19,11 +19,14 @@ pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
         }
         "entry" => Ok(DumpItem::Record(record(&fields)?)),
         "dump" if number("version") == Some(DUMP_VERSION) => Ok(DumpItem::Header),
-        "dump" => Err(format!("unsupported dump version; this program reads version {DUMP_VERSION}")),
+        "dump" => {
+            Err(format!("unsupported dump version; this program reads version {DUMP_VERSION}"))
+        }
         "summary" => {
             let records = number("records").map(|count| count.to_string()).unwrap_or_default();
             let crc32 = fields.text("crc32")?.unwrap_or_default();
-            let total = Total::parse(&records, &crc32).ok_or("invalid end line: expected a record count and a CRC-32")?;
+            let total = Total::parse(&records, &crc32)
+                .ok_or("invalid end line: expected a record count and a CRC-32")?;
             Ok(DumpItem::End(total))
         }
         other => Err(format!("unknown kind of object \"{}\"", excerpt(other))),

@@ -43,7 +43,8 @@ const CLOSED_TOO_LATE: &str =
 pub(super) const TOO_MANY_CELLS: &str = "the row has more than 1,048,576 columns";
 const CELL_TOO_LONG: &str = "a cell is longer than 256 MiB";
 const ROW_TOO_LONG: &str = "the row is longer than 384 MiB";
-const QUOTE_IN_UNQUOTED_CELL: &str = "a quote within an unquoted cell; quote the whole cell and double the quotes inside it";
+const QUOTE_IN_UNQUOTED_CELL: &str =
+    "a quote within an unquoted cell; quote the whole cell and double the quotes inside it";
 const QUOTE_AFTER_SPACE: &str = "a space precedes an opening quote; if quotes are ordinary characters in this file, add --no-quotes";
 
 const UNCLOSED_ABOVE: &str = "this line may belong to the unclosed quote above it";
@@ -105,7 +106,8 @@ pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Resul
 pub(super) fn check_not_utf16<'c>(cells: impl IntoIterator<Item = &'c [u8]>) -> Result<(), String> {
     match cells.into_iter().any(|cell| cell.starts_with(b"\0") || cell.ends_with(b"\0")) {
         true => {
-            Err("the row has NUL bytes, like UTF-16 text that was appended to a UTF-8 file".to_owned())
+            Err("the row has NUL bytes, like UTF-16 text that was appended to a UTF-8 file"
+                .to_owned())
         }
         false => Ok(()),
     }

@@ -168,11 +168,15 @@ impl Sheet {
             return Err(format!("the row has {cells} cells, but the header has {columns} columns"));
         }
         if is_rule(&row) {
-            return Err("this is a separator line, not a row; --lenient skips such lines".to_owned());
+            return Err(
+                "this is a separator line, not a row; --lenient skips such lines".to_owned()
+            );
         }
         if columns > 1 && matches!(&row[..], [only] if is_footer(only)) {
-            return Err("this is a footer, such as a row count, not a row; --lenient skips such lines"
-                .to_owned());
+            return Err(
+                "this is a footer, such as a row count, not a row; --lenient skips such lines"
+                    .to_owned(),
+            );
         }
         if self.repeats_header(&row) {
             return Err("this line repeats the header; --lenient skips such lines".to_owned());

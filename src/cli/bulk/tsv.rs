@@ -95,14 +95,16 @@ fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {
     match words[..] {
         ["#beach-dump", version] => match version.strip_prefix("version=") {
             Some(number) if number == DUMP_VERSION.to_string() => Ok(DumpItem::Header),
-            _ => {
-                Err(format!("unsupported dump with {}; this program reads version {DUMP_VERSION}", excerpt(version)))
-            }
+            _ => Err(format!(
+                "unsupported dump with {}; this program reads version {DUMP_VERSION}",
+                excerpt(version)
+            )),
         },
         ["#end", records, crc32] => {
             let records = records.strip_prefix("records=").unwrap_or_default();
             let crc32 = crc32.strip_prefix("crc32=").unwrap_or_default();
-            let total = Total::parse(records, crc32).ok_or("invalid end line: expected a record count and a CRC-32")?;
+            let total = Total::parse(records, crc32)
+                .ok_or("invalid end line: expected a record count and a CRC-32")?;
             Ok(DumpItem::End(total))
         }
         _ => Err("no tab between key and value".to_owned()),

@@ -59,7 +59,11 @@ impl Applier<'_> {
                     (needs_commit || commit.is_from_feed, commit.is_partial);
             }
             self.conditions.record(line, &operation).map_err(|why| {
-                input_error(lines.error(format!("{why}: put it first, or right after {{\"op\":\"commit\"}}")))
+                input_error(
+                    lines.error(format!(
+                        "{why}: put it first, or right after {{\"op\":\"commit\"}}"
+                    )),
+                )
             })?;
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
             // Conditions guard all operations up to the next commit, so such a batch must not be

@@ -62,7 +62,10 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
     let target = args.store.dir()?;
     let backup = backup::newest(from)?;
     for newer in backup::skipped_backups(from, &backup)? {
-        out.warn(format_args!("{} is newer, but incomplete: it has no CURRENT file", newer.display()));
+        out.warn(format_args!(
+            "{} is newer, but incomplete: it has no CURRENT file",
+            newer.display()
+        ));
     }
     store::warn_of_missing_parent(target, out);
     let restored = check::with_progress(out.bytes_bar("restore", None), |options| {

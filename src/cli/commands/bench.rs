@@ -60,7 +60,9 @@ pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliRe
     let verdict = if options.no_verify { None } else { Some(session.bench.verify()?) };
     session.bench.close()?;
     if let Some(Verification::Mismatch(what)) = verdict {
-        return Err(CommandError::Damaged(format!("the store's content differs from the data written: {what}")));
+        return Err(CommandError::Damaged(format!(
+            "the store's content differs from the data written: {what}"
+        )));
     }
     print::tables(&session.rows, out)?;
     if let Some(earlier) = &earlier {

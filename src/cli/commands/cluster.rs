@@ -85,7 +85,11 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
 
 fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
     let answer = call_server(args, &["RAFT", "STATUS"])?;
-    let no_status = || CommandError::trying("read the cluster status")(io::Error::other("unexpected reply from the server"));
+    let no_status = || {
+        CommandError::trying("read the cluster status")(io::Error::other(
+            "unexpected reply from the server",
+        ))
+    };
     parse_status(&answer).ok_or_else(no_status)
 }
 

@@ -23,7 +23,9 @@ pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult
 /// lost too.
 pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
     for (number, _) in found.iter().filter(|(name, _)| name.starts_with('#')) {
-        out.hint(format_args!("the name of a keyspace is lost; use --in '{number}' to access its keys"));
+        out.hint(format_args!(
+            "the name of a keyspace is lost; use --in '{number}' to access its keys"
+        ));
     }
 }
 

@@ -58,7 +58,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         #[cfg(unix)]
         return prompt::prompt(args, out);
         #[cfg(not(unix))]
-        return Err(CommandError::Usage("no command given; beach --help lists the commands".to_owned()));
+        return Err(CommandError::Usage(
+            "no command given; beach --help lists the commands".to_owned(),
+        ));
     };
     if args.store.keyspace.is_some() && !takes_keyspace(verb) {
         let what = "--in does not apply to this command";

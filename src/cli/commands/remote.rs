@@ -213,9 +213,10 @@ fn connection_error() -> impl Fn(io::Error) -> CommandError {
 fn reply_error(why: &str) -> CommandError {
     match why.strip_prefix("ERR ") {
         Some(why) => CommandError::Usage(format!("invalid argument: {why}")),
-        None => {
-            CommandError::Stream("the server rejected the command".to_owned(), io::Error::other(why.to_owned()))
-        }
+        None => CommandError::Stream(
+            "the server rejected the command".to_owned(),
+            io::Error::other(why.to_owned()),
+        ),
     }
 }
 

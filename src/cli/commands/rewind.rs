@@ -39,7 +39,8 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
     if keyspace == Keyspace::NONEXISTENT {
         let nearest = store::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
-        let what = format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
+        let what =
+            format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
     }
     let seq = SeqNo(options.to_seq.unwrap_or_default());
@@ -70,7 +71,8 @@ fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
         (_, Some(prefix)) => Ok(KeyRange::prefix(&args.common.decode("--prefix", prefix)?)),
         _ if args.store.keyspace.is_some() => Ok(KeyRange::default()),
         _ => {
-            let what = "no keys selected; give a KEY, a --prefix, or a whole keyspace, like --in default";
+            let what =
+                "no keys selected; give a KEY, a --prefix, or a whole keyspace, like --in default";
             Err(CommandError::Usage(what.to_owned()))
         }
     }
@@ -99,7 +101,9 @@ impl RewindPrinter<'_> {
             RewindItem::Copy(path, relation) => {
                 let what = match relation {
                     CopyRelation::Refuted => "is ignored: it has writes that this store never had",
-                    _ => "is used only for --guess: it cannot be proven to be a past state of this store",
+                    _ => {
+                        "is used only for --guess: it cannot be proven to be a past state of this store"
+                    }
                 };
                 out.warn(format_args!("{} {what}", path.display()));
                 Ok(())
@@ -159,7 +163,9 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
     out.hint(format_args!("back to seqno {seq}: {puts}, {deletes}; {unchanged} unchanged"));
     if expired > 0 {
         let expired = plural(expired, "value");
-        out.hint(format_args!("left out {expired} whose TTL has expired; see: beach find --values"));
+        out.hint(format_args!(
+            "left out {expired} whose TTL has expired; see: beach find --values"
+        ));
     }
     if totals.unknown + totals.unknown_ranges == 0 {
         return;
@@ -170,7 +176,9 @@ fn print_conclusion(totals: &RewindTotals, options: &RewindArgs, out: &mut Outpu
         (0, _) => format!("any number of keys in {ranges}"),
         _ => format!("{keys}, and any number of others in {ranges}"),
     };
-    out.warn(format_args!("recovery is incomplete: the earlier state is unknown for {unknown}; --json lists them all"));
+    out.warn(format_args!(
+        "recovery is incomplete: the earlier state is unknown for {unknown}; --json lists them all"
+    ));
     if seq_max > seq {
         out.hint(format_args!(
             "the given time falls between seqno {seq} and {seq_max}; use --to-seq to choose an exact point"

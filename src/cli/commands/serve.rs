@@ -331,9 +331,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
         // A full disk is only a warning: after a clean shutdown the server still starts on most
         // file systems, and root can use reserved space.
         if db.disk_space().is_some_and(|(free, _)| free < 1 << 20) {
-            out.warn(
-                "the disk is full: a server cannot accept writes, or restart after a crash",
-            );
+            out.warn("the disk is full: a server cannot accept writes, or restart after a crash");
         }
     }
     let options = config::effective(&args.words);

@@ -180,7 +180,8 @@ impl Catalog {
                 Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NONEXISTENT))
             }
             (None, _) => {
-                let what = "cannot read the keyspace names; give the keyspace number instead, like #2";
+                let what =
+                    "cannot read the keyspace names; give the keyspace number instead, like #2";
                 Err(CommandError::Damaged(what.to_owned()))
             }
         }

@@ -414,7 +414,8 @@ struct TourDir {
 impl TourDir {
     fn choose(named: Option<&Path>) -> CliResult<TourDir> {
         if let Some(dir) = named.filter(|dir| scratch::is_non_empty(dir)) {
-            let text = format!("{} is not empty; the tour needs a new or empty directory", dir.display());
+            let text =
+                format!("{} is not empty; the tour needs a new or empty directory", dir.display());
             return Err(CommandError::Usage(text));
         }
         let scratch = ScratchDir::create("tour")?;

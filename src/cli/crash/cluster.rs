@@ -89,7 +89,8 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let shutdown = ShutdownGuard::begin();
     let failed = CommandError::trying("run the servers");
     let networks = args.networks.then(|| ServerNetworks::create(args.servers)).transpose();
-    let mut networks = networks.map_err(CommandError::trying("create network namespaces for the servers"))?;
+    let mut networks =
+        networks.map_err(CommandError::trying("create network namespaces for the servers"))?;
     let cluster = start_cluster(dir, args.servers, networks.as_ref()).map_err(&failed)?;
     let workload = ClientWorkload::new(cluster.addresses());
     let mut faults = InjectedFaults::default();
@@ -254,7 +255,9 @@ fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), Cluste
                 Ok(()) => format!("beach-crash cluster --history {}", file.display()),
                 Err(error) => format!("the history could not be saved: {error}"),
             };
-            return Err(format!("the clients' history of key {key} is not linearizable ({kept})").into());
+            return Err(
+                format!("the clients' history of key {key} is not linearizable ({kept})").into()
+            );
         }
     }
     Ok(())

@@ -2,7 +2,10 @@
 //!
 //! The command copies the sources to `target/mutants`, inserts all the bugs, and builds
 //! `beach-crash` from that copy.
-#![allow(clippy::disallowed_methods, reason = "the campaign's scratch files and clock are not part of a store")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the campaign's scratch files and clock are not part of a store"
+)]
 
 use std::fs::{self, File};
 use std::io;

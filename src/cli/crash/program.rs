@@ -187,9 +187,8 @@ impl ProgramTest<'_> {
         let mut test = ProgramTest { args, source, supervisor, shutdown, counts, contents };
         match test.read() {
             Ok(contents) => test.contents = contents.unwrap_or_default(),
-            Err(CommandError::Vacuous(why)) => {
-                out.hint(format_args!("assuming that the database is initially empty, because {why}"))
-            }
+            Err(CommandError::Vacuous(why)) => out
+                .hint(format_args!("assuming that the database is initially empty, because {why}")),
             Err(other) => return Err(other),
         }
         Ok(test)
@@ -259,7 +258,9 @@ impl ProgramTest<'_> {
             self.counts.unchanged += judgement.unchanged;
         }
         match site {
-            None if !status.success() => undecided(format!("the program failed ({status}){errors}")),
+            None if !status.success() => {
+                undecided(format!("the program failed ({status}){errors}"))
+            }
             Some(_) if transcript.oks == 0 && point.oks > 0 => {
                 let printed = plural(transcript.printed(), "operation");
                 undecided(format!(

@@ -173,10 +173,14 @@ fn kill_and_verify(
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
     if !missing.is_empty() {
         out.flush_stdout()?;
-        out.error(format!("no violation, but these required events never occurred: {}", missing.join(", ")));
+        out.error(format!(
+            "no violation, but these required events never occurred: {}",
+            missing.join(", ")
+        ));
         return Ok(Status::Undecided);
     }
-    let left = "the store is kept in its state after the kill; to check it again: beach-crash replay";
+    let left =
+        "the store is kept in its state after the kill; to check it again: beach-crash replay";
     let artifact = artifact.display();
     let describe =
         |(cycle, broken)| format!("seed {seed}, cycle {cycle}: {broken}; {left} {artifact}");

@@ -210,7 +210,10 @@ fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), Violat
         fits(&format!("the pair of client {client}"), found, records.pair)?;
         records.pair = (found, found);
         if records.race > 0 && get(&format!("race{:08}", records.race))?.is_none() {
-            return Err(format!("the key of SET NX number {} is missing, although that request got a reply", records.race));
+            return Err(format!(
+                "the key of SET NX number {} is missing, although that request got a reply",
+                records.race
+            ));
         }
     }
     let counter = get("counter")?.map_or(0, |value| number(&value) as i64);

@@ -119,7 +119,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         if cfg!(not(unix)) {
             return Err(CommandError::needs_the_program());
         }
-        args.paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;
+        args.paths
+            .iter()
+            .try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;
         return follow::follow(args, &mut filter, out);
     }
     let mut dump = Dump::new(out);

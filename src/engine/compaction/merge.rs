@@ -78,7 +78,9 @@ impl Source {
     #[cold]
     pub(super) fn out_of_order(&self) -> Error {
         let Some(scan) = &self.scan else {
-            return Error::InvalidArgument("internal error: a compaction input has no current entry".to_owned());
+            return Error::InvalidArgument(
+                "internal error: a compaction input has no current entry".to_owned(),
+            );
         };
         let offset = scan.stored().map(|stored| stored.place.1);
         Error::corruption(scan.table().path(), offset, "data block: keys out of order")

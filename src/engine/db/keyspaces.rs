@@ -184,7 +184,9 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
         next.0 += 1;
     }
     if next >= Keyspace::NONEXISTENT {
-        return Err(Error::InvalidArgument("cannot create a keyspace: all keyspace numbers are in use".to_owned()));
+        return Err(Error::InvalidArgument(
+            "cannot create a keyspace: all keyspace numbers are in use".to_owned(),
+        ));
     }
     if !tx.is_dry_run {
         tx.reader.last_keyspace.fetch_max(next.0, Ordering::Relaxed);

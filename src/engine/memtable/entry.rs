@@ -56,7 +56,11 @@ impl<'t> MemEntry<'t> {
         let (Ok(key_size), Ok(mut value_size @ ..INDIRECT)) =
             (u16::try_from(key.user.len()), u32::try_from(value.len()))
         else {
-            panic!("memtable entry is too large: key has {} bytes, value has {} bytes", key.user.len(), value.len());
+            panic!(
+                "memtable entry is too large: key has {} bytes, value has {} bytes",
+                key.user.len(),
+                value.len()
+            );
         };
         let (mut value, address) = (value, value.as_ptr().expose_provenance().to_ne_bytes());
         if value.len() >= HUGE_SIZE && adopted.is_some_and(|it| it.contains(value)) {

@@ -135,7 +135,11 @@ pub(crate) enum MissingCurrent {
 /// [`Error::Corruption`] if CURRENT must have existed: there is an SSTable, or a WAL with a frame.
 pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<MissingCurrent> {
     let missing = |name: &str| {
-        Error::corruption(dir.join(filename::CURRENT), None, format!("it is missing, but the directory contains {name}"))
+        Error::corruption(
+            dir.join(filename::CURRENT),
+            None,
+            format!("it is missing, but the directory contains {name}"),
+        )
     };
     let mut taken = None;
     let names = vfs.list(dir)?;
@@ -363,7 +367,10 @@ fn check_store(path: &Path, header: &Header, state: &State) -> Result<StoreInfo>
         return Err(Error::corruption(path, FIRST_FRAME, "no manifest edit records the store id"));
     };
     if store.id != header.store {
-        let detail = format!("its header has store id {}, but its edits have store id {}", header.store, store.id);
+        let detail = format!(
+            "its header has store id {}, but its edits have store id {}",
+            header.store, store.id
+        );
         return Err(Error::corruption(path, 0, detail));
     }
     if ![COMPARATOR, STORE_ORDER].contains(&store.comparator.as_str()) {

@@ -168,9 +168,7 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
 fn check_free(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     match load::classify_missing_current(vfs, dir)? {
         MissingCurrent::Free => Ok(()),
-        MissingCurrent::Unfinished => {
-            Err(no_store(dir, "it holds an unfinished checkpoint"))
-        }
+        MissingCurrent::Unfinished => Err(no_store(dir, "it holds an unfinished checkpoint")),
         MissingCurrent::Taken(name) => {
             Err(no_store(dir, &format!("it holds other files ({name}) and no CURRENT")))
         }
@@ -282,7 +280,11 @@ fn resume_clean(
 ) -> Result<Wal> {
     let Some((live, older)) = loaded.logs.split_last() else {
         // Cannot happen: `is_clean` has checked the last WAL.
-        return Err(Error::corruption(&files.dir, None, "the store is marked as cleanly closed, but has no WAL"));
+        return Err(Error::corruption(
+            &files.dir,
+            None,
+            "the store is marked as cleanly closed, but has no WAL",
+        ));
     };
     let scan = &live.facts.scan;
     // If any part of the live WAL is recorded as synced, the older WALs are fully synced too.

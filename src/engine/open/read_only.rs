@@ -98,7 +98,8 @@ impl StoreReader {
         }
         *last = load_with_retries(&*self.files.vfs, &*self.files.runtime, dir, |mut loaded| {
             if loaded.store.id != self.files.store {
-                let detail = "it was replaced by a different store after this handle was opened".to_owned();
+                let detail =
+                    "it was replaced by a different store after this handle was opened".to_owned();
                 return Err(Error::NoStore { path: dir.clone(), detail });
             }
             self.publish_loaded(&mut loaded)?;

@@ -74,7 +74,9 @@ pub(super) fn validate_logs(
         }
         check_flipped(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
-            return Err(log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame"));
+            return Err(
+                log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame")
+            );
         }
         if let LogContinuity::Contradicted(next) = continuity {
             let detail = format!(
@@ -134,7 +136,10 @@ fn dropped_tail(log: &LogFacts) -> Option<DroppedTail> {
     let bad = log.scan.first_bad.as_ref()?;
     let reason = match bad.frames_after {
         0 => format!("torn tail: {}", bad.detail),
-        count => format!("unsynced writes reached the disk out of order ({count} frames follow the gap): {}", bad.detail),
+        count => format!(
+            "unsynced writes reached the disk out of order ({count} frames follow the gap): {}",
+            bad.detail
+        ),
     };
     let bytes = log.scan.size - bad.offset;
     Some(DroppedTail { path: log.path.clone(), offset: bad.offset, bytes, reason })
@@ -169,7 +174,8 @@ pub(super) fn validate_manifest(
     // The WALs record which manifest was synced. If that is a later manifest, this one is out of
     // date (Rule 2 in docs/durability.md).
     if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
-        let detail = format!("the manifest is out of date: a WAL refers to the newer manifest {marked}");
+        let detail =
+            format!("the manifest is out of date: a WAL refers to the newer manifest {marked}");
         return Err(Error::corruption(path, None, detail));
     }
     let promised = manifest_promised(number, scan, marks);

@@ -55,8 +55,7 @@ impl StoreWriter {
     /// or in a group.
     pub(super) fn enqueue_write(&self, request: Request) -> Result<SeqNo> {
         if is_in_callback() {
-            let detail =
-                "a submitted transaction's callback must not block: use `Db::submit` for this write too";
+            let detail = "a submitted transaction's callback must not block: use `Db::submit` for this write too";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
         let (leader, request) = match self.queue.enter(request)? {

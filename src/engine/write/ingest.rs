@@ -396,7 +396,9 @@ impl StoreWriter {
             let [(one, _), (other, _)] = pair else { continue };
             if one.meta().largest.user >= other.meta().smallest.user {
                 let (one, other) = (one.path().display(), other.path().display());
-                return Err(Error::InvalidArgument(format!("cannot ingest {one} and {other}: their key ranges overlap")));
+                return Err(Error::InvalidArgument(format!(
+                    "cannot ingest {one} and {other}: their key ranges overlap"
+                )));
             }
         }
         for (table, properties) in tables {
@@ -407,8 +409,10 @@ impl StoreWriter {
                 writer.add(key, kind, value)
             })?;
             if entries != properties.entries {
-                let detail =
-                    format!("the SSTable has {entries} entries, but its properties record {}", properties.entries);
+                let detail = format!(
+                    "the SSTable has {entries} entries, but its properties record {}",
+                    properties.entries
+                );
                 return Err(Error::corruption(path, None, detail));
             }
         }

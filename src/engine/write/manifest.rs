@@ -276,7 +276,11 @@ fn stamped(files: &FileManager, edit: Edit) -> Edit {
 }
 
 pub(super) fn contradiction(files: &FileManager, reason: &str) -> Error {
-    Error::corruption(&files.dir, None, format!("a manifest edit is inconsistent with the LSM tree: {reason}"))
+    Error::corruption(
+        &files.dir,
+        None,
+        format!("a manifest edit is inconsistent with the LSM tree: {reason}"),
+    )
 }
 
 /// The manifests in the directory that are older than `current`, oldest first.

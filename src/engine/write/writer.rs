@@ -245,7 +245,8 @@ impl StoreWriter {
         if actual == expected {
             return Ok(());
         }
-        let reason = format!("the new version has {actual} SSTables, but the manifest lists {expected}");
+        let reason =
+            format!("the new version has {actual} SSTables, but the manifest lists {expected}");
         Err(WriteFailure::Poison(contradiction(&self.files, &reason)))
     }
 

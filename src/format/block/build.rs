@@ -78,7 +78,10 @@ impl Builder {
 
     /// Appends an entry. The caller must add entries in ascending order.
     pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) {
-        assert!(self.add_within(u64::MAX, user, trailer, value), "an entry always fits when there is no size limit");
+        assert!(
+            self.add_within(u64::MAX, user, trailer, value),
+            "an entry always fits when there is no size limit"
+        );
     }
 
     /// Like [`Builder::add`], but only if the content then has at most `size_max` bytes; the first

@@ -107,7 +107,9 @@ impl Block {
             previous = end;
         }
         if previous > self.content.len() - data {
-            return Err(format!("the last {what} ends {previous} bytes after offset {data}, past the end of the block"));
+            return Err(format!(
+                "the last {what} ends {previous} bytes after offset {data}, past the end of the block"
+            ));
         }
         Ok(previous)
     }
@@ -288,7 +290,9 @@ impl Block {
         for index in 1..self.count() {
             let ordering = self.compare_suffix(index - 1, self.suffix(index), self.trailer(index));
             if ordering != Ordering::Less {
-                return Err(format!("the key of entry {index} is not greater than the previous key"));
+                return Err(format!(
+                    "the key of entry {index} is not greater than the previous key"
+                ));
             }
         }
         Ok(())

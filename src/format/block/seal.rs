@@ -84,7 +84,11 @@ impl Sealer {
     /// A data block is stored compressed only if that saves at least an eighth of its size. Other
     /// kinds of blocks are read once, when the SSTable is opened, and are never compressed.
     pub fn seal(&mut self, out: &mut Vec<u8>, kind: BlockKind, content: &[u8], offset: u64) -> u32 {
-        assert!(content.len() <= CONTENT_SIZE_MAX as usize, "block is too large: {} bytes", content.len());
+        assert!(
+            content.len() <= CONTENT_SIZE_MAX as usize,
+            "block is too large: {} bytes",
+            content.len()
+        );
         let start = out.len();
         let try_lz4 = kind == BlockKind::Data && self.compression == Compression::Lz4;
         let compressed = if try_lz4 { self.compress(out, content) } else { None };

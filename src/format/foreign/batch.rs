@@ -140,7 +140,9 @@ impl<'a> ForeignBatch<'a> {
             (Pebble, 22 | 26, _) => {
                 Err(Unknown("an SSTable that Pebble ingested through its WAL".into()))
             }
-            (Pebble, 24, _) => Err(Unknown("a key range that Pebble excised from its SSTables".into())),
+            (Pebble, 24, _) => {
+                Err(Unknown("a key range that Pebble excised from its SSTables".into()))
+            }
             (_, _, Err(Malformed)) => Err(Unknown(format!("an operation of type {byte}"))),
             (_, _, kind) => kind,
         }?;

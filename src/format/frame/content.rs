@@ -47,14 +47,20 @@ impl<'a> LogRecord<'a> {
                 let close = ClosePayload::decode(payload)?;
                 let second = close.log_end.checked_add(frame_size(payload.len()) as u64);
                 if close.log_end != offset && second != Some(offset) {
-                    return Err(format!("the close frame records a wrong WAL end offset, {:#x}", close.log_end));
+                    return Err(format!(
+                        "the close frame records a wrong WAL end offset, {:#x}",
+                        close.log_end
+                    ));
                 }
                 Ok(LogRecord::Close(close))
             }
             FrameKind::End => {
                 let end = EndPayload::decode(payload)?;
                 if end.log_end != offset {
-                    return Err(format!("the end frame records a wrong WAL end offset, {:#x}", end.log_end));
+                    return Err(format!(
+                        "the end frame records a wrong WAL end offset, {:#x}",
+                        end.log_end
+                    ));
                 }
                 Ok(LogRecord::End(end))
             }

@@ -35,7 +35,8 @@ impl<'a> TaggedFields<'a> {
         let mut fields: Vec<(u8, &[u8])> = Vec::new();
         while !cursor.is_empty() {
             let position = cursor.position();
-            let field = cursor.field().ok_or_else(|| format!("malformed field at byte {position}"))?;
+            let field =
+                cursor.field().ok_or_else(|| format!("malformed field at byte {position}"))?;
             if fields.iter().any(|(tag, _)| *tag == field.0) {
                 return Err(format!("field {} occurs twice", field.0));
             }

@@ -66,7 +66,9 @@ impl Root {
         (filter_offset, filter): (u64, &[u8]),
         (index_offset, index): (u64, &[u8]),
     ) -> Result<Vec<u8>, String> {
-        let (header, lines) = filter.split_at_checked(HEADER_SIZE).ok_or("the Bloom filter is shorter than its header")?;
+        let (header, lines) = filter
+            .split_at_checked(HEADER_SIZE)
+            .ok_or("the Bloom filter is shorter than its header")?;
         let mut out = header.to_vec();
         for (number, piece) in lines.chunks(PIECE_LINES * LINE_SIZE).enumerate() {
             let offset = filter_offset + partition_offset(number);
@@ -77,7 +79,8 @@ impl Root {
             let mut expires_ms = Some(0);
             for entry in 0..leaf.count() {
                 let place = BlockPlace::decode(leaf.value(entry));
-                let place = place.ok_or_else(|| format!("entry {entry} is not a valid block handle"))?;
+                let place =
+                    place.ok_or_else(|| format!("entry {entry} is not a valid block handle"))?;
                 expires_ms = expires_ms.zip(place.expires_ms).map(|(a, b)| a.max(b));
             }
             let checksum = crc32(&[leaf.content()]) ^ mix(id, index_offset + start as u64);

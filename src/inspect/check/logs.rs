@@ -113,14 +113,17 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
         }
         if let LogContinuity::Contradicted(next) = continuity {
             let what = "the WAL is truncated here".to_owned();
-            let why =
-                format!("WAL {} records that this WAL was fsynced to its end", logs[next].log.number);
+            let why = format!(
+                "WAL {} records that this WAL was fsynced to its end",
+                logs[next].log.number
+            );
             found.push(log.finding(Code::LogsGap, what).at(log.totals.prefix.end, 0).because(why));
             continue;
         }
         for next in logs[index + 1..].iter().filter(|next| next.totals.frames > 0) {
             let (start, end) = (HEADER_SIZE as u64, next.totals.prefix.end);
-            let what = format!("recovery ignores this WAL, because WAL {} is truncated", log.log.number);
+            let what =
+                format!("recovery ignores this WAL, because WAL {} is truncated", log.log.number);
             let why = "no fsync is recorded for these bytes, so a crash can explain this";
             let torn = next.finding(Code::LogTorn, what).at(start, end - start);
             found.push(torn.because(why));

@@ -99,7 +99,11 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         };
         let current = vfs::read_all(&*current, foreign::HEAD_SIZE)?;
         if !foreign::is_plain_current(&current) {
-            return Ok(Err(finding(Code::CurrentDamaged, &path, "it does not contain a manifest name")));
+            return Ok(Err(finding(
+                Code::CurrentDamaged,
+                &path,
+                "it does not contain a manifest name",
+            )));
         }
         (String::from_utf8_lossy(&current).trim_end().to_owned(), filename::CURRENT)
     };
@@ -243,8 +247,10 @@ impl ForeignStore {
             match (logs.get(number), *synced) {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
-                    let (size, what) =
-                        (file.size()?, format!("the manifest records that {synced} bytes were fsynced"));
+                    let (size, what) = (
+                        file.size()?,
+                        format!("the manifest records that {synced} bytes were fsynced"),
+                    );
                     found.push(finding(Code::LogCut, file.path(), what).at(size, synced - size));
                 }
                 _ => {}

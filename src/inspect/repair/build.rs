@@ -76,7 +76,10 @@ pub(super) fn build<E: From<Error>>(
 fn claim(vfs: &dyn Vfs, out: &Path) -> Result<()> {
     let listed = if vfs.exists(out)? { vfs.list(out)? } else { Vec::new() };
     if let Some(name) = listed.iter().find(|name| !is_desktop_metadata(name)) {
-        let what = format!("{} already contains {name}; repair needs a new or empty directory", out.display());
+        let what = format!(
+            "{} already contains {name}; repair needs a new or empty directory",
+            out.display()
+        );
         return Err(Error::InvalidArgument(what));
     }
     if vfs.create_dir_all(out)? {

@@ -153,7 +153,9 @@ fn stale_manifest_reason(
 ) -> Result<Option<String>> {
     if let Some(log) = view.unnamed_logs(vfs)?.first() {
         let number = number_of(log.path());
-        return Ok(Some(format!("WAL {number} holds records of this store, but no manifest edit references it")));
+        return Ok(Some(format!(
+            "WAL {number} holds records of this store, but no manifest edit references it"
+        )));
     }
     let what = "the manifest references missing files: the edit that removed them is lost";
     Ok((is_replaced && view.state.is_some()).then(|| what.to_owned()))

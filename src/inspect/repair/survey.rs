@@ -96,7 +96,9 @@ fn read(table: &StoreTable) -> Result<Survey> {
             Some(meta)
         }
         _ if is_foreign => {
-            survey.losses.push(whole_table_loss(&table, "the file was replaced by a different SSTable"));
+            survey
+                .losses
+                .push(whole_table_loss(&table, "the file was replaced by a different SSTable"));
             None
         }
         described => survey.count(&table, described)?,

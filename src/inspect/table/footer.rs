@@ -115,7 +115,8 @@ fn recover(
         report.id = Some(footer.id);
         let bytes = moved.abs_diff(offset);
         let many = if moved > offset { "missing" } else { "extra" };
-        let why = format!("the footer was written at {moved:#x}: {bytes} bytes before it are {many}");
+        let why =
+            format!("the footer was written at {moved:#x}: {bytes} bytes before it are {many}");
         report.damage = damage(Code::TableCut, offset, reason, why);
         return Ok(report);
     }

@@ -323,7 +323,8 @@ pub(super) fn check_data_block(
     }
     let mut trailers = (0..block.count()).map(|entry| block.trailer(entry));
     if let Some(trailer) = trailers.find(|trailer| trailer.kind().is_none()) {
-        problems.push((Code::BlockMalformed, format!("an entry has unknown kind {}", trailer.0 as u8)));
+        problems
+            .push((Code::BlockMalformed, format!("an entry has unknown kind {}", trailer.0 as u8)));
     }
     problems.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
 }

@@ -246,7 +246,9 @@ impl TableWalk {
         if let (Some(TableMeta { smallest, .. }), Some(block), Some((_, 0))) = (meta, &block, place)
             && block.key(0) != *smallest
         {
-            let what = format!("data block: its first key is not {smallest}, the smallest key recorded in the manifest");
+            let what = format!(
+                "data block: its first key is not {smallest}, the smallest key recorded in the manifest"
+            );
             problems.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
         }
         match (problems.into_iter().next(), block) {

@@ -28,7 +28,10 @@ pub(super) fn frame(bytes: &[u8]) {
         let head = frame::head(bytes, ID, at);
         if let Decoded::Frame { payload, size, .. } = frame::decode(bytes, ID, at) {
             assert!(size <= bytes.len() && payload.len() < size);
-            assert!(head.is_some_and(|head| head.is_whole(bytes)), "a frame decoded, but `frame::head` rejects it");
+            assert!(
+                head.is_some_and(|head| head.is_whole(bytes)),
+                "a frame decoded, but `frame::head` rejects it"
+            );
         }
     }
 }
@@ -96,7 +99,10 @@ pub(super) fn edit(bytes: &[u8]) {
     if state.apply(&edit).is_ok() {
         let _ = state.apply(&edit);
         let _ = state.tables().count();
-        assert!(Edit::decode(&state.to_edit().encode()).is_ok(), "the state encodes to an edit that cannot be decoded");
+        assert!(
+            Edit::decode(&state.to_edit().encode()).is_ok(),
+            "the state encodes to an edit that cannot be decoded"
+        );
     }
 }
 
@@ -171,7 +177,10 @@ pub(super) fn footer(bytes: &[u8]) {
         }
         let mut again = Vec::new();
         footer.encode(&mut again, 0);
-        assert!(footer.version > 1 || again == *bytes, "the re-encoded footer differs from the input");
+        assert!(
+            footer.version > 1 || again == *bytes,
+            "the re-encoded footer differs from the input"
+        );
     }
     let _ = Handle::decode(bytes).map(Handle::check_size);
 }

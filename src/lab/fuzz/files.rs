@@ -81,7 +81,11 @@ fn with_raw_and_sealed(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
         let Ok(file) = opened else { continue };
         let _ = identify(&*file);
         run(&vfs, &file);
-        assert_eq!(vfs.read_file(PATH).as_ref().ok(), Some(bytes), "an inspection tool modified the file");
+        assert_eq!(
+            vfs.read_file(PATH).as_ref().ok(),
+            Some(bytes),
+            "an inspection tool modified the file"
+        );
     }
 }
 

@@ -209,7 +209,10 @@ fn inspect_file(vfs: &SimVfs, path: &Path) -> Result<()> {
             let expect = FileExpectation::default();
             let read = read_log(&*file, &expect, &mut |_| Ok::<(), Error>(()))?;
             let salvaged = salvage::salvage(&*file, &expect, None, &mut |_| Ok::<(), Error>(()))?;
-            assert_eq!(salvaged.found, read, "salvage and the WAL dump must report the same totals");
+            assert_eq!(
+                salvaged.found, read,
+                "salvage and the WAL dump must report the same totals"
+            );
         }
         FileType::Table => {
             let _ = doctor::doctor(&*file, &[]);

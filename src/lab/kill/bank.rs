@@ -99,7 +99,10 @@ pub(crate) fn check_total(db: &Db) -> Result<(), Violation> {
         let balances: Vec<i64> = values.iter().flatten().filter_map(|it| balance(it)).collect();
         let (count, sum) = (balances.len() as u64, balances.iter().sum::<i64>());
         let expected = format_args!("a total of {TOTAL} in {ACCOUNTS} accounts");
-        let found = format_args!("{sum} in {count} accounts, read by a {way} at snapshot {}", snapshot.seqno());
+        let found = format_args!(
+            "{sum} in {count} accounts, read by a {way} at snapshot {}",
+            snapshot.seqno()
+        );
         ensure((count, sum) == (ACCOUNTS, TOTAL), expected, found)?;
     }
     Ok(())

@@ -114,10 +114,8 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
     // Run the maintenance stream only in every third run, because it reduces the number of writes
     // that share an fsync.
     let stream_ids = 0..if number.is_multiple_of(3) { MAINTENANCE_STREAM + 1 } else { WRITERS };
-    let threads = expect_ok(
-        "the initial scan",
-        WriterThreads::start(context, stream_ids, &[], WRITES, 1),
-    )?;
+    let threads =
+        expect_ok("the initial scan", WriterThreads::start(context, stream_ids, &[], WRITES, 1))?;
     let began = runtime.monotonic_us();
     while threads.are_running() {
         if runtime.monotonic_us() - began > HANG_US {
@@ -141,7 +139,11 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         let db = options.clone().vfs(Arc::new(disk.clone())).open(DIR);
         let mut expected = ExpectedState::new(streams);
         let kept = if *is_kill { u64::MAX } else { expected.durable(acked) };
-        expected.check_recovered(&expect_ok("opening the store after the crash", db)?, acked, kept)?;
+        expected.check_recovered(
+            &expect_ok("opening the store after the crash", db)?,
+            acked,
+            kept,
+        )?;
     }
     let written = messages.acked.iter().filter(|ack| ack.stream < WRITERS);
     let synced = written.clone().filter(|ack| streams.op(ack.stream, ack.n).is_durable());

@@ -169,7 +169,9 @@ pub fn run(
 /// The violation, if it still occurs, or an error if the artifact is invalid.
 pub fn verify_kept(artifact: &Value, dir: &Path, runtime: &dyn Runtime) -> Result<(), EarlyEnd> {
     let wrong = |what: &str| {
-        let what = format!("not an artifact of beach-crash run or bank: the field \"{what}\" is missing or invalid");
+        let what = format!(
+            "not an artifact of beach-crash run or bank: the field \"{what}\" is missing or invalid"
+        );
         EarlyEnd::Engine(Error::InvalidArgument(what))
     };
     let number = |name: &str| artifact[name].as_u64().ok_or_else(|| wrong(name));
@@ -311,7 +313,8 @@ impl KillRun<'_> {
         let fired = plan.failpoint.filter(|_| ended && status.signal() == Some(9)).map(|it| it.0);
         let closed = plan.orderly && status.success();
         let is_gone = !closed && status.signal() != Some(9);
-        let gone = || format!("the worker exited unexpectedly with {status}; see its error message above");
+        let gone =
+            || format!("the worker exited unexpectedly with {status}; see its error message above");
         if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {
             let broken = Violation::new("a worker that runs without errors", found);
             return Err(self.violation(number, broken, &output));
@@ -414,7 +417,10 @@ impl RecoveryCheck<'_> {
         let acknowledged = acked.iter().filter(|ack| ack.stream < WRITERS).count() as u64;
         self.check_reopen(db).map_err(violated)?;
         if let Some(what) = tool_checks::damage_in(&OsVfs, &self.test_dir.copy())? {
-            return Err(violated(Violation::new("a store in which `check` finds no corruption", what)));
+            return Err(violated(Violation::new(
+                "a store in which `check` finds no corruption",
+                what,
+            )));
         }
         self.test_dir.wipe_checkpoints()?;
         // The store does not show how or where the worker was killed. The caller fills that in.
@@ -442,7 +448,13 @@ impl RecoveryCheck<'_> {
         let found = (db.stats().last_seqno.0, expect_ok("a get", db.get("~~"))?.is_some());
         let expected = format_args!("the last write at sequence number {}", last + 1);
         let is_last = (written, found) == (last + 1, (last + 1, true));
-        ensure(is_last, expected, format_args!("a write at {written}, and after reopening (last sequence number, key present) = {found:?}"))?;
+        ensure(
+            is_last,
+            expected,
+            format_args!(
+                "a write at {written}, and after reopening (last sequence number, key present) = {found:?}"
+            ),
+        )?;
         expect_ok("closing the store", db.close())
     }
 

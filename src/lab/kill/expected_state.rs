@@ -80,10 +80,19 @@ impl ExpectedState {
         }
         let last = db.stats().last_seqno.0;
         if let Some(ack) = acked.iter().find(|ack| ack.seqno <= kept && ack.seqno > last) {
-            let expected = format!("operation {} of writer {} at sequence number {}", ack.n, ack.stream, ack.seqno);
-            return Err(Violation::new(expected, format!("a store that ends at sequence number {last}")));
+            let expected = format!(
+                "operation {} of writer {} at sequence number {}",
+                ack.n, ack.stream, ack.seqno
+            );
+            return Err(Violation::new(
+                expected,
+                format!("a store that ends at sequence number {last}"),
+            ));
         }
-        let expected = format_args!("a last sequence number of at least {}, as at the previous check", self.seqno);
+        let expected = format_args!(
+            "a last sequence number of at least {}, as at the previous check",
+            self.seqno
+        );
         ensure(last >= self.seqno, expected, last)?;
         self.model.advance(&found);
         self.check_content(db)?;
@@ -106,7 +115,8 @@ impl ExpectedState {
             return first_difference(&Pairs::new(), &found).map_or(Ok(()), Err);
         }
         let due = self.model.seqnos + self.skipped_seqnos;
-        let expected = format_args!("{due} as the last sequence number, according to the writers' counters");
+        let expected =
+            format_args!("{due} as the last sequence number, according to the writers' counters");
         ensure(last == due || last > due && self.model.ingests != self.ingests, expected, last)?;
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
@@ -122,13 +132,21 @@ impl ExpectedState {
         let last = db.stats().last_seqno.0;
         let made = acked.iter().find(|ack| ack.checkpoint == Some(slot)).map(|ack| ack.seqno);
         let made = made.unwrap_or(last);
-        ensure(made == last, format_args!("checkpoint {slot} to end at sequence number {made}"), last)?;
+        ensure(
+            made == last,
+            format_args!("checkpoint {slot} to end at sequence number {made}"),
+            last,
+        )?;
         let found = counters(db)?;
         for &AckedOp { stream, n, seqno, .. } in acked.iter().filter(|ack| ack.stream < WRITERS) {
             let is_present = n <= found[stream as usize];
-            let expected = format_args!("checkpoint {slot} to hold exactly the writes up to sequence number {last}");
+            let expected = format_args!(
+                "checkpoint {slot} to hold exactly the writes up to sequence number {last}"
+            );
             let there = if is_present { "present" } else { "missing" };
-            let found = format_args!("that operation {n} of writer {stream}, at sequence number {seqno}, is {there}");
+            let found = format_args!(
+                "that operation {n} of writer {stream}, at sequence number {seqno}, is {there}"
+            );
             ensure(is_present == (seqno <= last), expected, found)?;
         }
         let mut then = self.clone();

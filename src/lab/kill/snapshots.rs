@@ -20,7 +20,11 @@ pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;
     let again = content_of(&snapshot)?;
-    ensure(again == shown, "the same pairs from two reads of a snapshot", "different pairs in the second read")?;
+    ensure(
+        again == shown,
+        "the same pairs from two reads of a snapshot",
+        "different pairs in the second read",
+    )?;
     if let Some((stream, written)) = writer {
         let expected = format_args!("a snapshot that shows what stream {stream} has written");
         ensure(of_writer(stream, &shown) == *written, expected, "different pairs")?;

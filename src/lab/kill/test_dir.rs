@@ -73,7 +73,10 @@ impl TestDir {
         self.vfs.create_dir_all(&self.dir)?;
         let names = self.vfs.list(&self.dir)?;
         let refused = |why: &str| {
-            Err(Error::InvalidArgument(format!("{} {why}; choose another directory", self.dir.display())))
+            Err(Error::InvalidArgument(format!(
+                "{} {why}; choose another directory",
+                self.dir.display()
+            )))
         };
         if self.vfs.exists(&self.artifact())? {
             return refused("holds the evidence of an earlier violation (artifact.json)");

@@ -146,8 +146,12 @@ impl ThreadRecords {
         }
         let shown = |held: Snapshot| {
             let batches = ends.binary_search(&held.seqno().0);
-            let odd =
-                |_| Violation::new("a snapshot's sequence number at a batch boundary", held.seqno().to_string());
+            let odd = |_| {
+                Violation::new(
+                    "a snapshot's sequence number at a batch boundary",
+                    held.seqno().to_string(),
+                )
+            };
             batches.map_err(odd).map(|batches| (held, batches))
         };
         self.held.into_iter().map(shown).collect()
@@ -169,9 +173,13 @@ impl ReadRecord {
                 return Ok(());
             }
         }
-        let Violation { expected, found } = differs
-            .unwrap_or_else(|| Violation::new("a read at a batch boundary", "a read in the middle of a batch"));
-        Err(Violation::new(expected, format!("{found}, read by {what} between sequence numbers {from} and {to}")))
+        let Violation { expected, found } = differs.unwrap_or_else(|| {
+            Violation::new("a read at a batch boundary", "a read in the middle of a batch")
+        });
+        Err(Violation::new(
+            expected,
+            format!("{found}, read by {what} between sequence numbers {from} and {to}"),
+        ))
     }
 }
 
@@ -193,7 +201,9 @@ impl Drop for HistoryThread {
         let mut records = self.records.lock();
         records.held.append(&mut self.held);
         if !self.is_done {
-            records.violation.get_or_insert_with(|| Violation::new("no panic", "a panic in a thread"));
+            records
+                .violation
+                .get_or_insert_with(|| Violation::new("no panic", "a panic in a thread"));
         }
     }
 }
@@ -298,7 +308,8 @@ impl HistoryThread {
                     Ok(reads) => reads.record(keyspace, written, &records),
                     Err(Error::NotInMemory) => {}
                     Err(error) => {
-                        let broken = Violation::new("a submitted transaction to succeed", error.to_string());
+                        let broken =
+                            Violation::new("a submitted transaction to succeed", error.to_string());
                         records.lock().violation.get_or_insert(broken);
                     }
                 };

@@ -103,8 +103,9 @@ pub(crate) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
         tokens: Vec::new(),
         made: 0,
     };
-    let mut db =
-        world.open(STORE).map_err(|error| Violation::new("creating the store to succeed", error.to_string()))?;
+    let mut db = world
+        .open(STORE)
+        .map_err(|error| Violation::new("creating the store to succeed", error.to_string()))?;
     for step in 1..=steps {
         db = world.step(db).map_err(|failure| {
             let (expected, found) = match failure {

@@ -129,7 +129,9 @@ impl Oracle {
     ) -> Result<(), Violation> {
         let before = self.ops(self.batches.len());
         let due = before + if is_ingest { 1 } else { batch.len() as u64 };
-        let expected = format_args!("sequence number {due} for the batch written after sequence number {before}");
+        let expected = format_args!(
+            "sequence number {due} for the batch written after sequence number {before}"
+        );
         ensure(last == due || last > due && is_ingest, expected, last)?;
         self.push(batch);
         self.ingested(last);
@@ -369,12 +371,20 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
         let found = format!("{} before {}", two[0].0.escape_ascii(), two[1].0.escape_ascii());
         return Err(Violation::new("each key once, in order", found));
     }
-    ensure(forwards == backwards, "the same pairs from forward and reverse scans", "different pairs")?;
+    ensure(
+        forwards == backwards,
+        "the same pairs from forward and reverse scans",
+        "different pairs",
+    )?;
     let content: Pairs = forwards.into_iter().collect();
     for (key, value) in &content {
         let gotten = expect_ok("a get", get_stored(snapshot, key))?;
         let found = format_args!("a different value under {}", key.escape_ascii());
-        ensure(gotten.as_deref() == Some(&value[..]), "the same value from a get as from the scan", found)?;
+        ensure(
+            gotten.as_deref() == Some(&value[..]),
+            "the same value from a get as from the scan",
+            found,
+        )?;
     }
     let mut keyspaces: Vec<Keyspace> = content.keys().map(|key| Keyspace::split(key).0).collect();
     keyspaces.dedup();
@@ -383,7 +393,11 @@ pub fn content_of(snapshot: &Snapshot) -> Result<Pairs, Violation> {
         let pairs = read("a scan of a keyspace", &mut snapshot.prefix(keyspace))?;
         apart.extend(pairs.into_iter().map(|(key, it)| (keyspace.key(key).into_stored(), it)));
     }
-    ensure(apart == content, "the same pairs from per-keyspace scans as from a full scan", "different pairs")?;
+    ensure(
+        apart == content,
+        "the same pairs from per-keyspace scans as from a full scan",
+        "different pairs",
+    )?;
     Ok(content)
 }
 
@@ -408,7 +422,10 @@ pub fn scan_to_error<'d>(
                 return Ok(Some(error));
             }
             Err(_) => {
-                return Err(Violation::new("no pairs after an error", format!("{what} that continued")));
+                return Err(Violation::new(
+                    "no pairs after an error",
+                    format!("{what} that continued"),
+                ));
             }
         }
     }

@@ -296,7 +296,11 @@ impl HistoryRunner {
                 self.let_go()?;
                 self.close()?;
                 self.open()?;
-                ensure(self.db()?.recovery().clean, "a clean shutdown", "an unclean shutdown after a successful close")?;
+                ensure(
+                    self.db()?.recovery().clean,
+                    "a clean shutdown",
+                    "an unclean shutdown after a successful close",
+                )?;
             }
             HistoryStep::Drop => {
                 self.let_go()?;
@@ -393,7 +397,11 @@ impl HistoryRunner {
         let (mut expected, _) = self.oracle.lock().current_state();
         for (end, expected) in ends.into_iter().zip([expected.pop_first(), expected.pop_last()]) {
             let end = expect_ok("reading an end of an iterator", end.map(owned).transpose())?;
-            ensure(end == expected, "the store's first and last pair from an iterator", "different pairs")?;
+            ensure(
+                end == expected,
+                "the store's first and last pair from an iterator",
+                "different pairs",
+            )?;
         }
         self.hold(None, pairs)
     }
@@ -415,7 +423,11 @@ impl HistoryRunner {
             let mut expected = oracle.content(batches);
             expected.pop_first();
             expected.pop_last();
-            return ensure(shown == expected, "the remaining pairs of a held iterator", "different pairs");
+            return ensure(
+                shown == expected,
+                "the remaining pairs of a held iterator",
+                "different pairs",
+            );
         }
         oracle.due(batches, &shown).map(drop)
     }
@@ -430,7 +442,10 @@ impl HistoryRunner {
             }
             none => {
                 let options = self.shape.on(self.vfs.clone(), &self.runtime);
-                *none = Some((expect_ok("opening a read-only handle", options.open_read_only(DIR))?, batches));
+                *none = Some((
+                    expect_ok("opening a read-only handle", options.open_read_only(DIR))?,
+                    batches,
+                ));
             }
         }
         Ok(())
@@ -475,7 +490,8 @@ impl HistoryRunner {
         let (content, now_ms) = self.oracle.lock().current_state();
         tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
-        let plan = expect_ok("planning a repair", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
+        let plan =
+            expect_ok("planning a repair", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;
         let is_whole = !plan.is_needed() && plan.losses.is_empty();
         ensure(is_whole, "nothing to repair", "a repair plan with fixes or losses")?;
         expect_ok("a repair", plan.apply(&copy, out, &InlineRuntime::new(6001)))?;

@@ -53,7 +53,11 @@ pub(super) fn check_tools(
         return Err(Violation::new(format!("a value for {}", key.escape_ascii()), found));
     }
     let (count, found) = (content.len(), returned.len());
-    ensure(found == count, format_args!("{count} keys"), format_args!("{found}, according to `find`"))?;
+    ensure(
+        found == count,
+        format_args!("{count} keys"),
+        format_args!("{found}, according to `find`"),
+    )?;
     let [in_tables, in_logs, ..] = usage(vfs, dir, now_ms)?;
     let found = format_args!("{}, according to `du`", in_tables + in_logs);
     ensure(in_tables + in_logs == count as u64, format_args!("{count} live values"), found)

@@ -136,7 +136,9 @@ impl Artifact {
             Some("power" | "faults" | "damage" | "repair" | "metamorphic" | "mixed") => {
                 Artifact::deserialize(value).map_err(|error| error.to_string())
             }
-            other => Err(format!("not an artifact of a simulated-disk campaign: its kind is {other:?}")),
+            other => {
+                Err(format!("not an artifact of a simulated-disk campaign: its kind is {other:?}"))
+            }
         }
     }
 

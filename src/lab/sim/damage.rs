@@ -177,7 +177,11 @@ impl BaseStore {
         })?;
         let must_refuse = self.must_refuse(case);
         let is_refused = found == DetectionPoint::AtOpen;
-        ensure(is_refused || !must_refuse, format_args!("({case}) the store to refuse to open"), "that it opens")?;
+        ensure(
+            is_refused || !must_refuse,
+            format_args!("({case}) the store to refuse to open"),
+            "that it opens",
+        )?;
         let size = self.files.get(path).map_or(0, Vec::len);
         let is_earlier = kept.is_some_and(|kept| kept < self.oracle.acknowledged());
         counts.at(self.file_kind(path), size, &case.kind).record(found, must_refuse, is_earlier);
@@ -319,7 +323,11 @@ fn examine(
         Ok(db) => db,
         Err(error) => {
             ensure_corruption(&error)?;
-            ensure(store_files(image) == before, "unchanged files after a failed open", "changed files")?;
+            ensure(
+                store_files(image) == before,
+                "unchanged files after a failed open",
+                "changed files",
+            )?;
             return Ok((DetectionPoint::AtOpen, None));
         }
     };

@@ -335,9 +335,10 @@ impl<'s> FaultyRun<'s> {
             false => write_batch(self.oracle.issue(changes)),
         };
         match self.db()?.write(batch, durability(sync)) {
-            Ok(_) if was_poisoned => {
-                Err(Violation::new("a poisoned handle to reject the write", "a write that was acknowledged after a failure"))
-            }
+            Ok(_) if was_poisoned => Err(Violation::new(
+                "a poisoned handle to reject the write",
+                "a write that was acknowledged after a failure",
+            )),
             Ok(seqno) => self.oracle.acknowledge_at(seqno, sync),
             Err(error) if was_poisoned => self.may_fail(Err(error)),
             Err(error) => {

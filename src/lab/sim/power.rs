@@ -345,7 +345,9 @@ fn check_corruption_rejected(
     let options = setup.shape.on(damaged.clone(), &InlineRuntime::new(CHECK_SEED));
     let (is_refused, found) = match options.open(DIR) {
         Err(error) => (matches!(error, Error::Corruption(_)), error.to_string()),
-        Ok(_) => (false, format!("that the store opens with a flipped bit in {}", target.display())),
+        Ok(_) => {
+            (false, format!("that the store opens with a flipped bit in {}", target.display()))
+        }
     };
     ensure(is_refused, "the open to fail with a corruption error", found)?;
     ensure(store_files(&damaged) == due, "unchanged files after a failed open", "changed files")?;
@@ -379,7 +381,11 @@ pub(super) fn check_image(
     counts.unknown_kept += u64::from(kept > oracle.acknowledged());
     let due = db.stats().last_seqno.0 + 1;
     let after = expect_ok("a write after recovery", db.put(b"~afterwards", b"1"))?;
-    ensure(after.0 == due, format_args!("sequence number {due} for the write after recovery"), after)?;
+    ensure(
+        after.0 == due,
+        format_args!("sequence number {due} for the write after recovery"),
+        after,
+    )?;
     drop(db);
     let db = expect_ok("reopening the store", open())?;
     let value = expect_ok("a get after reopening", db.get(b"~afterwards"))?;

@@ -245,7 +245,10 @@ fn check_repair(
         return Ok(());
     }
     if let Some((key, _)) = content.iter().find(|(key, value)| !oracle.wrote(key, value)) {
-        return Err(Violation::new("only values that were written", format!("a value that was never written under {}", key.escape_ascii())));
+        return Err(Violation::new(
+            "only values that were written",
+            format!("a value that was never written under {}", key.escape_ascii()),
+        ));
     }
     let keys: BTreeSet<&Vec<u8>> = content.keys().chain(oracle.keys()).collect();
     for key in keys {
@@ -256,7 +259,11 @@ fn check_repair(
             return Err(value_mismatch(key, &content, &allowed, plan.losses.is_empty()));
         }
     }
-    ensure(!plan.losses.is_empty(), "whole batches, because the repair reports no loss", "partial batches")
+    ensure(
+        !plan.losses.is_empty(),
+        "whole batches, because the repair reports no loss",
+        "partial batches",
+    )
 }
 
 /// Whether the repair report lists this key as possibly changed. A missing manifest is reported as
@@ -279,7 +286,11 @@ fn value_mismatch(key: &[u8], content: &Pairs, allowed: &[Pairs], is_whole: bool
     let expected: BTreeSet<String> =
         allowed.iter().map(|allowed| shown(allowed.get(key))).collect();
     let expected: Vec<String> = expected.into_iter().collect();
-    let said = if is_whole { "the repair reports no loss" } else { "the repair reports only other losses" };
+    let said = if is_whole {
+        "the repair reports no loss"
+    } else {
+        "the repair reports only other losses"
+    };
     let (key, found) = (key.escape_ascii(), shown(content.get(key)));
     Violation::new(format!("{key} = {}", expected.join(" or ")), format!("{found}, and {said}"))
 }

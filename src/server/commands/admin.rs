@@ -403,7 +403,9 @@ fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError>
     let mut names = (2..call.args.count()).step_by(2);
     let opens = names.any(|at| call.args.is(at, "requirepass") && call.arg(at + 1).is_empty());
     if opens && call.server().is_public {
-        return refuse("ERR cannot remove the password: other machines can reach this server and could then change the store");
+        return refuse(
+            "ERR cannot remove the password: other machines can reach this server and could then change the store",
+        );
     }
     let words: Vec<&[u8]> = call.args.from(2).collect();
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();

@@ -209,7 +209,9 @@ fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let (from, to) = range_bounds(call.args);
     let to = &to[..];
     if from.is_empty() && to.is_empty() {
-        return refuse("ERR the range has neither a start nor an end; use FLUSHDB to delete all keys");
+        return refuse(
+            "ERR the range has neither a start nor an end; use FLUSHDB to delete all keys",
+        );
     }
     if to.is_empty() || from < to {
         call.data.delete_range(call.session.database, from, to)?;

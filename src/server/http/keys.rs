@@ -382,7 +382,8 @@ impl HttpClient<'_> {
 }
 
 fn too_large(size_max: usize) -> HttpError {
-    let what = format!("the request body is too large: the limit for this request is {size_max} bytes");
+    let what =
+        format!("the request body is too large: the limit for this request is {size_max} bytes");
     HttpError::Status(StatusCode::PAYLOAD_TOO_LARGE, what)
 }
 
@@ -402,7 +403,8 @@ impl<T> AsRef<[u8]> for HeldValue<T> {
 /// Returns the next chunk of a body, or `None` at its end.
 async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, HttpError> {
     let frame = timeout(IDLE_TIMEOUT, body.frame()).await;
-    let frame = frame.map_err(|_| HttpError::bad_request("timed out waiting for the request body".to_owned()))?;
+    let frame = frame
+        .map_err(|_| HttpError::bad_request("timed out waiting for the request body".to_owned()))?;
     let frame = frame.transpose().map_err(|error| HttpError::bad_request(error.to_string()))?;
     Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }

@@ -77,7 +77,9 @@ fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpEr
             return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
         }
         let known = known.join(", ");
-        Err(HttpError::bad_request(format!("unknown parameter {name:?}; valid parameters: {known}")))
+        Err(HttpError::bad_request(format!(
+            "unknown parameter {name:?}; valid parameters: {known}"
+        )))
     };
     pairs.map(read).collect()
 }
@@ -180,7 +182,9 @@ impl<'a> HttpClient<'a> {
         // Any reply will do.
         match self.probe("PING").await {
             Ok(_) => Ok(object(StatusCode::OK, &fields!("live", live: true))),
-            Err(_) => Err(HttpError::unavailable("the server's event loop does not respond".to_owned())),
+            Err(_) => {
+                Err(HttpError::unavailable("the server's event loop does not respond".to_owned()))
+            }
         }
     }
 
@@ -287,7 +291,11 @@ fn check_reply(answer: RespValue) -> Result<RespValue, HttpError> {
 
 /// The authentication command for an `Authorization` header.
 fn credentials(header: &HeaderValue) -> Result<Vec<Vec<u8>>, HttpError> {
-    let wrong = || HttpError::bad_request("invalid Authorization header: expected Basic or Bearer credentials".to_owned());
+    let wrong = || {
+        HttpError::bad_request(
+            "invalid Authorization header: expected Basic or Bearer credentials".to_owned(),
+        )
+    };
     let (scheme, token) =
         header.to_str().ok().and_then(|it| it.split_once(' ')).ok_or_else(wrong)?;
     let token = if scheme.eq_ignore_ascii_case("basic") {
@@ -319,13 +327,17 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
     let is_here = name.is_empty() || name.eq_ignore_ascii_case("localhost");
     let is_local = is_here || address.parse::<IpAddr>().is_ok();
     if is_open && !is_local {
-        return Err(format!("host name {host} is not allowed on a server without authentication; use the server's IP address or localhost"));
+        return Err(format!(
+            "host name {host} is not allowed on a server without authentication; use the server's IP address or localhost"
+        ));
     }
     let is_own = |origin: &str| {
         origin.split_once("://").is_some_and(|(_, it)| it.eq_ignore_ascii_case(host))
     };
     match text(ORIGIN) {
-        Some(origin) if !is_own(origin) => Err(format!("cross-origin requests from {origin} are not allowed")),
+        Some(origin) if !is_own(origin) => {
+            Err(format!("cross-origin requests from {origin} are not allowed"))
+        }
         _ => Ok(()),
     }
 }

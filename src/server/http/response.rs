@@ -46,7 +46,8 @@ impl HttpError {
     /// Returns the error for a request that got no memory, because slow clients hold all the memory
     /// for requests of its size.
     pub(super) fn memory_exhausted() -> HttpError {
-        let what = "not enough memory: too many large values are in transit for slow clients; try again";
+        let what =
+            "not enough memory: too many large values are in transit for slow clients; try again";
         HttpError::unavailable(what.to_owned())
     }
 

@@ -38,7 +38,10 @@ impl ReplyFields {
 
 /// Parses the first RESP reply in `rest` into a Lua value, and advances `rest`.
 pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
-    let end = rest.iter().position(|byte| *byte == b'\r').expect("every RESP reply starts with a line that ends in CRLF");
+    let end = rest
+        .iter()
+        .position(|byte| *byte == b'\r')
+        .expect("every RESP reply starts with a line that ends in CRLF");
     let (kind, line) = (rest[0], &rest[1..end]);
     *rest = &rest[end + 2..];
     let number = parse_integer(line).unwrap_or_default();

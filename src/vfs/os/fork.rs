@@ -56,7 +56,9 @@ impl Process {
 
 #[cold]
 fn forked_error() -> io::Error {
-    io::Error::other("the store was opened before this process was forked; reopen it in the child process")
+    io::Error::other(
+        "the store was opened before this process was forked; reopen it in the child process",
+    )
 }
 
 /// Runs in a child before anything else. Uses only loads, stores and `close`, since the parent's other threads may

@@ -31,7 +31,8 @@ const SLOWEST_MAX_US: u64 = 10_000_000;
 const HEADER: &str = "time\twrites/s\treads/s\tslowest\tdebt\ttrend/s\tstalled\tflushes\tmerges";
 const WIDTHS: [usize; 9] = [8, 8, 7, 7, 10, 11, 7, 7, 6];
 
-const FILES_ONLY: &str = "no server is responding: reads and stalls are not available from the store's files";
+const FILES_ONLY: &str =
+    "no server is responding: reads and stalls are not available from the store's files";
 
 /// A store's counters at one moment.
 #[derive(Debug, Default)]
@@ -97,7 +98,10 @@ pub(super) fn watch(
         if after.server_start_us != before.server_start_us {
             debts.clear();
             if !redraws {
-                out.hint(after.server_start_us.map_or(FILES_ONLY, |_| "a server is responding now; the statistics come from the server"));
+                out.hint(after.server_start_us.map_or(
+                    FILES_ONLY,
+                    |_| "a server is responding now; the statistics come from the server",
+                ));
             }
         }
         while debts.get(1).is_some_and(|(at, _)| now - *at >= TREND_SPAN) {

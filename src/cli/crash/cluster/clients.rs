@@ -212,9 +212,11 @@ impl ClientWorkload {
             match outcome {
                 Some(Replied(reply)) => return Ok(reply),
                 _ if began.elapsed() > RECOVERY_TIMEOUT => {
-                    return Err(
-                        format!("the cluster has no leader after {} s", RECOVERY_TIMEOUT.as_secs()).into()
-                    );
+                    return Err(format!(
+                        "the cluster has no leader after {} s",
+                        RECOVERY_TIMEOUT.as_secs()
+                    )
+                    .into());
                 }
                 _ => waiting::pause(Duration::from_millis(10)),
             }

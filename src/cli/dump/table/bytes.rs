@@ -150,7 +150,10 @@ pub(super) fn at(dump: &mut Dump<'_>, path: &Path, offset: u64) -> CliResult {
     super::foreign::reject_foreign(dump, &*file, "`at`")?;
     let Some(place) = table::at(&*file, offset)? else {
         let size = file.size()?;
-        let text = format!("offset {offset:#x} is past the end of {}, which has only {size} bytes", path.display());
+        let text = format!(
+            "offset {offset:#x} is past the end of {}, which has only {size} bytes",
+            path.display()
+        );
         return Err(CommandError::Usage(text));
     };
     if dump.out.is_json() {

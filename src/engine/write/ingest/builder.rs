@@ -172,13 +172,13 @@ impl KeyOrderChecker {
         }
         let is_reserved = |(keyspace, _)| keyspace == Keyspace::SYSTEM && !self.allows_system_keys;
         if Keyspace::parse(key).is_none_or(is_reserved) {
-            let detail =
-                "the data has keys reserved for a store's internal use: ingest SSTables made by TableBuilder, or load a dump";
+            let detail = "the data has keys reserved for a store's internal use: ingest SSTables made by TableBuilder, or load a dump";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
         if let Some(last) = self.last.as_ref().filter(|last| key <= last.as_slice()) {
             let (key, last) = (display_key(key), display_key(last));
-            let detail = format!("key {key} is not greater than the previous key {last}: keys must ascend");
+            let detail =
+                format!("key {key} is not greater than the previous key {last}: keys must ascend");
             return Err(Error::InvalidArgument(detail));
         }
         let last = self.last.get_or_insert_default();

@@ -112,9 +112,13 @@ impl ForeignTable {
         gaps.extend((end - done > footer).then_some(done..end));
         let is_unknown =
             done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
-        let guess =
-            if is_unknown { ": the file is destroyed, encrypted, or in an unknown format" } else { "" };
-        let found = self.finding(Code::BlockDamaged, format!("no intact block at this offset{guess}"));
+        let guess = if is_unknown {
+            ": the file is destroyed, encrypted, or in an unknown format"
+        } else {
+            ""
+        };
+        let found =
+            self.finding(Code::BlockDamaged, format!("no intact block at this offset{guess}"));
         notes.findings.extend(gaps.iter().map(|it| found.clone().at(it.start, it.end - it.start)));
         head.format = ForeignFormat { checksum, ..search.formats[0] };
         let is_pebble =

@@ -90,7 +90,10 @@ impl std::fmt::Display for DamageCause {
                 }
             }
             DamageCause::Elsewhere { offset, size, from_offset, from_path } => {
-                write!(f, "{size} bytes starting at {offset:#x} are a copy of the bytes at {from_offset:#x}")?;
+                write!(
+                    f,
+                    "{size} bytes starting at {offset:#x} are a copy of the bytes at {from_offset:#x}"
+                )?;
                 from_path.as_ref().map_or(Ok(()), |file| write!(f, " of {}", file.display()))
             }
             DamageCause::Foreign => {
@@ -101,7 +104,9 @@ impl std::fmt::Display for DamageCause {
                 write!(f, "{size} bytes were appended, starting at {offset:#x}")
             }
             DamageCause::Unknown => f.write_str("more than one bit is wrong"),
-            DamageCause::Written => f.write_str("the checksum matches, so the content was already wrong when it was written"),
+            DamageCause::Written => f.write_str(
+                "the checksum matches, so the content was already wrong when it was written",
+            ),
         }
     }
 }
