@@ -5,6 +5,7 @@
 //!   it rejects further writes, because no frame may follow a partly written one.
 //! - [`Scanner`] reads frames one by one in bounded memory. After a bad region it continues with
 //!   the next intact frame.
+//! - `Tail` reads the frames of a file that is still being written.
 //! - [`scan_log`] summarizes a WAL for recovery: the gapless prefix, the largest promise anywhere
 //!   in the file, and the first bad region. It does not decide whether that region is corruption,
 //!   because other files may also hold promises about this file.
@@ -17,6 +18,7 @@ mod continuity;
 mod identify;
 mod log;
 mod reader;
+mod tail;
 #[cfg(test)]
 mod testing;
 mod window;
@@ -25,8 +27,9 @@ mod writer;
 pub(crate) use continuity::{LogContinuity, LogEnding, continuity};
 pub use identify::{FileType, identify, no_dir, read_current};
 pub use log::{BadRegion, LogScan, OnFrame, read_header, scan_log};
-pub(crate) use log::{has_frame, is_blank, none_if_damaged};
+pub(crate) use log::{has_frame, is_blank, none_if_damaged, read_first_frame};
 pub use reader::{ScanItem, Scanner};
+pub(crate) use tail::Tail;
 pub use writer::{Writer, WrittenFrame};
 
 // These earlier names keep existing programs compiling.

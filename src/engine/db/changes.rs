@@ -33,7 +33,7 @@ use crate::format::table::TableMeta;
 use crate::table::{Table, TableIter};
 use crate::types::{FileId, FileNumber, SeqNo};
 use durable::{DurableHistory, replaced, too_old};
-use frames::{FeedDir, FrameTail, Trail};
+use frames::{FeedDir, FeedFile, Trail};
 
 pub use position::ChangePosition;
 
@@ -88,7 +88,7 @@ pub struct Changes {
     /// The writer's notifier, if the writer is in this process.
     notifier: Option<Arc<WriteNotifier>>,
     durable: DurableHistory,
-    log: FrameTail,
+    log: FeedFile,
     /// The position after the last emitted change. While `chunks` is set, the position after the
     /// last chunk.
     at: ChangePosition,
@@ -306,7 +306,7 @@ impl Changes {
         let is_gone = may_be_gone
             && (self.log.file.is_none()
                 || log_state.end.is_none_or(|end| trail.last < end)
-                    && self.dir.log(log)?.is_truncated_by(trail.last)?);
+                    && self.dir.log(log)?.ends_abruptly_by(trail.last)?);
         Ok(match log_state.dropped_at.filter(|_| is_gone) {
             Some(flushed) if seqno < flushed => Some(too_old()),
             flushed if is_found || flushed == Some(seqno) => None,
@@ -380,7 +380,7 @@ impl Changes {
         // A write can be durable a moment before it is visible.
         let is_visible = self.at.seqno < visible;
         loop {
-            let (log, offset, seqno) = (self.log.number, self.log.offset, self.at.seqno);
+            let (log, offset, seqno) = (self.log.number, self.log.tail.offset, self.at.seqno);
             let log_state = *self.durable.history.logs.get(&log).ok_or_else(too_old)?;
             while self.durable.ingests.pop_front_if(|it| it.id.seqno <= seqno).is_some() {}
             if !is_visible && !self.durable.ingests.is_empty() {
@@ -470,7 +470,7 @@ impl Changes {
         let has_batch = self.at.trail.last > 0;
         let is_abandoned = log_state.end.is_some_and(|end| self.at.trail.last >= end)
             || is_gone && log_state.dropped_at < Some(seqno);
-        if has_batch && is_abandoned || next.file.is_some() && next.id != next_state.id {
+        if has_batch && is_abandoned || next.file.is_some() && next.tail.id != next_state.id {
             return Err(replaced());
         }
         // WALs that fed one memtable are dropped together. The last of them ends where the SSTables then end.

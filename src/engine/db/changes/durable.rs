@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::frames::{FeedDir, FrameTail, Trail};
+use super::frames::{FeedDir, FeedFile, Trail};
 use crate::engine::tree::log_history::LogHistory;
 use crate::error::{Error, Result};
 use crate::format::edit::{DroppedLog, Edit, IngestId, Reason};
@@ -50,7 +50,7 @@ pub(super) struct DurableHistory {
     last_edits: Trail,
     /// The reader that searches for the next sync mark. `is_ended` is set if its last frame was an
     /// end frame.
-    pub(super) ahead: FrameTail,
+    pub(super) ahead: FeedFile,
     is_ended: bool,
     /// Whether a directory listing has ever found no later WAL.
     was_newest: bool,
@@ -73,7 +73,7 @@ impl DurableHistory {
             oldest = older;
         }
         let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
-        durable.ahead.offset = durable.ahead.offset.max(offset);
+        durable.ahead.tail.offset = durable.ahead.tail.offset.max(offset);
         durable.apply_edit(oldest);
         Ok(durable)
     }
@@ -158,12 +158,12 @@ impl DurableHistory {
         if !should_continue(self) {
             return Ok(());
         }
-        let mut tail = dir.manifest(self.manifest.0)?;
-        if !tail.seek_past(self.last_edits)? {
-            return Err(if tail.file.is_some() { replaced() } else { too_old() });
+        let mut manifest = dir.manifest(self.manifest.0)?;
+        if !manifest.seek_past(self.last_edits)? {
+            return Err(if manifest.file.is_some() { replaced() } else { too_old() });
         }
         while should_continue(self) {
-            self.apply_edit(next_edit(&mut tail)?.ok_or_else(too_old)?);
+            self.apply_edit(next_edit(&mut manifest)?.ok_or_else(too_old)?);
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl DurableHistory {
     /// Reads up to the next sync mark, and returns whether there was one.
     pub(super) fn read_next_mark(&mut self, dir: &FeedDir) -> Result<bool> {
         loop {
-            let (log, offset) = (self.ahead.number, self.ahead.offset);
+            let (log, offset) = (self.ahead.number, self.ahead.tail.offset);
             let Some(head) = self.ahead.head()? else {
                 let Some(next) = self.next_log(dir)? else { return Ok(false) };
                 // The current WAL may have received its last frames in the meantime.
@@ -231,9 +231,9 @@ impl DurableHistory {
     /// Fails unless the manifest still contains the edits that were read last, or has been replaced
     /// by a later manifest.
     fn check_manifest(&self, dir: &FeedDir) -> Result<()> {
-        let mut tail = dir.manifest(self.manifest.0)?;
-        let is_same = match tail.file {
-            Some(_) => tail.seek_past(self.last_edits)?,
+        let mut manifest = dir.manifest(self.manifest.0)?;
+        let is_same = match manifest.file {
+            Some(_) => manifest.seek_past(self.last_edits)?,
             None => current_manifest(dir)? > self.manifest.0,
         };
         if is_same { Ok(()) } else { Err(replaced()) }
@@ -241,7 +241,7 @@ impl DurableHistory {
 
     /// Returns the next WAL that contains a frame. If there is one, the current WAL is no longer
     /// being written.
-    fn next_log(&mut self, dir: &FeedDir) -> Result<Option<FrameTail>> {
+    fn next_log(&mut self, dir: &FeedDir) -> Result<Option<FeedFile>> {
         // Avoid listing a large directory: a writer in this process ends each WAL with an end
         // frame.
         if self.was_newest && !self.is_ended && dir.by_path.is_none() {
@@ -309,12 +309,17 @@ fn previous_first_edit(dir: &FeedDir, first: &PositionedEdit) -> Result<Option<P
     lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))
 }
 
-fn next_edit(tail: &mut FrameTail) -> Result<Option<PositionedEdit>> {
-    let Some(head) = tail.head()? else { return Ok(None) };
+fn next_edit(manifest: &mut FeedFile) -> Result<Option<PositionedEdit>> {
+    let Some(head) = manifest.head()? else { return Ok(None) };
     let decode = |payload: &[u8]| Some((Edit::decode(payload).ok()?, payload.to_vec()));
-    let Some((edit, encoded)) = tail.payload(&head)?.and_then(decode) else { return Ok(None) };
-    tail.advance(&head);
-    Ok(Some(PositionedEdit { end: (tail.number, tail.offset), trail: tail.trail(), edit, encoded }))
+    let Some((edit, encoded)) = manifest.payload(&head)?.and_then(decode) else { return Ok(None) };
+    manifest.advance(&head);
+    Ok(Some(PositionedEdit {
+        end: (manifest.number, manifest.tail.offset),
+        trail: manifest.trail(),
+        edit,
+        encoded,
+    }))
 }
 
 pub(super) fn too_old() -> Error {

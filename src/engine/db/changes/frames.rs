@@ -1,7 +1,4 @@
-//! Reads the frames of a file that is still being written, and can resume where it stopped.
-//!
-//! Unlike [`crate::record::Scanner`], this reader never searches past the first bytes that are not
-//! a frame. In a live WAL, that would scan megabytes of zeros on every poll.
+//! Opens the WALs and manifests that a change feed reads, and fingerprints the frames read so far.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -11,14 +8,11 @@ use super::durable::replaced;
 use crate::engine::tree::files::{FIRST_FRAME, FileManager};
 use crate::error::Result;
 use crate::format::filename;
-use crate::format::frame::{self, Decoded, FRAME_HEADER_SIZE, FrameKind, Head};
+use crate::format::frame::{FrameKind, Head};
 use crate::format::header::FileKind;
-use crate::record;
-use crate::types::{FileId, FileNumber};
+use crate::record::{self, Tail};
+use crate::types::FileNumber;
 use crate::vfs::{File, Vfs, open_if_exists};
-
-/// The minimum size of a read, in bytes.
-const READ_SIZE: usize = 16 << 10;
 
 /// A [`Trail`] covers the frames that start at most this many bytes before its last frame.
 pub(super) const TRAIL_SIZE: u64 = 32 << 10;
@@ -51,7 +45,7 @@ impl FeedDir {
     }
 
     /// Opens a live or retained WAL. If the file is gone, the reader yields no frames.
-    pub(super) fn log(&self, number: FileNumber) -> Result<FrameTail> {
+    pub(super) fn log(&self, number: FileNumber) -> Result<FeedFile> {
         let live = self.open(number, &self.files.log_path(number), FileKind::Wal)?;
         match live.file {
             None => self.open(number, &self.files.path(filename::old_log(number)), FileKind::Wal),
@@ -63,66 +57,51 @@ impl FeedDir {
     ///
     /// # Errors
     /// [`crate::Error::BeginAgain`] if that file does not have the frames that were read last.
-    pub(super) fn reopen(&self, log: &FrameTail) -> Result<Option<Arc<dyn File>>> {
+    pub(super) fn reopen(&self, log: &FeedFile) -> Result<Option<Arc<dyn File>>> {
         let mut again = self.log(log.number)?;
         let is_same = again.file.is_none()
             || log.file.is_none()
-            || again.id == log.id && again.seek_past(log.trail())?;
+            || again.tail.id == log.tail.id && again.seek_past(log.trail())?;
         if is_same { Ok(again.file) } else { Err(replaced()) }
     }
 
-    pub(super) fn manifest(&self, number: FileNumber) -> Result<FrameTail> {
+    pub(super) fn manifest(&self, number: FileNumber) -> Result<FeedFile> {
         self.open(number, &self.files.path(filename::manifest(number)), FileKind::Manifest)
     }
 
-    fn open(&self, number: FileNumber, path: &Path, kind: FileKind) -> Result<FrameTail> {
-        let mut tail = FrameTail { number, offset: FIRST_FRAME, ..FrameTail::default() };
+    fn open(&self, number: FileNumber, path: &Path, kind: FileKind) -> Result<FeedFile> {
+        let mut opened = FeedFile { number, ..FeedFile::default() };
+        opened.tail.offset = FIRST_FRAME;
         if let Some(file) = open_if_exists(self.vfs(), path)?
             && let Some(header) = record::none_if_damaged(record::read_header(&*file, kind))?
             && header.store == self.files.store
         {
-            (tail.file, tail.id) = (Some(file), header.id);
+            (opened.file, opened.tail.id) = (Some(file), header.id);
         }
-        Ok(tail)
+        Ok(opened)
     }
 }
 
-/// A read position in a WAL or manifest that may still be growing.
+/// A WAL or manifest that a change feed reads. `file` is `None` if the file is gone.
 #[derive(Debug, Default)]
-pub(super) struct FrameTail {
+pub(super) struct FeedFile {
     pub(super) number: FileNumber,
     pub(super) file: Option<Arc<dyn File>>,
-    pub(super) id: FileId,
-    pub(super) offset: u64,
-    /// A cached copy of the file's bytes from offset `start` on.
-    buffer: Vec<u8>,
-    start: u64,
+    pub(super) tail: Tail,
     /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
     recent: VecDeque<(u64, u32)>,
     recent_sum: u32,
 }
 
-impl FrameTail {
+impl FeedFile {
     /// Returns the header of the current frame, if it has been written yet.
     pub(super) fn head(&mut self) -> Result<Option<Head>> {
-        if frame::head(self.rest(), self.id, self.offset).is_none() {
-            self.read(FRAME_HEADER_SIZE)?;
-        }
-        Ok(frame::head(self.rest(), self.id, self.offset))
+        self.file.as_deref().map_or(Ok(None), |file| self.tail.head(file))
     }
 
     /// Returns the payload of the current frame, if it has been written completely.
     pub(super) fn payload(&mut self, head: &Head) -> Result<Option<&[u8]>> {
-        let is_whole = |tail: &FrameTail| {
-            matches!(frame::decode(tail.rest(), tail.id, tail.offset), Decoded::Frame { .. })
-        };
-        if !is_whole(self) {
-            self.read(head.size())?;
-            if !is_whole(self) {
-                return Ok(None);
-            }
-        }
-        Ok(self.rest().get(FRAME_HEADER_SIZE..FRAME_HEADER_SIZE + head.payload_size))
+        self.file.as_deref().map_or(Ok(None), |file| self.tail.payload(file, head))
     }
 
     /// Returns the fingerprint of the most recently read frames.
@@ -141,22 +120,22 @@ impl FrameTail {
         if trail.last == 0 {
             return Ok(true);
         }
-        (self.offset, self.recent, self.recent_sum) = (trail.first, VecDeque::new(), 0);
-        while self.offset <= trail.last
+        (self.tail.offset, self.recent, self.recent_sum) = (trail.first, VecDeque::new(), 0);
+        while self.tail.offset <= trail.last
             && let Some(head) = self.head()?
         {
             self.advance(&head);
         }
         let is_found = self.trail() == trail;
         if !is_found {
-            (self.offset, self.recent, self.recent_sum) = (trail.last, VecDeque::new(), 0);
+            (self.tail.offset, self.recent, self.recent_sum) = (trail.last, VecDeque::new(), 0);
         }
         Ok(is_found)
     }
 
     /// Whether this WAL's frames stop at or before `offset`, without an end frame.
-    pub(super) fn is_truncated_by(mut self, offset: u64) -> Result<bool> {
-        while self.offset <= offset {
+    pub(super) fn ends_abruptly_by(mut self, offset: u64) -> Result<bool> {
+        while self.tail.offset <= offset {
             match self.head()? {
                 None => return Ok(true),
                 Some(head) if head.kind == FrameKind::End => break,
@@ -168,30 +147,11 @@ impl FrameTail {
 
     /// Moves past the current frame.
     pub(super) fn advance(&mut self, head: &Head) {
-        let bytes = self.rest().get(FRAME_HEADER_SIZE - 4..).and_then(<[u8]>::first_chunk);
-        let (offset, checksum) = (self.offset, bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes)));
+        let (offset, checksum) = (self.tail.offset, self.tail.advance(head));
         while let Some((_, old)) = self.recent.pop_front_if(|(at, _)| *at + TRAIL_SIZE < offset) {
             self.recent_sum = self.recent_sum.wrapping_sub(old);
         }
         self.recent.push_back((offset, checksum));
         self.recent_sum = self.recent_sum.wrapping_add(checksum);
-        self.offset += head.size() as u64;
-        if self.rest().is_empty() {
-            self.buffer = Vec::new();
-        }
-    }
-
-    fn rest(&self) -> &[u8] {
-        let from = self.offset.checked_sub(self.start).and_then(|it| usize::try_from(it).ok());
-        from.and_then(|from| self.buffer.get(from..)).unwrap_or_default()
-    }
-
-    fn read(&mut self, size: usize) -> Result<()> {
-        let Some(file) = &self.file else { return Ok(()) };
-        let mut buffer = vec![0; size.max(READ_SIZE)];
-        let read = file.read_at(&mut buffer, self.offset)?;
-        buffer.truncate(read);
-        (self.buffer, self.start) = (buffer, self.offset);
-        Ok(())
     }
 }

@@ -13,13 +13,10 @@ use super::{
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
-use crate::format::frame::{self, Decoded, FrameKind, LogRecord};
-use crate::record;
+use crate::format::frame::{FrameKind, LogRecord};
+use crate::record::{self, Tail};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
-
-/// The size of the first read, which is enough if nothing is new, and the size of later reads.
-const READ_SIZES: (usize, usize) = (4 << 10, 256 << 10);
 
 /// A file's fingerprint covers this many bytes before the end of the part that was read.
 const FINGERPRINT_SIZE: u64 = 64 << 10;
@@ -173,37 +170,15 @@ fn read_frames(
     end: &mut u64,
     mut on_frame: impl FnMut(u64, FrameKind, &[u8]) -> Result<(), String>,
 ) -> Result<bool> {
-    let (mut buffer, mut read_size) = (Vec::new(), READ_SIZES.0);
-    loop {
-        buffer.resize(read_size, 0);
-        let read = file.read_at(&mut buffer, *end)?;
-        let mut bytes = &buffer[..read];
-        if bytes.is_empty() {
-            return Ok(true);
-        }
-        let is_full = bytes.len() == read_size;
-        let start = *end;
-        let next = loop {
-            match frame::decode(bytes, id, *end) {
-                Decoded::Frame { kind, payload, size, .. } => {
-                    on_frame(*end, kind, payload)
-                        .map_err(|reason| Error::corruption(file.path(), *end, reason))?;
-                    *end += size as u64;
-                    bytes = &bytes[size..];
-                }
-                Decoded::Zeros => return Ok(true),
-                Decoded::Torn { size } => break size.unwrap_or_default(),
-                Decoded::Damaged { .. } => return Ok(false),
-            }
-        };
-        if !is_full {
-            return Ok(bytes.is_empty());
-        }
-        if start == *end && next <= read_size {
-            return Ok(false);
-        }
-        read_size = next.max(READ_SIZES.1);
+    let mut tail = Tail::new(id, *end);
+    while let Some(head) = tail.head(file)? {
+        let Some(payload) = tail.payload(file, &head)? else { return Ok(false) };
+        on_frame(*end, head.kind, payload)
+            .map_err(|reason| Error::corruption(file.path(), *end, reason))?;
+        tail.advance(&head);
+        *end = tail.offset;
     }
+    Ok(tail.is_at_end())
 }
 
 #[cfg(test)]
