@@ -19,10 +19,10 @@ use super::live_files::{self, number_of};
 use super::view::StoreView;
 use crate::error::Result;
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
-use crate::format::header::{FileKind, HEADER_SIZE};
+use crate::format::header::FileKind;
 use crate::format::identity;
 use crate::format::state::State;
-use crate::record::{self, ScanItem, Scanner, none_if_damaged};
+use crate::record::{self, none_if_damaged};
 use crate::table;
 use crate::types::{FileId, FileNumber, StoreId};
 use crate::vfs::{File, Vfs, open_if_exists};
@@ -178,9 +178,7 @@ fn other_owner(file: &dyn File, kind: FileKind, own: Option<StoreId>) -> Result<
     let Some(header) = header.filter(|header| own.is_some_and(|own| own != header.store)) else {
         return Ok(None);
     };
-    let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
-    let has_frames = matches!(scanner.next()?, Some(ScanItem::Frame { .. }));
-    Ok(has_frames.then_some(header.store))
+    record::read_first_frame(file, header.id, |_, _| Some(header.store))
 }
 
 /// Keeps the findings whose files still exist and are still unreferenced.

@@ -177,6 +177,19 @@ pub(crate) fn none_if_damaged<T>(read: Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// Passes the frame that directly follows the file header to `read`. Returns `None` if no intact
+/// frame is there.
+pub(crate) fn read_first_frame<T>(
+    file: &dyn File,
+    id: FileId,
+    read: impl FnOnce(FrameKind, &[u8]) -> Option<T>,
+) -> Result<Option<T>> {
+    Ok(match Scanner::new(file, id, HEADER_SIZE as u64, None)?.next()? {
+        Some(ScanItem::Frame { kind, payload, .. }) => read(kind, payload),
+        _ => None,
+    })
+}
+
 /// Whether any frame of the file with this id verifies, even after a bad one.
 pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
     let mut scanner = Scanner::new(file, id, HEADER_SIZE as u64, None)?;

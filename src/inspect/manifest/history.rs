@@ -18,13 +18,13 @@ use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, PastTree};
 use crate::format::filename;
 use crate::format::frame::FrameKind;
-use crate::format::header::{FileKind, HEADER_SIZE};
+use crate::format::header::FileKind;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::live_files::{self, number_of};
-use crate::record::{self, ScanItem, Scanner};
+use crate::record;
 use crate::types::{FileNumber, Level, StoreId};
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 
@@ -222,10 +222,8 @@ fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
 
 fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>> {
     let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
-    let mut scanner = Scanner::new(file, header.id, HEADER_SIZE as u64, None)?;
-    Ok(match scanner.next()? {
-        Some(ScanItem::Frame { kind: FrameKind::Edit, payload, .. }) => read(payload),
-        _ => None,
+    record::read_first_frame(file, header.id, |kind, payload| {
+        (kind == FrameKind::Edit).then(|| read(payload))?
     })
 }
 

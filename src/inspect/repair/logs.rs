@@ -45,6 +45,14 @@ impl LogPart {
     }
 }
 
+/// Treats a file that is not a WAL as empty, because [`survey`] reports it.
+fn totals_if_wal(read: Result<LogTotals>) -> Result<LogTotals> {
+    match read {
+        Err(Error::NotOurs { .. }) => Ok(LogTotals::default()),
+        read => read,
+    }
+}
+
 /// Patches `log` so that reads correct the flipped bits that its checksums locate. Returns the
 /// findings for those bits.
 pub(super) fn correct_flips(log: &mut StoreLog) -> Result<Vec<Finding>> {
@@ -58,11 +66,7 @@ pub(super) fn correct_flips(log: &mut StoreLog) -> Result<Vec<Finding>> {
         }
         Ok::<(), Error>(())
     });
-    match read {
-        // `survey` reports a file that is not a WAL.
-        Ok(_) | Err(Error::NotOurs { .. }) => {}
-        Err(error) => return Err(error),
-    }
+    totals_if_wal(read)?;
     log.file = Arc::new(LenientFile { file: Arc::clone(&log.file), patches });
     Ok(findings)
 }
@@ -76,11 +80,7 @@ pub(super) fn resolve_overlaps(parts: &mut [LogPart]) -> Result<()> {
     for (index, part) in parts.iter_mut().enumerate().rev() {
         part.upto = upto;
         let read = read_log(&*part.log.file, &part.log.expect, &mut |_| Ok::<(), Error>(()));
-        let totals = match read {
-            // `survey` reports a file that is not a WAL.
-            Err(Error::NotOurs { .. }) => LogTotals::default(),
-            read => read?,
-        };
+        let totals = totals_if_wal(read)?;
         endings[index] = totals.ending(&part.log.expect);
         part.is_contradicted =
             matches!(record::continuity(&endings, index), LogContinuity::Contradicted(_));
