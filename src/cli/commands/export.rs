@@ -1,13 +1,11 @@
 //! `dump`: exports a store as NDJSON, TSV or CSV.
 
-use super::foreign::PairReader;
-use super::store;
+use super::pairs::PairSource;
 use super::store_kind::StoreKind;
+use crate::Keyspace;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
-use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, Status, plural};
+use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, plural};
 use crate::inspect::versions::KeyRange;
-use crate::text::expiry;
-use crate::{Attributes, Keyspace};
 
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
@@ -24,55 +22,29 @@ pub(super) fn dump(
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
     let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal: out.is_terminal() };
-    if let Some(reader) = PairReader::open(args, kind, out)? {
-        return dump_foreign(args, reader, Exporter::start(format, style, out)?, out);
-    }
-    let db = store::open_reader(args, out)?;
-    let (snapshot, ahead_ms) = (db.snapshot(), db.ahead_ms());
-    let keyspaces = match &args.store.keyspace {
+    let mut source = PairSource::open(args, kind, out)?;
+    let keyspaces = match args.store.keyspace {
         // Records without a keyspace can be loaded into any keyspace.
-        Some(name) => vec![(None, snapshot.keyspace(name)?)],
-        None => (snapshot.keyspaces()?.into_iter())
+        Some(_) => vec![(None, source.selected_keyspace(args)?)],
+        None => (source.keyspaces()?.into_iter())
             .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))
             .collect(),
     };
     let mut exporter = Exporter::start(format, style, out)?;
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
-        for pair in snapshot.prefix(keyspace) {
-            let (key, value) = pair?;
-            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
-            let record = Record { keyspace: name.clone(), key, value: value.to_vec(), attributes };
-            exporter.write(&record, out)?;
-        }
-    }
-    exporter.finish(out).map(|()| Status::Done)
-}
-
-/// Dumps the readable data of another engine's store. The dump gets a valid end line even if the
-/// store is corrupt, so that it can be loaded.
-fn dump_foreign(
-    args: &Args,
-    mut reader: PairReader,
-    mut exporter: Exporter,
-    out: &mut Output,
-) -> CliResult {
-    let keyspaces = match args.store.keyspace {
-        Some(_) => vec![(String::new(), reader.keyspace)],
-        None => reader.store.keyspaces(),
-    };
-    for (name, keyspace) in keyspaces {
-        warn_if_unknown(args, keyspace, out);
-        let name = (args.store.keyspace.is_none() && keyspace != Keyspace::DEFAULT).then_some(name);
-        reader.keyspace = keyspace;
-        reader.forwards(KeyRange::default(), out, &mut |key, value, out| {
-            let (key, value, attributes) = (key.to_vec(), value.to_vec(), Attributes::default());
-            let record = Record { keyspace: name.clone(), key, value, attributes };
+        let mut record = Record { keyspace: name, ..Record::default() };
+        let everything = (keyspace, KeyRange::default());
+        source.for_each(everything, false, out, |key, value, attributes, out| {
+            key.clone_into(&mut record.key);
+            value.clone_into(&mut record.value);
+            record.attributes = attributes;
             exporter.write(&record, out).map(|()| true)
         })?;
     }
+    // The dump of a corrupt foreign store also gets a valid end line, so that it can be loaded.
     exporter.finish(out)?;
-    reader.end(out)
+    source.end(out)
 }
 
 /// Warns if the keyspace of `--in` does not exist. A misspelt name gives a valid but empty dump, so

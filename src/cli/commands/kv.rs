@@ -5,6 +5,8 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use super::foreign::PairReader;
+use super::key_writer::{IfMissing, KeyWriter};
+use super::pairs::PairSource;
 use super::store_kind::StoreKind;
 use super::{input, range, store};
 use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
@@ -17,7 +19,7 @@ use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::inspect::versions::KeyRange;
 use crate::text::{expiry, glob};
-use crate::{Attributes, Db, Keyspace, Options, Result, VALUE_SIZE_MAX, Value, WriteBatch};
+use crate::{Attributes, Options, VALUE_SIZE_MAX, Value};
 
 /// Returns the value for `put`, from the command line, a file or standard input.
 pub(super) fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
@@ -41,66 +43,28 @@ pub(super) fn put(
     bulk::check_sizes(&key, value).map_err(CommandError::Usage)?;
     let old = options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
     let is_conditional = options.if_absent || old.is_some();
-    #[cfg(feature = "server")]
-    if let StoreKind::Served(mut server) = kind {
-        let old_value = old.as_deref();
-        let written = server.put((&key, value), options.ttl, options.if_absent, old_value)?;
-        let seq = server.last_seqno()?;
-        if !written {
-            server.hint_if_unknown_keyspace(args, out);
-        }
-        return match is_conditional {
-            true => end_conditional(&key, old.is_some(), written, seq, out),
-            false => out.end(Status::Done, fields!(seq)),
-        };
-    }
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Create, options.no_sync, out)?;
     if is_conditional {
-        return put_if(args, options, (&key, value.to_vec()), old, out);
+        let had_value = old.is_some();
+        let written = writer.put_if(&key, old, value, options.ttl)?;
+        return end_conditional(writer, &key, had_value, written, out);
     }
-    write(args, true, options.no_sync, out, |db, batch| {
-        batch.put_with(store::keyspace(args, db)?.key(&key), value, attributes(options, db));
-        Ok(())
-    })
+    writer.put(&key, value, options.ttl)?;
+    out.end(Status::Done, fields!(seq: writer.close()?))
 }
 
-/// The attributes to store with the value.
-fn attributes(options: &PutArgs, db: &Db) -> Attributes {
-    options.ttl.map(|length| db.expiring_in(length)).unwrap_or_default()
-}
-
-/// Stores a value with compare-and-swap: only if the current value equals `old`, where `None` means
-/// that the key is absent.
-fn put_if(
-    args: &Args,
-    options: &PutArgs,
-    (key, new): (&[u8], Vec<u8>),
-    old: Option<Vec<u8>>,
-    out: &mut Output,
-) -> CliResult {
-    let db = store::open_writer(args, true, out)?;
-    let had_value = old.is_some();
-    let keyspace = if had_value { store::existing_keyspace } else { store::keyspace };
-    let (place, attributes) = (keyspace(args, &db)?.key(key), attributes(options, &db));
-    let written = db.transact(move |tx| -> Result<bool> {
-        let is_old = tx.get(&place)?.as_deref() == old.as_deref();
-        if is_old {
-            tx.put_with(&place, &new, attributes);
-        }
-        Ok(is_old)
-    })?;
-    store::hint_if_unknown_keyspace(args, &db, out);
-    let seq = db.stats().last_seqno.0;
-    store::close(db, false)?;
-    end_conditional(key, had_value, written, seq, out)
-}
-
+/// Closes the store after a compare-and-swap, and reports whether the swap took place.
 fn end_conditional(
+    mut writer: KeyWriter<'_>,
     key: &[u8],
     had_value: bool,
     written: bool,
-    seq: u64,
     out: &mut Output,
 ) -> CliResult {
+    if !written {
+        writer.hint_if_unknown_keyspace(out);
+    }
+    let seq = writer.close()?;
     if !written {
         let why = if had_value { "does not have that value" } else { "already exists" };
         out.hint(format_args!("nothing changed: {} {why}", out.user_key(key)));
@@ -117,17 +81,9 @@ pub(super) fn incr(
     out: &mut Output,
 ) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    let (value, seq) = match kind {
-        #[cfg(feature = "server")]
-        StoreKind::Served(mut server) => (server.increment(&key, by)?, server.last_seqno()?),
-        _ => {
-            let db = store::open_writer(args, true, out)?;
-            let value = db.increment(store::keyspace(args, &db)?.key(&key), by)?;
-            let seq = db.stats().last_seqno.0;
-            store::close(db, false)?;
-            (value, seq)
-        }
-    };
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Create, false, out)?;
+    let value = writer.increment(&key, by)?;
+    let seq = writer.close()?;
     out.line(value)?;
     out.end(Status::Done, fields!(seq, value))
 }
@@ -162,26 +118,10 @@ pub(super) fn del(args: &Args, options: &DelArgs, kind: StoreKind, out: &mut Out
         return Err(CommandError::Usage(what.to_owned()));
     }
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
-    #[cfg(feature = "server")]
-    if let StoreKind::Served(mut server) = kind {
-        let ends = [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default());
-        server.delete(&keys, (range != KeyRange::default()).then_some((ends[0], ends[1])))?;
-        server.hint_if_unknown_keyspace(args, out);
-        return out.end(Status::Done, fields!(seq: server.last_seqno()?));
-    }
-    write(args, false, options.no_sync, out, |db, batch| {
-        let keyspace = store::existing_keyspace(args, db)?;
-        if keyspace == Keyspace::NONEXISTENT {
-            return Ok(());
-        }
-        for key in &keys {
-            batch.delete(keyspace.key(key));
-        }
-        if range != KeyRange::default() {
-            batch.delete_range(range::bounds(&range::within(args, keyspace, range.clone())));
-        }
-        Ok(())
-    })
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, options.no_sync, out)?;
+    writer.delete(&keys, Some(range).filter(|range| *range != KeyRange::default()))?;
+    writer.hint_if_unknown_keyspace(out);
+    out.end(Status::Done, fields!(seq: writer.close()?))
 }
 
 /// Removes a key only if its current value equals `old`.
@@ -195,35 +135,9 @@ fn del_if(
     let [key] = keys else {
         return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
     };
-    #[cfg(feature = "server")]
-    if let StoreKind::Served(mut server) = kind {
-        let written = server.delete_if(key, old)?;
-        server.hint_if_unknown_keyspace(args, out);
-        return end_conditional(key, true, written, server.last_seqno()?, out);
-    }
-    let db = store::open_writer(args, false, out)?;
-    let place = store::existing_keyspace(args, &db)?.key(key);
-    let written = db.compare_and_set(place, Some(old), None)?;
-    store::hint_if_unknown_keyspace(args, &db, out);
-    let seq = db.stats().last_seqno.0;
-    store::close(db, false)?;
-    end_conditional(key, true, written, seq, out)
-}
-
-fn write(
-    args: &Args,
-    create: bool,
-    no_sync: bool,
-    out: &mut Output,
-    fill: impl FnOnce(&Db, &mut WriteBatch) -> Result<()>,
-) -> CliResult {
-    let db = store::open_writer(args, create, out)?;
-    let mut batch = WriteBatch::new();
-    fill(&db, &mut batch)?;
-    store::hint_if_unknown_keyspace(args, &db, out);
-    let seqno = db.write(batch, store::durability(no_sync))?;
-    store::close(db, no_sync)?;
-    out.end(Status::Done, fields!(seq: seqno))
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, false, out)?;
+    let written = writer.delete_if(key, old)?;
+    end_conditional(writer, key, true, written, out)
 }
 
 /// Prints values; an absent key leads to [`Status::Negative`].
@@ -367,60 +281,41 @@ pub(super) fn scan(
     let is_match = |key: &[u8], out: &Output| {
         pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
     };
-    let end = |count: u64, status, left_out: LeftOut, out: &mut Output| {
-        if options.count {
-            out.line(count)?;
-        }
-        out.end(status, fields!(records: count, ..left_out))
-    };
+    let mut source = PairSource::open(args, kind, out)?;
+    if kind.is_foreign() && args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
+        out.hint("this is the default column family; `keyspaces` lists the others, for --in");
+    }
+    #[cfg(feature = "server")]
+    // These options request the raw bytes, so Raft entries are not decoded.
+    let shows_entries = matches!(&source, PairSource::Native(db, _) if crate::cluster::is_raft_log(db))
+        && !(options.count || options.keys_only || options.null || args.common.enc.is_some());
     let mut count = 0;
-    if let Some(mut reader) = PairReader::open(args, kind, out)? {
-        if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
-            out.hint("this is the default column family; `keyspaces` lists the others, for --in");
-        }
-        let read = if options.reverse { PairReader::backwards } else { PairReader::forwards };
-        read(&mut reader, range, out, &mut |key, value, out| {
-            if count < limit && is_match(key, out) {
-                count += 1;
-                if !options.count {
-                    print_pair(args, options, key, (value, Attributes::default()), out)?;
-                }
+    let range = (source.selected_keyspace(args)?, range);
+    source.for_each(range, options.reverse, out, |key, value, attributes, out| {
+        if count < limit && is_match(key, out) {
+            count += 1;
+            #[cfg(feature = "server")]
+            if shows_entries && raft_log::print(key, value, out)? {
+                return Ok(count < limit);
             }
-            Ok(count < limit)
-        })?;
+            if !options.count {
+                print_pair(args, options, key, (value, attributes), out)?;
+            }
+        }
+        Ok(count < limit)
+    })?;
+    let mut left_out = LeftOut::default();
+    if let PairSource::Foreign(reader) = &mut source {
         // The foreign engine's own scan also shows only the default column, so wide columns need no
         // warning.
         reader.left_out.wide = 0;
-        let left_out = reader.left_out;
-        return end(count, reader.end(out)?, left_out, out);
+        left_out = reader.left_out;
     }
-    let db = store::open_reader(args, out)?;
-    let range = range::within(args, store::existing_keyspace(args, &db)?, range);
-    let pairs = (!range::is_empty(&range)).then(|| db.range(range::bounds(&range)));
-    let mut pairs = pairs.into_iter().flatten();
-    let ahead_ms = db.ahead_ms();
-    #[cfg(feature = "server")]
-    // These options request the raw bytes, so Raft entries are not decoded.
-    let shows_entries = crate::cluster::is_raft_log(&db)
-        && !(options.count || options.keys_only || options.null || args.common.enc.is_some());
-    while count < limit
-        && let Some(pair) = if options.reverse { pairs.next_back() } else { pairs.next() }
-    {
-        let (key, value) = pair?;
-        if !is_match(&key, out) {
-            continue;
-        }
-        count += 1;
-        #[cfg(feature = "server")]
-        if shows_entries && raft_log::print(&key, &value, out)? {
-            continue;
-        }
-        if !options.count {
-            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
-            print_pair(args, options, &key, (&value, attributes), out)?;
-        }
+    let status = source.end(out)?;
+    if options.count {
+        out.line(count)?;
     }
-    end(count, Status::Done, LeftOut::default(), out)
+    out.end(status, fields!(records: count, ..left_out))
 }
 
 fn print_pair(

@@ -22,11 +22,13 @@ mod find;
 mod foreign;
 mod input;
 mod inspection;
+mod key_writer;
 mod keyspaces;
 mod kv;
 mod load;
 #[cfg(unix)]
 mod meta;
+mod pairs;
 #[cfg(feature = "server")]
 pub(crate) mod play;
 #[cfg(unix)]

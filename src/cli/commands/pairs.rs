@@ -1,0 +1,89 @@
+//! The key-value pairs that `scan` and `dump` print, from a BeachDB store or another engine's.
+
+use std::rc::Rc;
+
+use super::foreign::PairReader;
+use super::store_kind::StoreKind;
+use super::{range, store};
+use crate::cli::{Args, CliResult, Output, Status};
+use crate::inspect::versions::KeyRange;
+use crate::text::expiry;
+use crate::{Attributes, Db, Keyspace, Snapshot};
+
+/// A consistent view of the store on the command line.
+pub(super) enum PairSource {
+    Native(Rc<Db>, Snapshot),
+    Foreign(Box<PairReader>),
+}
+
+impl PairSource {
+    pub(super) fn open(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult<PairSource> {
+        if let Some(reader) = PairReader::open(args, kind, out)? {
+            return Ok(PairSource::Foreign(Box::new(reader)));
+        }
+        let db = store::open_reader(args, out)?;
+        let snapshot = db.snapshot();
+        Ok(PairSource::Native(db, snapshot))
+    }
+
+    /// The keyspace of `--in`, or the default keyspace.
+    pub(super) fn selected_keyspace(&self, args: &Args) -> CliResult<Keyspace> {
+        Ok(match (self, &args.store.keyspace) {
+            (PairSource::Foreign(reader), _) => reader.keyspace,
+            (PairSource::Native(_, snapshot), Some(name)) => snapshot.keyspace(name)?,
+            (PairSource::Native(..), None) => Keyspace::DEFAULT,
+        })
+    }
+
+    /// All keyspaces, with their names.
+    pub(super) fn keyspaces(&self) -> CliResult<Vec<(String, Keyspace)>> {
+        Ok(match self {
+            PairSource::Native(_, snapshot) => snapshot.keyspaces()?.into_iter().collect(),
+            PairSource::Foreign(reader) => reader.store.keyspaces(),
+        })
+    }
+
+    /// Passes the pairs in a range of user keys to `visit`, until it returns false.
+    pub(super) fn for_each(
+        &mut self,
+        (keyspace, range): (Keyspace, KeyRange),
+        is_reverse: bool,
+        out: &mut Output,
+        mut visit: impl FnMut(&[u8], &[u8], Attributes, &mut Output) -> CliResult<bool>,
+    ) -> CliResult<()> {
+        match self {
+            PairSource::Foreign(reader) => {
+                reader.keyspace = keyspace;
+                let read = if is_reverse { PairReader::backwards } else { PairReader::forwards };
+                read(reader, range, out, &mut |key, value, out| {
+                    visit(key, value, Attributes::default(), out)
+                })
+            }
+            PairSource::Native(..) if range::is_empty(&range) => Ok(()),
+            PairSource::Native(db, snapshot) => {
+                let mut pairs = if range == KeyRange::default() {
+                    snapshot.prefix(keyspace)
+                } else {
+                    snapshot.range(range::bounds(&range::in_keyspace(keyspace, range)))
+                };
+                let ahead_ms = db.ahead_ms();
+                while let Some(pair) = if is_reverse { pairs.next_back() } else { pairs.next() } {
+                    let (key, value) = pair?;
+                    let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
+                    if !visit(&key, &value, attributes, out)? {
+                        break;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Warns if the output is incomplete, and returns the resulting exit status.
+    pub(super) fn end(self, out: &mut Output) -> CliResult {
+        match self {
+            PairSource::Native(..) => Ok(Status::Done),
+            PairSource::Foreign(reader) => reader.end(out),
+        }
+    }
+}
