@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
 use super::invalid_argument;
-use super::log::{RaftLog, birth_in, owner_in};
+use super::log::{RaftLog, dir_creation_time_in, owner_in};
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use crate::backup::{creation_time_ns, remove, retire};
@@ -89,7 +89,9 @@ pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let known = log.as_ref().map(owner_in).transpose()?.flatten();
     check_start_options(known.as_ref(), db, dir, options)?;
     match (known, db, log) {
-        (Some(me), Some(db), Some(log)) => check_not_copied(&me, db, dir, birth_in(&log)?),
+        (Some(me), Some(db), Some(log)) => {
+            check_not_copied(&me, db, dir, dir_creation_time_in(&log)?)
+        }
         _ => Ok(()),
     }
 }
@@ -209,7 +211,7 @@ pub(super) fn open_raft_log(
     if let Some(birth) = creation_time_ns(&log_path)
         && log.birth()? != Some(birth)
     {
-        log.set_birth(birth).map_err(failed)?;
+        log.set_dir_creation_time(birth).map_err(failed)?;
     }
     if !me.cluster.is_empty() {
         if let NodeStart::Join(other) = &options.start {

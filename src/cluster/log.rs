@@ -59,7 +59,7 @@ pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
 
 /// Returns the creation time of the Raft log's directory, as recorded in the log. 0 means that the
 /// server must not use this log again.
-pub(super) fn birth_in(db: &Db) -> Result<Option<u64>> {
+pub(super) fn dir_creation_time_in(db: &Db) -> Result<Option<u64>> {
     db.get(BIRTH)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
 }
 
@@ -181,11 +181,11 @@ impl RaftLog {
 
     /// Returns the recorded creation time of the log's directory.
     pub(super) fn birth(&self) -> Result<Option<u64>> {
-        birth_in(&self.db)
+        dir_creation_time_in(&self.db)
     }
 
     /// Durably records the creation time of the log's directory.
-    pub(super) fn set_birth(&self, birth: u64) -> io::Result<()> {
+    pub(super) fn set_dir_creation_time(&self, birth: u64) -> io::Result<()> {
         self.put_synced(BIRTH, &birth)
     }
 

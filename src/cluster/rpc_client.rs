@@ -152,7 +152,7 @@ impl PeerClient {
 
 /// Briefly holds back a request that only advances the commit index, so that it can be combined
 /// with the next entries.
-fn without_bare_commits(
+fn delay_commit_only_requests(
     requests: impl Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
 ) -> BoxStream<'static, AppendEntriesRequest<RaftTypes>> {
     let next = async |mut requests: Fuse<_>| {
@@ -178,7 +178,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
     {
-        stream_append_sequential(self, without_bare_commits(input), option)
+        stream_append_sequential(self, delay_commit_only_requests(input), option)
     }
 
     async fn append_entries(

@@ -142,7 +142,7 @@ impl NodeShared {
         );
         // A creation time of 0 marks the log as unusable. If this write fails, the peers'
         // handshakes trigger the same check after a restart.
-        let _ = block_in_place(|| self.log.set_birth(0));
+        let _ = block_in_place(|| self.log.set_dir_creation_time(0));
         (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(why)
     }

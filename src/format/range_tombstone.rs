@@ -180,7 +180,7 @@ impl RangeTombstones {
                 None => (inside.peek().map_or(to.clone(), |(start, _)| start.clone()), Vec::new()),
             };
             deletes.insert(deletes.partition_point(|it| it > seqno), *seqno);
-            readers.into_iter().for_each(|readers| keep_needed(&mut deletes, readers));
+            readers.into_iter().for_each(|readers| drop_unneeded_deletes(&mut deletes, readers));
             let has_newer_writes = AtomicBool::new(has_newer_writes);
             self.push(at, Span { to: next.clone(), deletes, has_newer_writes });
             if next == *to {
@@ -336,7 +336,7 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 /// Thousands of snapshots may each need their own delete, so a full pass can be expensive. For a
 /// long list, this function usually stops at the first older delete that is still needed. It makes
 /// a full pass only occasionally, and less often the longer the list is.
-fn keep_needed(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
+fn drop_unneeded_deletes(deletes: &mut Vec<SeqNo>, readers: ReaderBefore<'_>) {
     const FEW: u64 = 64;
     let is_needed = |delete: SeqNo, newer| readers(newer).is_some_and(|reader| reader >= delete);
     let count = deletes.len() as u64;

@@ -129,7 +129,7 @@ impl ForeignStore {
         let is_unplaced =
             |it: &&mut PlacedTable| it.table.file.is_live && it.span == KeyRange::default();
         for it in tables.iter_mut().filter(is_unplaced) {
-            if let Some((number, family)) = store.place_by_properties(it)? {
+            if let Some((number, family)) = store.assign_family_from_properties(it)? {
                 store.families.entry(number).or_insert(family);
             }
         }
@@ -146,7 +146,10 @@ impl ForeignStore {
 
     /// Sets an SSTable's keyspace and key order from its own properties, and returns the column
     /// family that they name.
-    fn place_by_properties(&self, placed: &mut PlacedTable) -> Result<Option<(u32, ColumnFamily)>> {
+    fn assign_family_from_properties(
+        &self,
+        placed: &mut PlacedTable,
+    ) -> Result<Option<(u32, ColumnFamily)>> {
         let properties = placed.table.head(&mut ForeignNotes::default())?.properties;
         let family = ColumnFamily {
             name: properties.family_name(),

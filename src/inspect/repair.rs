@@ -259,7 +259,7 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
     for path in inventory.strays {
         plan.step(RepairAction::LeaveOut, &path, None, "it is not a live file");
     }
-    plan.build_plan.view = Some(plan.as_repaired(inventory.view));
+    plan.build_plan.view = Some(plan.view_of_kept_files(inventory.view));
     Ok(plan)
 }
 

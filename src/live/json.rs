@@ -436,7 +436,7 @@ pub(crate) fn trace_line(
         let (seq, size, deleted) = (found.map(|it| it.0), found.map(|it| it.1), found.map(|it| it.2));
         let from = step.block.map(|block| if block.cached { "cache" } else { "disk" });
         let block = step.block.map(|block| block.position);
-        let more = answer.map(|_| in_detail(step));
+        let more = answer.map(|_| step_details(step));
         fields!(place, n, level, outcome, seq, size, deleted, block, from, opened: step.was_opened.then_some(true), us: step.ns as f64 / 1000.0, ..more)
     }).collect();
     let last = trace.steps.last().map(|step| step.outcome);
@@ -457,7 +457,7 @@ pub(crate) fn trace_line(
 }
 
 /// Returns the additional fields of a step that `beach explain get` shows.
-fn in_detail(step: &crate::TraceStep) -> impl Serialize {
+fn step_details(step: &crate::TraceStep) -> impl Serialize {
     let (immutable, tables) = match step.place {
         TracePlace::Immutable(number) => (Some(number), None),
         TracePlace::Level(_, count) => (None, Some(count)),

@@ -118,7 +118,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         if data.may_block || data.handled_size > SMALL || is_strict {
             let now_us = server.runtime.monotonic_us();
             let took_us = i64::try_from(now_us - began_us).unwrap_or(i64::MAX);
-            client.waits.add(kind_of_work(client, data), now_us - began_us);
+            client.waits.add(classify_last_command(client, data), now_us - began_us);
             (began_us, data.handled_size) = (now_us, 0);
             if slower_than_us >= 0 && took_us >= slower_than_us {
                 add_to_slowlog(client, server, took_us);
@@ -141,7 +141,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
 }
 
 /// Classifies the time spent on a client's last command.
-fn kind_of_work(client: &Client, data: &Dataset<'_>) -> Wait {
+fn classify_last_command(client: &Client, data: &Dataset<'_>) -> Wait {
     let is = |flags| client.session.last_command.is_some_and(|last| last.is(flags));
     match (is(READ | WRITE), is(SLOW)) {
         (true, true) => Wait::Scan,

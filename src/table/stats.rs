@@ -139,9 +139,9 @@ impl TableAccount {
 
     /// Moves this SSTable's totals to `stats`, and records there from now on.
     pub(super) fn set_stats(&mut self, stats: Arc<TableStats>) {
-        self.move_counts(-1);
+        self.adjust_totals(-1);
         self.stats = stats;
-        self.move_counts(1);
+        self.adjust_totals(1);
     }
 
     /// Charges `bytes` of index or Bloom filter memory to the cache's budget, if there is room or
@@ -195,7 +195,7 @@ impl TableAccount {
         }
     }
 
-    fn move_counts(&self, sign: i64) {
+    fn adjust_totals(&self, sign: i64) {
         self.stats.open.count.fetch_add(sign, Ordering::Relaxed);
         for part in [HeldPart::Index, HeldPart::Filter] {
             let (own, all) = self.counts(part);
@@ -218,7 +218,7 @@ impl Table {
 
 impl Drop for TableAccount {
     fn drop(&mut self) {
-        self.move_counts(-1);
+        self.adjust_totals(-1);
         if let Some(cache) = &self.cache {
             let bytes =
                 [&self.index_bytes, &self.filter_bytes].map(|it| it.load(Ordering::Relaxed));

@@ -181,7 +181,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
             Some(b'n') => (b'\n', 2),
             Some(b'r') => (b'\r', 2),
             Some(b'0') => (0, 2),
-            Some(b'x') => (two_digits(text, at)?, 4),
+            Some(b'x') => (decode_hex_escape(text, at)?, 4),
             Some(other) => {
                 let shown = escape(&[*other]);
                 return Err(format!(
@@ -197,7 +197,7 @@ fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 /// Decodes the `\xNN` at `at`.
-fn two_digits(text: &[u8], at: usize) -> Result<u8, String> {
+fn decode_hex_escape(text: &[u8], at: usize) -> Result<u8, String> {
     let digits = text.get(at + 2..at + 4).ok_or_else(|| {
         format!("bad escape at {at}: \\x needs two hexadecimal digits, but the text ends")
     })?;

@@ -5,7 +5,7 @@
 pub fn utc(time_ms: u64) -> String {
     let (seconds, ms) = (time_ms / 1000, time_ms % 1000);
     let (days, second) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil(days);
+    let (year, month, day) = date_from_days(days);
     let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
@@ -14,7 +14,7 @@ pub fn utc(time_ms: u64) -> String {
 ///
 /// Years are counted from March, so that the leap day is the last day of its year; the calendar
 /// repeats every 400 years, or 146,097 days.
-fn civil(days: u64) -> (u64, u64, u64) {
+fn date_from_days(days: u64) -> (u64, u64, u64) {
     let since_march_0 = days + 719_468;
     let (era, day_of_era) = (since_march_0 / 146_097, since_march_0 % 146_097);
     let year_of_era =
@@ -53,7 +53,7 @@ mod tests {
     fn every_day_follows_the_one_before() {
         let (mut year, mut month, mut day) = (1970, 1, 1);
         for days in 0..292_194 {
-            assert_eq!(civil(days), (year, month, day));
+            assert_eq!(date_from_days(days), (year, month, day));
             let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
             let length = match month {
                 2 => 28 + u64::from(leap),

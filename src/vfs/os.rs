@@ -80,16 +80,16 @@ impl OsVfs {
     /// [`Error::Io`] with the reason.
     pub fn check_writable(dir: &Path) -> Result<()> {
         use rustix::fs::Access;
-        let allowed = rustix::fs::access(or_here(dir), Access::WRITE_OK | Access::EXEC_OK);
+        let allowed = rustix::fs::access(dir_or_current(dir), Access::WRITE_OK | Access::EXEC_OK);
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
     }
 
     /// Resolves a path to a directory descriptor and a relative path. The most recently held
     /// directory that matches is used, or else the current directory.
     fn resolve<'p>(&'p self, path: &'p Path) -> (BorrowedFd<'p>, &'p Path) {
-        let Some(held) = &self.held else { return (CWD, or_here(path)) };
+        let Some(held) = &self.held else { return (CWD, dir_or_current(path)) };
         match path.strip_prefix(&held.path) {
-            Ok(name) => (held.dir.as_fd(), or_here(name)),
+            Ok(name) => (held.dir.as_fd(), dir_or_current(name)),
             Err(_) => held.others.resolve(path),
         }
     }
@@ -282,8 +282,8 @@ impl Vfs for OsVfs {
     }
 
     fn create_dir_all(&self, path: &Path) -> Result<bool> {
-        let is_new = !or_here(path).is_dir();
-        let missing = path.ancestors().take_while(|dir| !or_here(dir).exists());
+        let is_new = !dir_or_current(path).is_dir();
+        let missing = path.ancestors().take_while(|dir| !dir_or_current(dir).exists());
         let missing: Vec<&Path> = missing.collect();
         fs::create_dir_all(path).map_err(|error| Error::io("create", path, error))?;
         // Outermost first, so that each directory inherits the owner of its parent.
@@ -332,7 +332,7 @@ impl Vfs for OsVfs {
 }
 
 /// Replaces an empty path, which `Path::parent` returns for a bare name, by the current directory.
-fn or_here(path: &Path) -> &Path {
+fn dir_or_current(path: &Path) -> &Path {
     if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
 

@@ -167,7 +167,7 @@ impl Sheet {
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
             return Err(format!("the row has {cells} cells, but the header has {columns} columns"));
         }
-        if is_rule(&row) {
+        if is_horizontal_rule(&row) {
             return Err(
                 "this is a separator line, not a row; --lenient skips such lines".to_owned()
             );
@@ -268,7 +268,7 @@ fn is_blank(cell: &[u8]) -> bool {
 
 /// Whether the row is a horizontal rule under a header or around a table, as in Markdown and the
 /// output of SQL shells.
-fn is_rule(row: &Cells) -> bool {
+fn is_horizontal_rule(row: &Cells) -> bool {
     let marks = || row.iter().flat_map(|cell| cell.trim_ascii());
     // A rule needs a cell of three characters, or else two dashes in the whole row, because the
     // rule under a short column name is short too.

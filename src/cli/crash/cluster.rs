@@ -160,38 +160,38 @@ fn inject_fault(
             victims.iter().for_each(|victim| cluster.kill(*victim));
             faults.kills += victims.len() as u64;
             for victim in victims {
-                pause_below(1000, rng);
+                sleep_random_ms(1000, rng);
                 cluster.restart(victim)?;
             }
         }
         2 => {
             cluster.send_signal(victim, ProcessSignal::Pause);
-            pause_below(3000, rng);
+            sleep_random_ms(3000, rng);
             cluster.send_signal(victim, ProcessSignal::Continue);
             faults.pauses += 1;
         }
         3 => {
             cluster.shut_down(victim)?;
             faults.ends += 1;
-            pause_below(500, rng);
+            sleep_random_ms(500, rng);
             cluster.restart(victim)?;
         }
         4 => {
             faults.cuts += 1;
             workload.send_to(victim, &["RAFT", "ISOLATE", "ON"]);
-            pause_below(4000, rng);
+            sleep_random_ms(4000, rng);
             workload.send_to(victim, &["RAFT", "ISOLATE", "OFF"]);
         }
         5 => {
             faults.slow_disks += 1;
             set_disk_fault(cluster.dir(victim), Some(DiskFault::Slow))?;
-            pause_below(5000, rng);
+            sleep_random_ms(5000, rng);
             set_disk_fault(cluster.dir(victim), None)?;
         }
         6 => {
             faults.full_disks += 1;
             set_disk_fault(cluster.dir(victim), Some(DiskFault::Full))?;
-            pause_below(5000, rng);
+            sleep_random_ms(5000, rng);
             set_disk_fault(cluster.dir(victim), None)?;
             // The server may have shut down by itself. Restart it either way.
             let _ = cluster.shut_down(victim);
@@ -206,7 +206,7 @@ fn inject_fault(
             cluster.replace(victim, count + faults.replaced)?;
             if rng.below(2) == 0 {
                 // Kill the new server while it is receiving the snapshot.
-                pause_below(200, rng);
+                sleep_random_ms(200, rng);
                 cluster.kill(victim);
                 cluster.restart(victim)?;
             }
@@ -224,18 +224,18 @@ fn inject_fault(
                     }
                 }
             }
-            pause_below(5000, rng);
+            sleep_random_ms(5000, rng);
             networks.heal()?;
         }
     }
     let began = waiting::now();
     workload.wait_for_leader()?;
     faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
-    pause_below(1500, rng);
+    sleep_random_ms(1500, rng);
     Ok(())
 }
 
-fn pause_below(ms: u64, rng: &mut SeededRng) {
+fn sleep_random_ms(ms: u64, rng: &mut SeededRng) {
     waiting::pause(Duration::from_millis(rng.below(ms)));
 }
 

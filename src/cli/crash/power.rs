@@ -18,7 +18,7 @@ const NO_CRASH: FaultScenario = FaultScenario::Power { crashes: Vec::new() };
 
 /// The number of histories with up to `length` steps. Each is counted twice: with synced and with
 /// buffered writes.
-fn short_count(length: u32) -> u64 {
+fn short_history_count(length: u32) -> u64 {
     2 * (0..=length).map(TestCase::exhaustive_count).sum::<u64>()
 }
 
@@ -35,7 +35,7 @@ fn short_history(number: u64) -> TestCase {
 /// Simulates a power failure at every disk operation of many histories.
 pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) -> CliResult {
     let length = length.unwrap_or(args.extent.profile.pick(2, 4));
-    let (short, checked) = (short_count(length), Arc::new(CheckedImages::default()));
+    let (short, checked) = (short_history_count(length), Arc::new(CheckedImages::default()));
     let setup = |number: u64| match number.checked_sub(short) {
         None => short_history(number),
         Some(seeded) => TestCase::seeded(args.extent.seed + seeded),
@@ -126,7 +126,7 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
-    fault_rows(&ended.sum, out)?;
+    print_fault_rows(&ended.sum, out)?;
     let FaultCounts { runs, injected, told, unknown, poisoned, silent, .. } = sum;
     out.line(format_args!(
         "{runs} runs with {injected} failed calls in {}: {told} errors reported, {poisoned} handles \
@@ -146,7 +146,7 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
 }
 
 /// Prints the counts for each fault location.
-fn fault_rows(places: &ByPlace, out: &mut Output) -> CliResult<()> {
+fn print_fault_rows(places: &ByPlace, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new("call\tpath\truns\tfailed\treported\tpoisoned\tunknown\tsilent");
     for ((op, path), tally) in faults::PLACES.iter().zip(&places.0) {
         let op = format!("{op:?}").to_lowercase();

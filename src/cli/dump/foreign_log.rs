@@ -97,13 +97,13 @@ impl Dump<'_> {
     }
 
     /// Prints and counts a part of the file that is not a record.
-    pub(super) fn between_records(
+    pub(super) fn print_non_record(
         &mut self,
         part: &ForeignPart<'_>,
         totals: &mut LogTotals,
     ) -> CliResult<()> {
         match *part {
-            ForeignPart::Hole(ref hole) => self.counted_hole(hole, totals),
+            ForeignPart::Hole(ref hole) => self.count_and_print_hole(hole, totals),
             ForeignPart::Unused(offset, size) => self.unused(offset, size),
             ForeignPart::Remains(offset, size, log) => {
                 self.out.report(fields!("remains", offset, size, log))?;
@@ -116,7 +116,11 @@ impl Dump<'_> {
         }
     }
 
-    pub(super) fn counted_hole(&mut self, hole: &Hole, totals: &mut LogTotals) -> CliResult<()> {
+    pub(super) fn count_and_print_hole(
+        &mut self,
+        hole: &Hole,
+        totals: &mut LogTotals,
+    ) -> CliResult<()> {
         totals.damaged += u64::from(hole.is_damage());
         totals.torn += u64::from(!hole.is_damage());
         totals.ops_missing += hole.ops_missing().unwrap_or(0);

@@ -72,7 +72,7 @@ pub(super) fn validate_logs(
         if continuity == LogContinuity::Complete {
             continue;
         }
-        check_flipped(log.scan.first_bad.as_ref(), log)?;
+        check_no_bit_flip(log.scan.first_bad.as_ref(), log)?;
         if log.scan.ended {
             return Err(
                 log.damage(log.scan.valid_end, "unexpected bytes after the WAL's end frame")
@@ -94,7 +94,7 @@ pub(super) fn validate_logs(
             .dropped
             .extend(later.iter().filter(|log| log.scan.has_frames()).map(dropped_whole_log));
         for log in later {
-            check_flipped(log.scan.first_bad.as_ref(), log)?;
+            check_no_bit_flip(log.scan.first_bad.as_ref(), log)?;
         }
         return Ok(verdict);
     }
@@ -124,7 +124,7 @@ fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
     Err(log.damage(log.scan.valid_end, detail))
 }
 
-fn check_flipped(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
+fn check_no_bit_flip(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
     // Rule 1 in docs/durability.md: a crash tears and loses sectors, but does not flip bits.
     match bad.filter(|bad| bad.flipped.is_some()) {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),

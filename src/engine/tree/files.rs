@@ -237,7 +237,7 @@ impl FileManager {
 ///
 /// # Errors
 /// If the file was removed, moved, replaced or overwritten while the store was open.
-pub(crate) fn check_in_place(file: &dyn File, before: Option<WrittenFrame>) -> Result<()> {
+pub(crate) fn check_not_replaced(file: &dyn File, before: Option<WrittenFrame>) -> Result<()> {
     if file.is_in_place()? && before.map_or(Ok(true), |trace| trace.is_there(file))? {
         return Ok(());
     }

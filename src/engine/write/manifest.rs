@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure, check_in_place};
+use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure, check_not_replaced};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Lineage, Reason};
 use crate::format::filename::{self, FileName};
@@ -122,7 +122,7 @@ impl Manifest {
             self.broken = true;
             return Err(WriteFailure::Refused(error));
         }
-        check_in_place(&*self.file, before).map_err(WriteFailure::Poison)?;
+        check_not_replaced(&*self.file, before).map_err(WriteFailure::Poison)?;
         self.state.apply(&edit).map_err(contradicted)?;
         self.record_synced();
         Ok(edit)
@@ -171,7 +171,7 @@ impl Manifest {
     /// `hints`.
     fn start_next(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         // If another process has replaced the manifest, this handle must not change CURRENT either.
-        check_in_place(&*self.file, None).map_err(WriteFailure::Poison)?;
+        check_not_replaced(&*self.file, None).map_err(WriteFailure::Poison)?;
         let mut state = self.state.clone();
         state.lineage = Some(Lineage {
             previous: self.number,

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use super::manifest::Manifest;
 use crate::engine::counters::HandleCounters;
 use crate::engine::tree::files::{
-    FIRST_FRAME, FileManager, TAIL_ROOM, WriteFailure, check_in_place,
+    FIRST_FRAME, FileManager, TAIL_ROOM, WriteFailure, check_not_replaced,
 };
 use crate::error::Result;
 use crate::format::edit::{Edit, LogMeta, Reason};
@@ -277,7 +277,7 @@ impl Wal {
         self.touched = true;
         self.counters.wal_bytes.add(size);
         if self.writer.end() - self.checked_upto > IN_PLACE_CHECK_BYTES {
-            self.check_in_place()
+            self.check_not_replaced()
         } else {
             Ok(())
         }
@@ -285,10 +285,10 @@ impl Wal {
 
     /// Checks that the WAL file has not been removed or replaced. A write must not be acknowledged
     /// if the next open would not find its file.
-    fn check_in_place(&mut self) -> Result<()> {
+    fn check_not_replaced(&mut self) -> Result<()> {
         self.checked_upto = self.writer.end();
         let before = std::mem::replace(&mut self.checked_frame, self.writer.trace());
-        check_in_place(&*self.file, before)
+        check_not_replaced(&*self.file, before)
     }
 
     /// Bytes pushed but not written yet.
@@ -333,7 +333,7 @@ impl Wal {
         self.counters.sync(us);
         self.last_sync = Some((self.writer.end(), us));
         self.syncs += 1;
-        self.check_in_place()
+        self.check_not_replaced()
     }
 
     /// Records that everything written so far, in this WAL and in the older WALs, is durable.

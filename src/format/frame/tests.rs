@@ -91,14 +91,14 @@ fn a_flipped_bit_is_located_when_the_payload_is_truncated() {
     let bytes = frame(b"some payload");
     for bit in 0..FRAME_HEADER_SIZE * 8 {
         for end in [FRAME_HEADER_SIZE, bytes.len() - 1] {
-            let found = decode(&flipped(&bytes, bit)[..end], ID, OFFSET).clone_flipped();
+            let found = decode(&flipped(&bytes, bit)[..end], ID, OFFSET).flipped_bit_location();
             assert_eq!(found, Some((bit / 8, (bit % 8) as u8)));
         }
     }
 }
 
 impl Decoded<'_> {
-    fn clone_flipped(&self) -> Option<(usize, u8)> {
+    fn flipped_bit_location(&self) -> Option<(usize, u8)> {
         match self {
             Decoded::Damaged { flipped, .. } => *flipped,
             _ => None,

@@ -113,7 +113,7 @@ impl TableVersions {
         let ScanContext { store, deletions, notes, .. } = reading;
         let mut placed = store.tables[file].clone();
         if placed.span == KeyRange::default() && store.dialect != Dialect::LevelDb {
-            store.place_by_properties(&mut placed)?;
+            store.assign_family_from_properties(&mut placed)?;
         }
         let PlacedTable { table, shape, span, is_ordered } = placed;
         let should_report = table.file.is_live && !was_read;
@@ -122,7 +122,9 @@ impl TableVersions {
         if should_report {
             let ranges = walk.table.range_deletions(&walk.head, notes)?;
             if shape.order == KeyOrder::Unknown && !ranges.is_empty() {
-                notes.findings.push(unapplied(walk.table.file.path(), ranges.len()));
+                notes
+                    .findings
+                    .push(unapplied_deletions_finding(walk.table.file.path(), ranges.len()));
             }
             for it in ranges.iter().filter(|_| shape.order != KeyOrder::Unknown) {
                 let KeyRange { from, to } =
@@ -173,7 +175,7 @@ impl TableVersions {
     }
 }
 
-fn unapplied(path: &Path, count: usize) -> Finding {
+fn unapplied_deletions_finding(path: &Path, count: usize) -> Finding {
     let what = format!(
         "range deletions are not applied, since the order of keys is unknown: {count} in this file"
     );
@@ -406,7 +408,9 @@ impl ForeignVersions {
             }
         })?;
         notes.findings.extend(
-            unknown.into_iter().map(|(log, count)| unapplied(store.logs[log].file.path(), count)),
+            unknown.into_iter().map(|(log, count)| {
+                unapplied_deletions_finding(store.logs[log].file.path(), count)
+            }),
         );
         for (file, was_read) in unordered {
             let PlacedTable { span, table, .. } = &reading.store.tables[*file];

@@ -98,7 +98,7 @@ impl RepairPlan {
 
     /// Returns a view of the corrupt store with only the SSTables and WALs that the new store is
     /// built from.
-    pub(super) fn as_repaired(&self, view: StoreView) -> StoreView {
+    pub(super) fn view_of_kept_files(&self, view: StoreView) -> StoreView {
         let tables = self.build_plan.units.iter().flat_map(|unit| {
             unit.tables.iter().map(|it| StoreTable {
                 level: Some(unit.level),

@@ -88,7 +88,7 @@ fn read(table: &StoreTable) -> Result<Survey> {
     let found = found.map(|(it, says)| TableMeta { number, ..TableMeta::of(says, it, size) });
     // Prefer the file's own footer, and fall back on the block handles in the manifest.
     let is_foreign = footer.is_some_and(|footer| table.check_id(&footer).is_some());
-    let surveyed = footer.or(table.described_footer()?).filter(|_| !is_foreign);
+    let surveyed = footer.or(table.footer_from_manifest()?).filter(|_| !is_foreign);
     let table = StoreTable { surveyed, ..table.clone() };
     let meta = match table.meta.clone().or(found) {
         Some(meta) if is_intact => {
@@ -158,9 +158,9 @@ impl Survey {
         // Range tombstones in the metadata are kept. Without metadata, a lost range tombstone may
         // have deleted any key.
         let is_known = described.is_some();
-        let of_block =
-            |lost| Loss { keys: of_block(lost).keys.filter(|_| is_known), ..of_block(lost) };
-        self.losses.extend(lost.iter().map(of_block));
+        let block_loss =
+            |lost| Loss { keys: block_loss(lost).keys.filter(|_| is_known), ..block_loss(lost) };
+        self.losses.extend(lost.iter().map(block_loss));
         if let (Some(offset), Some(left)) = (walk.truncated_at, &span) {
             let size = table.file.size()?.saturating_sub(offset);
             let end = truncation_loss(table, left, described.as_ref(), lost.is_empty());
@@ -196,7 +196,7 @@ fn truncation_loss(
 }
 
 /// Returns the loss of a data block. The first block has no lower key bound.
-fn of_block(lost: &Finding) -> Loss {
+fn block_loss(lost: &Finding) -> Loss {
     let keys = lost.keys.clone();
     let keys = keys.map(|(first, last)| ((lost.offset != Some(0)).then_some(first), last));
     let what = "a data block; older versions of its keys may reappear";

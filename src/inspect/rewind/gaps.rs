@@ -148,7 +148,7 @@ impl<'a> GapSearch<'a> {
             Reason::Compaction => {
                 self.compaction(&removed, &added);
                 if compactions == self.compactions {
-                    self.drop_unread(&removed);
+                    self.record_dropped_unread(&removed);
                 }
             }
             _ if added.is_empty() && removed.is_empty() => {}
@@ -271,7 +271,7 @@ impl<'a> GapSearch<'a> {
 
     /// Records SSTables that were dropped without being read. Unless range tombstones covered all
     /// their entries, they were dropped because of their age.
-    fn drop_unread(&mut self, tables: &[&TableMeta]) {
+    fn record_dropped_unread(&mut self, tables: &[&TableMeta]) {
         let mut deleted = RangeTombstones::default();
         self.tombstones.values().flat_map(|it| &**it).for_each(|it| deleted.insert(it, None));
         for table in tables.iter().filter(|it| it.min_seqno <= self.at) {

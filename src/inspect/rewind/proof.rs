@@ -184,8 +184,9 @@ impl RewindContext {
             // A compaction may have dropped a tombstone that hid nothing, so SSTables without a
             // value can prove only that the key was absent.
             let fits = |state: &PastValue<'_>| own.value.is_some() || state.value.is_none();
-            let is_last =
-                |state: &PastValue<'_>| !self.may_lack(set, (own, state.until), key, versions);
+            let is_last = |state: &PastValue<'_>| {
+                !self.may_have_dropped_op(set, (own, state.until), key, versions)
+            };
             [latest, own.later(logged)].into_iter().filter(fits).find(is_last)
         };
         let gaps = &self.sets[0].1;
@@ -234,7 +235,7 @@ impl RewindContext {
 
     /// Whether a job may have dropped an operation between `since` and the target time from a set
     /// of SSTables. `own` is the state that the set shows.
-    fn may_lack(
+    fn may_have_dropped_op(
         &self,
         set: usize,
         (own, since): (PastValue<'_>, SeqNo),

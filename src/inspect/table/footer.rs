@@ -202,7 +202,7 @@ fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
 fn rebuilt(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     for present in (0..=FOOTER_SIZE as u64).rev() {
         if let Some(end) = size.checked_sub(present)
-            && let Some(footer) = rebuilt_before(file, end)?
+            && let Some(footer) = rebuild_footer_at(file, end)?
         {
             return Ok(Some((footer, end)));
         }
@@ -210,15 +210,15 @@ fn rebuilt(file: &dyn File, size: u64) -> Result<Option<(Footer, u64)>> {
     Ok(None)
 }
 
-fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
-    let root = sealed_before(file, BlockKind::Root, end)?;
+fn rebuild_footer_at(file: &dyn File, end: u64) -> Result<Option<Footer>> {
+    let root = find_block_ending_at(file, BlockKind::Root, end)?;
     let index_end = root.map_or(end, |(root, _)| root.offset);
-    let Some((index, index_mix)) = sealed_before(file, BlockKind::Index, index_end)? else {
+    let Some((index, index_mix)) = find_block_ending_at(file, BlockKind::Index, index_end)? else {
         return Ok(None);
     };
-    let found = sealed_before(file, BlockKind::Properties, index.offset)?;
+    let found = find_block_ending_at(file, BlockKind::Properties, index.offset)?;
     let Some((properties, properties_mix)) = found else { return Ok(None) };
-    let found = sealed_before(file, BlockKind::Filter, properties.offset)?;
+    let found = find_block_ending_at(file, BlockKind::Filter, properties.offset)?;
     let Some((filter, filter_mix)) = found else { return Ok(None) };
     let mut content = vec![0; properties.size as usize - TRAILER_SIZE];
     file.read_at(&mut content, properties.offset)?;
@@ -235,7 +235,11 @@ fn rebuilt_before(file: &dyn File, end: u64) -> Result<Option<Footer>> {
 
 /// Finds the uncompressed block of this kind that ends at `end`, using its trailer. Returns the
 /// block's location and the value that was mixed into its checksum.
-fn sealed_before(file: &dyn File, kind: BlockKind, end: u64) -> Result<Option<(Handle, u32)>> {
+fn find_block_ending_at(
+    file: &dyn File,
+    kind: BlockKind,
+    end: u64,
+) -> Result<Option<(Handle, u32)>> {
     let Some(offset) = end.checked_sub(TRAILER_SIZE as u64) else { return Ok(None) };
     let bytes = read_part(file, Handle { offset, size: TRAILER_SIZE as u32 })?;
     let Some(BlockTrailer(found, false, size)) = trailer(&bytes) else { return Ok(None) };

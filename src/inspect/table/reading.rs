@@ -36,7 +36,7 @@ pub fn read_table<E: From<Error>>(
         is_partial: report.footer.is_none(),
     };
     if let Some(footer) = &report.footer {
-        reader.other_parts(footer)?;
+        reader.report_metadata_blocks(footer)?;
     }
     for found in parts.data_blocks()? {
         match found {
@@ -86,7 +86,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
 
     /// Reports the properties, Bloom filter, index and root block. Each part's finding precedes its
     /// content.
-    fn other_parts(&mut self, footer: &Footer) -> Result<(), E> {
+    fn report_metadata_blocks(&mut self, footer: &Footer) -> Result<(), E> {
         let Parts { properties, filter, index, root, .. } = self.parts;
         properties.finding.clone().map_or(Ok(()), |found| self.damage(found))?;
         if let Some(properties) = &properties.value {

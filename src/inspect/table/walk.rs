@@ -37,7 +37,7 @@ impl StoreTable {
         let report = match footer::read(&*self.file) {
             Err(Error::NotOurs { detail, .. }) => {
                 findings.push(self.finding(Code::FooterDamaged, detail));
-                return self.described_footer();
+                return self.footer_from_manifest();
             }
             report => report?,
         };
@@ -47,13 +47,13 @@ impl StoreTable {
                 findings.extend(self.check_id(&footer));
                 Ok(Some(footer))
             }
-            None => self.described_footer(),
+            None => self.footer_from_manifest(),
         }
     }
 
     /// Builds a footer from the manifest's metadata, if that metadata is valid and matches the
     /// file's size.
-    pub(in crate::inspect) fn described_footer(&self) -> Result<Option<Footer>> {
+    pub(in crate::inspect) fn footer_from_manifest(&self) -> Result<Option<Footer>> {
         let size = self.file.size()?;
         let meta = self.meta.as_ref().filter(|meta| meta.size == size && meta.check().is_ok());
         Ok(meta.map(|meta| Footer {

@@ -319,12 +319,12 @@ impl KillRun<'_> {
             let broken = Violation::new("a worker that runs without errors", found);
             return Err(self.violation(number, broken, &output));
         }
-        self.count_end(plan, &output, fired, closed);
+        self.count_worker_exit(plan, &output, fired, closed);
         let cycle = self.check_store(number, &output)?;
         Ok(Some(Cycle { killed: !closed, failpoint: fired, ..cycle }))
     }
 
-    fn count_end(
+    fn count_worker_exit(
         &mut self,
         plan: &KillPlan,
         output: &WorkerReport,

@@ -272,10 +272,10 @@ impl HistoryRunner {
         match step {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             HistoryStep::Ingest { changes, meanwhile } => self.ingest(changes, meanwhile)?,
-            HistoryStep::Sync => self.durable_by("an fsync", Db::sync)?,
-            HistoryStep::Flush => self.durable_by("a flush", Db::flush)?,
+            HistoryStep::Sync => self.run_durable_call("an fsync", Db::sync)?,
+            HistoryStep::Flush => self.run_durable_call("a flush", Db::flush)?,
             HistoryStep::Compact { from, to } => {
-                self.durable_by("a compaction", |db| compact(db, from, to))?;
+                self.run_durable_call("a compaction", |db| compact(db, from, to))?;
             }
             HistoryStep::WaitForCompactions => {
                 expect_ok("waiting for compactions", self.db()?.wait_for_compactions())?;
@@ -317,7 +317,7 @@ impl HistoryRunner {
     }
 
     /// Runs a call that must make all acknowledged writes durable, and records that in the oracle.
-    fn durable_by(
+    fn run_durable_call(
         &self,
         what: &str,
         call: impl Fn(&Db) -> crate::Result<()>,
@@ -502,7 +502,7 @@ impl HistoryRunner {
     fn settle(&mut self, held: bool) -> Result<(), Violation> {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
-        self.durable_by("a full compaction", |db| compact(db, &None, &None))?;
+        self.run_durable_call("a full compaction", |db| compact(db, &None, &None))?;
         let (content, now_ms) = self.oracle.lock().current_state();
         let [live, in_logs, shadowed, tombstones] =
             tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
@@ -531,7 +531,7 @@ impl HistoryRunner {
             let pairs = snapshot.everything();
             HeldRead { snapshot: Some(snapshot), pairs, batches, merges }
         }));
-        self.durable_by("an fsync", Db::sync)
+        self.run_durable_call("an fsync", Db::sync)
     }
 
     fn release_all(&mut self) -> Result<(), Violation> {

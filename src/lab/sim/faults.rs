@@ -257,9 +257,11 @@ impl<'s> FaultyRun<'s> {
             HistoryStep::Write { changes, sync } => self.write(changes, *sync)?,
             // Ingests have a separate fault test, so write a plain batch here.
             HistoryStep::Ingest { changes, .. } => self.write(changes, true)?,
-            HistoryStep::Sync => self.durable_if(self.db()?.sync())?,
-            HistoryStep::Flush => self.durable_if(self.db()?.flush())?,
-            HistoryStep::Compact { from, to } => self.durable_if(compact(self.db()?, from, to))?,
+            HistoryStep::Sync => self.check_durable_call(self.db()?.sync())?,
+            HistoryStep::Flush => self.check_durable_call(self.db()?.flush())?,
+            HistoryStep::Compact { from, to } => {
+                self.check_durable_call(compact(self.db()?, from, to))?
+            }
             HistoryStep::WaitForCompactions => self.may_fail(self.db()?.wait_for_compactions())?,
             HistoryStep::Background => self.runtime.run_until_idle(),
             HistoryStep::BackgroundStep { worker } => {
@@ -354,7 +356,7 @@ impl<'s> FaultyRun<'s> {
     }
 
     /// Checks the result of a call that, on success, makes all acknowledged writes durable.
-    fn durable_if(&mut self, result: Result<()>) -> Result<(), Violation> {
+    fn check_durable_call(&mut self, result: Result<()>) -> Result<(), Violation> {
         if result.is_ok() {
             self.oracle.all_durable();
         }
@@ -370,7 +372,7 @@ impl<'s> FaultyRun<'s> {
         let Some(db) = self.db.take() else { return Ok(()) };
         let result = db.close();
         self.expects_unclean = (result.is_err() || has_failed_job) && self.has_written();
-        self.durable_if(result)
+        self.check_durable_call(result)
     }
 
     fn read(&mut self) -> Result<(), Violation> {

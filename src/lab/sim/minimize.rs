@@ -35,7 +35,7 @@ pub fn minimize(artifact: &Artifact) -> Option<Minimized> {
             tried += 1;
             Some(power::crash_once(&small.artifact.setup, crashes).err()?.broken)
         };
-        if let Some((crashes, broken)) = fewer_crashes(crashes, again) {
+        if let Some((crashes, broken)) = simplify_crashes(crashes, again) {
             small.artifact =
                 Artifact { cause: FaultScenario::Power { crashes }, broken, ..small.artifact };
         }
@@ -59,7 +59,7 @@ const EXTRA_OPS: u64 = 64;
 /// Returns simpler crashes that still cause a violation, or `None` if `crashes` cannot be
 /// simplified. Tries a single crash with a simple plan first. Otherwise drops trailing crashes, and
 /// gives the rest simple plans where possible.
-fn fewer_crashes(
+fn simplify_crashes(
     crashes: &[Crash],
     mut fails: impl FnMut(&[Crash]) -> Option<Violation>,
 ) -> Option<(Vec<Crash>, Violation)> {
@@ -283,18 +283,18 @@ mod tests {
         let crash = |op, plan| Crash { op, plan: Some(plan) };
         let crashes = [crash(30, odd), crash(18, odd), crash(10, odd)];
         let broken = || Some(Violation::new("this", "that"));
-        let one = fewer_crashes(&crashes, |tried| {
+        let one = simplify_crashes(&crashes, |tried| {
             let enough = |crash: &Crash| crash.op >= 33 && crash.plan == Some(CrashPlan::KEEP_ALL);
             tried.first().is_some_and(enough).then(broken)?
         });
         assert_eq!(one.map(|found| found.0), Some(vec![crash(33, CrashPlan::KEEP_ALL)]));
-        let two = fewer_crashes(&crashes, |tried| {
+        let two = simplify_crashes(&crashes, |tried| {
             let loses = |crash: &Crash| crash.plan.is_some_and(|plan| plan.dir == DirPlan::LoseAll);
             (tried.len() > 1 && tried[0] == crashes[0] && loses(&tried[1])).then(broken)?
         });
         let expected = vec![crash(30, odd), crash(18, CrashPlan::LOSE_ALL)];
         assert_eq!(two.map(|found| found.0), Some(expected));
-        assert_eq!(fewer_crashes(&crashes, |tried| (*tried == crashes).then(broken)?), None);
+        assert_eq!(simplify_crashes(&crashes, |tried| (*tried == crashes).then(broken)?), None);
     }
 
     /// A correct engine passes the test case, so there is no failure to minimize.

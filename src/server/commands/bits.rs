@@ -266,7 +266,7 @@ impl BitField {
 }
 
 fn bitfield(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let operations = field_changes(call)?;
+    let operations = parse_field_operations(call)?;
     let writes = |it: &&FieldOperation| !matches!(it.change, FieldChange::Get);
     let value = call.string(1)?;
     let mut bytes = value.as_deref().unwrap_or_default().to_vec();
@@ -308,7 +308,9 @@ fn bitfield(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 /// Parses the operations of a `BITFIELD`, each with its overflow handling.
-fn field_changes(call: &CommandContext<'_, '_>) -> Result<Vec<FieldOperation>, RequestError> {
+fn parse_field_operations(
+    call: &CommandContext<'_, '_>,
+) -> Result<Vec<FieldOperation>, RequestError> {
     let mut operations = Vec::new();
     let (mut overflow, mut index) = (Overflow::Wrap, 2);
     while index < call.args.count() {

@@ -139,7 +139,7 @@ fn copy_to(
 }
 
 /// Replies with a property of the key's value, or with null if the key does not exist.
-fn about_value(
+fn reply_with_property(
     call: &mut CommandContext<'_, '_>,
     answer: fn(&mut Reply<'_>, &Value) -> Result<(), RequestError>,
 ) -> Result<(), RequestError> {
@@ -150,7 +150,7 @@ fn about_value(
 }
 
 fn encoding(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    about_value(call, |reply, value| {
+    reply_with_property(call, |reply, value| {
         let kind = match value.len() {
             ..=20 if parse_integer(value).is_some() => "int",
             ..=44 => "embstr",
@@ -161,7 +161,7 @@ fn encoding(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn frequency(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    about_value(call, |_, _| {
+    reply_with_property(call, |_, _| {
         refuse(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.",
         )
@@ -169,9 +169,9 @@ fn frequency(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 }
 
 fn idle(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    about_value(call, |reply, _| reply.integer(0).finish())
+    reply_with_property(call, |reply, _| reply.integer(0).finish())
 }
 
 fn references(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    about_value(call, |reply, _| reply.integer(1).finish())
+    reply_with_property(call, |reply, _| reply.integer(1).finish())
 }

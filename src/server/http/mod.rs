@@ -212,7 +212,7 @@ impl<'a> HttpClient<'a> {
 
     /// Checks that the request's user has the permission for `EVENTS`, which is needed to observe
     /// the store's activity and files.
-    async fn may_watch(&self, request: &Request<Incoming>) -> Result<(), HttpError> {
+    async fn check_may_observe(&self, request: &Request<Incoming>) -> Result<(), HttpError> {
         let mut session = self.take_session(request.headers(), None).await?;
         let answer = session.conn.call(&["EVENTS"]).await?;
         self.keep_session(session).await;

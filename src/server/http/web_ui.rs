@@ -40,7 +40,7 @@ impl HttpClient<'_> {
         }
         // Authenticate here: a browser prompts for a password on this request, but not on later
         // ones.
-        self.may_watch(request).await?;
+        self.check_may_observe(request).await?;
         let writes = self.state.server.with(|server| server.page_writes).unwrap_or(false);
         let mode = if writes { PageMode::Write } else { PageMode::Watch };
         let mut page = text(StatusCode::OK, "text/html; charset=utf-8", page::front(mode));
@@ -72,7 +72,7 @@ impl HttpClient<'_> {
         name: &str,
     ) -> Result<HttpResponse, HttpError> {
         let query = query_of(request, &["part", "at"])?;
-        self.may_watch(request).await?;
+        self.check_may_observe(request).await?;
         let param = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
         match block_in_place(|| ShownFiles::in_dir(dir).explain(name, param("part"), param("at"))) {

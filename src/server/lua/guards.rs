@@ -33,12 +33,12 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         Ok((text, count).into_lua_multi(call.lua)?)
     })?;
     guard(within, (&table, "insert"), 3, |call| {
-        before_moving(call, call.table(1).and(call.number(2))? as i32)
+        check_shift(call, call.table(1).and(call.number(2))? as i32)
     })?;
     guard(within, (&table, "remove"), 2, |call| {
         let length = call.table(1)?.raw_len() as i64;
         let position = call.integer_or(2, length)? as i32;
-        before_moving(call, if position < 1 { i32::MAX } else { position })
+        check_shift(call, if position < 1 { i32::MAX } else { position })
     })?;
     // Check the number of results here, because Lua's own computation of it can overflow.
     guard(within, (&globals, "unpack"), 2, |call| {
@@ -71,7 +71,7 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
 
 /// Checks a call of `table.insert` or `table.remove` that will shift the elements from `position`
 /// on. Returns the arguments to pass on.
-fn before_moving(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, NativeError> {
+fn check_shift(call: &NativeCall<'_>, position: i32) -> Result<MultiValue, NativeError> {
     let table = call.table(1)?;
     let (first, last, mut holes) = (i64::from(position), table.raw_len() as i64, 0);
     call.budget.spend((last - first).max(0) as usize * VALUE_STEPS)?;

@@ -81,7 +81,7 @@ impl Interpreter {
     }
 
     /// Returns the interpreter for reuse, unless it retains too much memory.
-    pub(super) fn if_small(self) -> Option<Interpreter> {
+    pub(super) fn into_reusable(self) -> Option<Interpreter> {
         let is_collected =
             || self.lua.gc_collect().is_ok() && self.lua.used_memory() < IDLE_MEMORY_MAX / 2;
         (self.lua.used_memory() < IDLE_MEMORY_MAX || is_collected()).then_some(self)

@@ -276,7 +276,7 @@ fn within_limits(
     let done = work(call, &mut interpreter);
     // Force a clock read after this command, so that the client's turn ends in time.
     call.data.handled_size = usize::MAX / 2;
-    let mut reusable = interpreter.if_small();
+    let mut reusable = interpreter.into_reusable();
     let exhausted = server.scripts.with_user(call.session, |own| {
         own.running.retain(|other| !Arc::ptr_eq(other, &budget));
         own.idle.extend(reusable.take_if(|_| own.idle.len() < IDLE_MAX));

@@ -118,7 +118,7 @@ fn a_failed_allocation_gives_the_space_back() -> Result<()> {
 }
 
 /// Extends a file sparsely to the largest size that its file system allows, and returns that size.
-fn largest_hole(path: &Path) -> u64 {
+fn extend_to_max_file_size(path: &Path) -> u64 {
     let hole = fs::File::options().write(true).open(path).expect("open");
     let (mut largest, mut too_large) = (1_u64, 1_u64 << 63);
     while too_large - largest > 1 {
@@ -139,7 +139,7 @@ fn zeros_written_before_a_failure_are_taken_back() -> Result<()> {
     let dir = scratch();
     let path = dir.path().join("f");
     let file = OsVfs.create(&path)?;
-    let largest = largest_hole(&path);
+    let largest = extend_to_max_file_size(&path);
     let old = largest - 10_000;
     fs::File::options().write(true).open(&path).and_then(|it| it.set_len(old)).expect("smaller");
     file.allocate(largest + 4096, Fill::Zeros).expect_err("too large");
@@ -155,7 +155,7 @@ fn a_write_is_refused_only_if_nothing_was_written() -> Result<()> {
     let dir = scratch();
     let path = dir.path().join("f");
     let file = OsVfs.create(&path)?;
-    let largest = largest_hole(&path);
+    let largest = extend_to_max_file_size(&path);
     let refused = file.write_at(&[1; 10], largest).expect_err("too large");
     assert!(crate::vfs::is_refusal(&refused), "{refused}");
     assert_eq!(file.size()?, largest);

@@ -35,7 +35,7 @@ pub(super) fn dump(
             part => {
                 is_partial |=
                     matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
-                return dump.between_records(&part, &mut totals);
+                return dump.print_non_record(&part, &mut totals);
             }
         };
         let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;

@@ -61,27 +61,27 @@ pub(super) fn dump(
             bar.set(record.offset);
             return log.record(dump, record);
         }
-        log.end_hole(dump, None)?;
+        log.print_pending_hole(dump, None)?;
         match part {
             ForeignPart::Remark(role, record) => {
                 return log.print_control_record(dump, role, &record);
             }
             ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => log.hole = Some(hole),
-            part => dump.between_records(&part, &mut log.totals)?,
+            part => dump.print_non_record(&part, &mut log.totals)?,
         }
         Ok(())
     })?;
     drop(bar);
-    log.end_hole(dump, None)?;
+    log.print_pending_hole(dump, None)?;
     print::end_of_file(dump, journal.file.path(), &log.totals)?;
     Ok(log.totals)
 }
 
 impl ForeignLogDump<'_> {
-    fn end_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> CliResult<()> {
+    fn print_pending_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> CliResult<()> {
         let Some(mut hole) = self.hole.take() else { return Ok(()) };
         (hole.seqno_before, hole.seqno_after) = (self.totals.last_seqno, after);
-        dump.counted_hole(&hole, &mut self.totals)
+        dump.count_and_print_hole(&hole, &mut self.totals)
     }
 
     fn print_control_record(
@@ -126,7 +126,7 @@ impl ForeignLogDump<'_> {
     fn record(&mut self, dump: &mut Dump<'_>, record: &ForeignRecord<'_>) -> CliResult<()> {
         let journal = self.journal;
         let batch = journal.decode(|engine| ForeignBatch::decode(engine, record.bytes))?;
-        self.end_hole(dump, batch.as_ref().map(|batch| SeqNo(batch.first)))?;
+        self.print_pending_hole(dump, batch.as_ref().map(|batch| SeqNo(batch.first)))?;
         self.totals.frames += 1;
         let Some(mut batch) = batch else {
             self.totals.damaged += 1;

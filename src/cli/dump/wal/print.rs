@@ -32,7 +32,7 @@ pub(super) fn item(
             for (seqno, op) in ops.filter(|(seqno, op)| filter.shows_op(*seqno, op)) {
                 print_op(dump, seqno, op)?;
                 #[cfg(feature = "server")]
-                print_proposed(dump, op)?;
+                print_raft_entry(dump, op)?;
             }
         }
         LogItem::Frame(_) => {}
@@ -70,7 +70,7 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
 
 /// If this operation stores a Raft log entry, prints the writes in that entry.
 #[cfg(feature = "server")]
-fn print_proposed(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
+fn print_raft_entry(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
     let Op::Put { key, value } = op else { return Ok(()) };
     match crate::cluster::ShownEntry::read(key, value) {
         None => Ok(()),

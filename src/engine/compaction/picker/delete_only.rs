@@ -1,7 +1,7 @@
 //! Delete-only compaction: drops SSTables that range tombstones delete entirely, without reading
 //! them.
 
-use super::garbage::newest_range;
+use super::garbage::newest_pending_range_tombstone;
 use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::Level;
@@ -62,5 +62,6 @@ pub(super) fn has_range_garbage(
     limits: &PickerInputs,
     table: &TableMeta,
 ) -> bool {
-    newest_range(shape, limits, table).is_some() || obsolete_tombstones(shape, limits, table) > 0
+    newest_pending_range_tombstone(shape, limits, table).is_some()
+        || obsolete_tombstones(shape, limits, table) > 0
 }

@@ -72,7 +72,7 @@ pub(crate) fn tables_to_scan(
     let needs_scan = move |table: &&&TableMeta| {
         let estimate = estimates.get(&table.number);
         estimate.is_none() && may_have_shadowed(table)
-            || newest_range(shape, limits, table)
+            || newest_pending_range_tombstone(shape, limits, table)
                 .is_some_and(|newest| estimate.is_none_or(|estimate| estimate.ranges_upto < newest))
     };
     shape.levels.iter().flatten().filter(needs_scan).map(|table| table.number)
@@ -99,7 +99,7 @@ fn may_have_shadowed(table: &TableMeta) -> bool {
 
 /// Returns the sequence number of the newest range tombstone that may delete entries of this
 /// SSTable in a rewrite, or `None` if there is no such tombstone.
-pub(crate) fn newest_range(
+pub(crate) fn newest_pending_range_tombstone(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,
     table: &TableMeta,

@@ -54,7 +54,7 @@ pub(crate) fn pick(
 /// Picks all L0 SSTables that the manual compaction covers in one job, since each usually spans all
 /// keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
-    let taken = shape.with_older(|table| target.includes(table));
+    let taken = shape.l0_with_older_overlaps(|table| target.includes(table));
     (!taken.is_empty()).then(|| l0_slice(shape, limits, taken).job(Cause::Manual))
 }
 

@@ -85,7 +85,10 @@ impl<'a> TreeShape<'a> {
 
     /// Returns the indices of the L0 SSTables that `is_seed` selects, plus every older one that
     /// overlaps them, transitively. The newest comes first.
-    pub(super) fn with_older(&self, mut is_seed: impl FnMut(&TableMeta) -> bool) -> Vec<usize> {
+    pub(super) fn l0_with_older_overlaps(
+        &self,
+        mut is_seed: impl FnMut(&TableMeta) -> bool,
+    ) -> Vec<usize> {
         let mut taken: Vec<usize> = Vec::new();
         for (index, table) in self.levels[0].iter().enumerate() {
             let span = KeySpan::of(table);
@@ -136,7 +139,7 @@ impl<'s, 'a> Slice<'s, 'a> {
             return Slice::of_run(shape, level, at..at + 1, BOTTOM);
         }
         let number = shape.levels[0][at].number;
-        Slice::of_l0(shape, shape.with_older(|other| other.number == number), BOTTOM)
+        Slice::of_l0(shape, shape.l0_with_older_overlaps(|other| other.number == number), BOTTOM)
     }
 
     fn expanded(mut self) -> Slice<'s, 'a> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::engine::compaction::picker::garbage::{TableGarbage, newest_range};
+use crate::engine::compaction::picker::garbage::{TableGarbage, newest_pending_range_tombstone};
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::tree::version::Version;
 use crate::engine::write::writer::StoreWriter;
@@ -29,7 +29,7 @@ impl StoreWriter {
         let (shape, limits) = (version.shape(), self.picker_inputs(self.compactions.is_awaited()));
         let files = version.tables().filter(|file| tables.contains(&file.meta.number));
         let found = files.map(|file| {
-            let newest = newest_range(&shape, &limits, &file.meta);
+            let newest = newest_pending_range_tombstone(&shape, &limits, &file.meta);
             let ranges = version.ranges().filter(|_| newest.is_some());
             let deleted = ranges.map(|ranges| deleted_bytes(file, ranges, limits.oldest_snapshot));
             let waste = TableGarbage {

@@ -39,7 +39,7 @@ pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Ve
     }
     let mut causes = Vec::from_iter(overwritten(file, &bytes, handle.offset)?);
     if let (Some(kind), Some(id)) = (name.kind(), report.id) {
-        causes.extend(displaced(&bytes, (id, handle.offset), kind, name, parts));
+        causes.extend(detect_misplaced_block(&bytes, (id, handle.offset), kind, name, parts));
     }
     if causes.is_empty() {
         causes.push(DamageCause::Unknown);
@@ -99,7 +99,7 @@ fn aligned_range(start: u64, end: u64) -> Option<(u64, u64, u32)> {
 ///
 /// The checksum is mixed with the file id and the offset. So for a block from this file, the
 /// difference between the actual and the expected checksum reveals the original offset.
-fn displaced(
+fn detect_misplaced_block(
     bytes: &[u8],
     (id, offset): (FileId, u64),
     kind: BlockKind,
@@ -171,7 +171,7 @@ pub(super) fn search_elsewhere(
             {
                 let causes = &mut diagnoses[number].causes;
                 causes.retain(|cause| *cause != DamageCause::Unknown);
-                found_at(causes, place, at, path);
+                record_copied_sector(causes, place, at, path);
             }
         })?;
     }
@@ -198,7 +198,7 @@ fn sectors(
 
 /// Records that the sector at offset `place` is a copy of the sector at offset `at` in `path`
 /// (`None` for this file). Extends the previous cause if the sectors are adjacent in both files.
-fn found_at(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
+fn record_copied_sector(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
     if let Some(DamageCause::Elsewhere { offset, size, from_offset, from_path }) = causes.last_mut()
         && (*offset + *size, *from_offset + *size, from_path.as_deref()) == (place, at, path)
     {

@@ -27,8 +27,8 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
             (Code::TableCut | Code::FooterDamaged, None) => rebuild_tail(parts)?,
             (Code::IndexDamaged, Some(footer)) => {
                 match footer.root(parts.report.end).filter(|it| finding.offset == Some(it.offset)) {
-                    Some(root) => root_at(parts, root)?,
-                    None => index_at(parts, footer)?,
+                    Some(root) => rebuild_root(parts, root)?,
+                    None => rebuild_index(parts, footer)?,
                 }
             }
             (Code::FilterDamaged, Some(footer)) => filter_at(parts, footer.filter)?,
@@ -84,7 +84,7 @@ fn visit_data_blocks(
 }
 
 /// Rebuilds the index, trying each index form of the SSTable's format version.
-fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>> {
+fn rebuild_index(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>> {
     let Footer { id, index: handle, version, .. } = footer;
     let contents = IndexForm::of_version(version).iter().map(|form| {
         let content = index(parts, *form)?;
@@ -94,7 +94,7 @@ fn index_at(parts: &Parts<'_>, footer: Footer) -> Result<Option<BytePatch>> {
 }
 
 /// Rebuilds the root block from the Bloom filter and the index.
-fn root_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
+fn rebuild_root(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
     let content = parts.expected_root()?.zip(parts.report.id);
     let made = content.map(|(content, id)| sealed(id, BlockKind::Root, &content, handle.offset));
     first_match(parts, handle, [Ok(made)].into_iter())
