@@ -84,7 +84,7 @@ impl<'f> FileWindow<'f> {
             // Truncate even after an error, so that bytes that were not read do not appear as
             // zeros.
             self.buffer.truncate(kept + *read.as_ref().unwrap_or(&0));
-            // Rule 7: an I/O error while reading a WAL is not the end of the WAL.
+            // Rule 16: an I/O error while reading a WAL is not the end of the WAL.
             let read = read?;
             if kept + read < target_size {
                 // The file was truncated after its size was read.

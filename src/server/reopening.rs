@@ -94,7 +94,7 @@ impl Reopening {
     /// fails, postpones the attempt.
     pub(crate) fn due(&mut self, state: &ServerState) -> Option<Options> {
         self.due_ms.filter(|due_ms| state.ticks_ms() >= *due_ms)?;
-        match try_disk(&state.dir) {
+        match check_disk_is_writable(&state.dir) {
             Ok(()) => self.options.clone(),
             Err(error) => {
                 self.postpone(&error.to_string(), state);
@@ -133,7 +133,7 @@ impl Reopening {
 /// files are unsupported, the check passes, and opening the store is the only test.
 #[cfg(target_os = "linux")]
 #[allow(clippy::disallowed_methods, reason = "it belongs to no store, and is gone at once")]
-fn try_disk(dir: &Path) -> Result<()> {
+fn check_disk_is_writable(dir: &Path) -> Result<()> {
     use std::io::{ErrorKind, Write};
     use std::os::unix::fs::OpenOptionsExt;
 
@@ -150,7 +150,7 @@ fn try_disk(dir: &Path) -> Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn try_disk(_: &Path) -> Result<()> {
+fn check_disk_is_writable(_: &Path) -> Result<()> {
     Ok(())
 }
 

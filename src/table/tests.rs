@@ -249,7 +249,7 @@ fn a_block_in_the_wrong_place_is_found() {
         assert!(matches!(scan(&table), Err(Error::Corruption(_))));
     }
     let text = open(&vfs.with(other.bytes()), &meta).unwrap_err().to_string();
-    assert!(text.contains("file id is 0000000000000062, the manifest says 0000000000000063"));
+    assert!(text.contains("file id is 0000000000000062, the manifest records 0000000000000063"));
 }
 
 /// An SSTable is rejected if its size, id, handles or keys do not match the manifest. A missing
@@ -260,11 +260,14 @@ fn the_manifest_and_the_file_must_agree() {
     let (vfs, meta) = write(&model, 99, options(150, Compression::Lz4));
     type Change = fn(&mut TableMeta);
     let wrong: [(Change, &str); 6] = [
-        (|meta| meta.size += 1, "bytes, the manifest says"),
-        (|meta| meta.size -= 1, "bytes, the manifest says"),
-        (|meta| meta.id.0 += 1, "file id is 0000000000000063, the manifest says 0000000000000064"),
-        (|meta| meta.filter.size -= 1, "blocks are not where the manifest says"),
-        (|meta| meta.index.offset += 1, "blocks are not where the manifest says"),
+        (|meta| meta.size += 1, "bytes, the manifest records"),
+        (|meta| meta.size -= 1, "bytes, the manifest records"),
+        (
+            |meta| meta.id.0 += 1,
+            "file id is 0000000000000063, the manifest records 0000000000000064",
+        ),
+        (|meta| meta.filter.size -= 1, "block locations do not match the manifest"),
+        (|meta| meta.index.offset += 1, "block locations do not match the manifest"),
         (|meta| meta.largest.user.push(0), "its last key is not"),
     ];
     for (change, reason) in wrong {

@@ -97,10 +97,10 @@ impl RemoteStore {
         {
             RespValue::Number(sum) => Ok(sum),
             RespValue::Refusal(why) if why.contains("not an integer") => {
-                Err(invalid("there is no integer under"))
+                Err(invalid("cannot increment the non-integer value of"))
             }
             RespValue::Refusal(why) if why.contains("overflow") => {
-                Err(invalid("the sum is too large for"))
+                Err(invalid("the sum would overflow the 64-bit value of"))
             }
             RespValue::Refusal(why) => Err(reply_error(&why)),
             other => Err(unexpected_reply(&other)),

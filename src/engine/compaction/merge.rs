@@ -98,7 +98,7 @@ impl Source {
             }
             let (meta, found) = (scan.table().meta(), std::mem::take(&mut self.entries));
             if found != meta.entries {
-                let detail = format!("{found} entries, the manifest says {}", meta.entries);
+                let detail = format!("{found} entries, the manifest records {}", meta.entries);
                 return Err(Error::corruption(scan.table().path(), None, detail));
             }
             let scan = self.scan.take();

@@ -105,9 +105,10 @@ impl Transaction {
             (number.to_string().as_bytes() == old).then_some(number)
         };
         let invalid = |what| Error::InvalidArgument(format!("{what} \"{}\"", key.escape_ascii()));
-        let old =
-            old.map_or(Some(0), number).ok_or_else(|| invalid("there is no integer under"))?;
-        old.checked_add(by).ok_or_else(|| invalid("the sum is too large for"))
+        let old = old
+            .map_or(Some(0), number)
+            .ok_or_else(|| invalid("cannot increment the non-integer value of"))?;
+        old.checked_add(by).ok_or_else(|| invalid("the sum would overflow the 64-bit value of"))
     }
 }
 

@@ -313,7 +313,7 @@ impl LoadedManifest {
 fn open_referenced(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
     vfs.open(path, access).map_err(|error| {
         if error.is_not_found() {
-            Error::corruption(path, None, format!("it is missing, but {by} names it"))
+            Error::corruption(path, None, format!("it is missing, but {by} references it"))
         } else {
             error
         }

@@ -49,7 +49,7 @@ impl Manifest {
         first: Edit,
         size_max: u64,
     ) -> Result<Manifest, WriteFailure> {
-        let first = stamped(files, first);
+        let first = stamp_edit(files, first);
         let mut manifest =
             write_new_manifest(files, (&first, &[]), size_max).map_err(WriteFailure::Refused)?;
         manifest.install()?;
@@ -110,7 +110,7 @@ impl Manifest {
             }
         }
         // Fill in the next file number only now, because a rollover uses up a number.
-        let edit = stamped(&self.files, edit);
+        let edit = stamp_edit(&self.files, edit);
         let contradicted =
             |reason: String| WriteFailure::Poison(contradiction(&self.files, &reason));
         self.state.check(&edit).map_err(contradicted)?;
@@ -178,7 +178,7 @@ impl Manifest {
             edits: self.state.edits,
             rollovers: self.state.lineage.map_or(0, |past| past.rollovers).saturating_add(1),
         });
-        let first = stamped(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
+        let first = stamp_edit(&self.files, Edit { reason: Reason::Rollover, ..state.to_edit() });
         let mut next = write_new_manifest(&self.files, (&first, hints), self.size_max)
             .map_err(WriteFailure::Refused)?;
         if let Err(failure) = next.install() {
@@ -264,7 +264,7 @@ fn write_edit(writer: &mut Writer, synced_upto: u64, edit: &Edit, hints: &[u8]) 
     writer.write()
 }
 
-fn stamped(files: &FileManager, edit: Edit) -> Edit {
+fn stamp_edit(files: &FileManager, edit: Edit) -> Edit {
     Edit {
         time_ms: files.runtime.now_ms(),
         next_file: Some(files.next_number()),

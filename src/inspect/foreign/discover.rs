@@ -107,7 +107,7 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
         }
         (String::from_utf8_lossy(&current).trim_end().to_owned(), filename::CURRENT)
     };
-    let (path, what) = (dir.join(name), format!("it is missing, but {by} names it"));
+    let (path, what) = (dir.join(name), format!("it is missing, but {by} references it"));
     Ok(open_if_exists(vfs, &path)?.ok_or_else(|| finding(Code::ManifestMissing, &path, what)))
 }
 

@@ -15,17 +15,18 @@ use crate::page::{self, PageMode};
 /// The reply at `/` for clients that do not ask for HTML.
 const FRONT: &str = "BeachDB
 
-/                in a browser: the store at work
-/v1/keys/KEY     GET, PUT, DELETE: a value as it is
-/v1/keys         GET ?from= &to= &prefix= &limit=: pairs in their order
-/v1/batch        POST: operations that are done all or none
-/v1/explain/KEY  how a GET goes, step by step
-/v1/files/NAME   GET ?part= or ?at=: bytes of a table or log, and what they mean
-/v1/events       what the store does, as it happens
-/metrics         figures for Prometheus
-/health/live     whether the server answers
+/                in a browser: the web UI
+/v1/keys/KEY     GET, PUT, DELETE: the raw value of a key
+/v1/keys         GET ?from= &to= &prefix= &limit=: pairs in key order
+/v1/batch        POST: an atomic batch of operations
+/v1/changes      the change feed
+/v1/explain/KEY  the steps of a GET
+/v1/files/NAME   GET ?part= or ?at=: the annotated bytes of an SSTable or WAL
+/v1/events       a stream of engine events
+/metrics         metrics for Prometheus
+/health/live     whether the server responds
 /health/ready    whether a write succeeds
-/openapi.json    all this for programs
+/openapi.json    the OpenAPI description of these routes
 ";
 
 impl HttpClient<'_> {

@@ -134,7 +134,10 @@ fn a_condition_that_does_not_hold_changes_nothing() {
     place.run(["put", "lock", "x", "--if-equals", "bob", "--if-absent"]).expect(2);
     place.run(["incr", "n"]).expect(0).prints("1\n");
     place.run(["incr", "n", "-5"]).expect(0).prints("-4\n");
-    place.run(["incr", "lock"]).expect(2).stderr_has("there is no integer under \"lock\"");
+    place
+        .run(["incr", "lock"])
+        .expect(2)
+        .stderr_has("cannot increment the non-integer value of \"lock\"");
     place.run(["incr", "n", "many"]).expect(2);
     place.run(["scan"]).expect(0).prints("lock\tbob\nn\t-4\n");
 }

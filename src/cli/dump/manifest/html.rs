@@ -48,7 +48,7 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>
 
 /// Writes the page. It may replace an earlier page, but no other file. Because the page shows keys,
 /// a new page gets the permissions of the store or manifest at `source`.
-#[allow(clippy::disallowed_methods, reason = "a page of the person's own, in no store")]
+#[allow(clippy::disallowed_methods, reason = "the user's HTML page is not part of a store")]
 fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
     let could_not = CommandError::file("write", path);
     match std::fs::File::open(path) {

@@ -531,7 +531,7 @@ fn inputs_that_contradict_the_plan_are_corruption() {
     damage(plan(twice.into()), "keys out of order");
     let mut meta = dir.write(&sequential_entries(0, 20), &plain);
     meta.entries += 1;
-    damage(plan(vec![dir.open(&meta)]), "20 entries, the manifest says 21");
+    damage(plan(vec![dir.open(&meta)]), "20 entries, the manifest records 21");
 }
 
 /// `pause` is called after every 256 KiB of input, and an error from it ends the merge.
