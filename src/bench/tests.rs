@@ -153,7 +153,7 @@ fn verification_finds_a_wrong_store() {
     let text = verdict(|db| drop(db.delete(stream::KeyBuilder::new(16).key(7))));
     assert_eq!(text, "100 keys were written, 99 are there");
     let text = verdict(|db| drop(db.put(stream::KeyBuilder::new(16).key(100), "x")));
-    assert!(text.starts_with("nobody has written the key"), "{text}");
+    assert!(text.starts_with("the store contains the unexpected key"), "{text}");
     let text = verdict(|db| drop(db.put("zebra", "x")));
     assert!(text.contains("zebra"), "{text}");
 }

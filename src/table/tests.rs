@@ -268,7 +268,7 @@ fn the_manifest_and_the_file_must_agree() {
         ),
         (|meta| meta.filter.size -= 1, "block locations do not match the manifest"),
         (|meta| meta.index.offset += 1, "block locations do not match the manifest"),
-        (|meta| meta.largest.user.push(0), "its last key is not"),
+        (|meta| meta.largest.user.push(0), "its last key does not match"),
     ];
     for (change, reason) in wrong {
         let mut meta = meta.clone();
@@ -529,10 +529,10 @@ fn invalid_tables_with_valid_checksums_are_detected() {
     let end = ForgedTable { gap_after: Some(1), ..honest() };
     let index = ForgedTable { first_index_key: Some("cc"), ..honest() };
     for (forgery, expected) in [
-        (overlap, "its first key does not follow the block before it"),
+        (overlap, "its first key does not sort after the previous block's last key"),
         (gap, "index block: entry 1 begins at"),
         (end, "index block: data blocks end at"),
-        (index, "its last key is not the one in the index"),
+        (index, "its last key does not match its index entry"),
     ] {
         let (Some(verified), Some(scanned)) = verify_and_scan(&forgery) else {
             panic!("{expected}")
@@ -545,7 +545,7 @@ fn invalid_tables_with_valid_checksums_are_detected() {
     let hidden = ForgedTable { hidden: Some("b"), ..honest() };
     let count = ForgedTable { entries: 5, ..honest() };
     for (forgery, expected) in [
-        (order, "the key of entry 2 does not follow the one before it"),
+        (order, "the key of entry 2 is not greater than the previous key"),
         (hidden, "the filter hides \"b\""),
         (count, "it says 5 entries in 2 blocks, there are 4 in 2"),
     ] {

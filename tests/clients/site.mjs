@@ -209,7 +209,7 @@ async function examine() {
   // Its program goes on writing.
   assert.equal(spawnSync(BEACH, ['put', 'later', 'on'], {env}).status, 0);
   await press('Keys');
-  assert.match(await text('#notes'), /has changed or gone since it was chosen/);
+  assert.match(await text('#notes'), /changed or removed after it was selected/);
 
   await page.goto(`${base}examine.html`);
   await then(() => click('#example'));

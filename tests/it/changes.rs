@@ -310,14 +310,14 @@ fn a_gap_in_the_feed_is_reported() -> Result<()> {
     db.compact_all()?;
     let reader = options(&sim, &runtime).open_read_only(DIR)?;
     for db in [&db, &reader] {
-        assert!(is_resync_error(since(db, before), "no longer kept"));
+        assert!(is_resync_error(since(db, before), "no longer retained"));
         assert_eq!(since(db, after)?, [""; 0]);
     }
     ingest(&db, "a")?;
     assert_eq!(since(&db, after)?, ["a"]);
     db.compact_all()?;
     let mut changes = db.changes_since(after)?;
-    assert!(is_resync_error(changes.wait(LONG), "no longer kept"));
+    assert!(is_resync_error(changes.wait(LONG), "no longer retained"));
     assert!(changes.next().is_none() && changes.reached().is_none() && changes.wait(LONG).is_err());
     Ok(())
 }
@@ -456,7 +456,7 @@ fn a_position_that_is_too_old_does_not_look_caught_up() -> Result<()> {
     db.compact_all()?;
     buffered(&db, "not synced")?;
     let outside = options(&sim, &runtime).open_read_only(DIR)?;
-    assert!(is_resync_error(since(&outside, position), "no longer kept"));
+    assert!(is_resync_error(since(&outside, position), "no longer retained"));
     Ok(())
 }
 

@@ -254,11 +254,11 @@ fn administrator_mistakes_are_reported_and_change_nothing() {
     let full = servers.home.path().join("full");
     assert_eq!(beach(&full, &["put", "mine", "1"]).0, 0);
     let (status, _, why) = beach(&full, &[&joins[..], &["--node", "2"]].concat());
-    assert!(status == 2 && why.contains("has keys of its own"), "{why}");
+    assert!(status == 2 && why.contains("already contains keys"), "{why}");
     assert_eq!(beach(&full, &["get", "mine"]).1, "1\n");
     let alone = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let (status, _, why) = beach(&servers.home.path().join("empty"), &alone);
-    assert!(status == 2 && why.contains("belongs to no cluster yet"), "{why}");
+    assert!(status == 2 && why.contains("does not belong to a cluster yet"), "{why}");
     servers.kill(1);
     for words in [&["put", "k", "w"][..], &["compact"], &["serve"]] {
         let (status, _, why) = servers.beach(1, words);
@@ -299,7 +299,7 @@ fn servers_authenticate_each_other_with_certificates() {
     let joins = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own, "--node", "2"];
     let joins = [&joins[..], &["--join", &first]].concat();
     let (status, _, why) = servers.beach(2, &[&joins[..], &known].concat());
-    assert!(status == 2 && why.contains("its clients need no password"), "{why}");
+    assert!(status == 2 && why.contains("requires no password from clients"), "{why}");
     let [cert, key] = ["strangers.pem", "strangers.key"].map(|it| servers.home.path().join(it));
     let [cert, key] = [&cert, &key].map(|it| it.to_str().expect("a name"));
     let stranger = ["--tls-cert", cert, "--tls-key", key, "--peer-ca", known[5]];
@@ -330,7 +330,9 @@ fn a_failed_handshake_between_servers_is_logged() {
     let mut stranger = TcpStream::connect(&own).expect("a connection");
     stranger.write_all(b"this is not TLS\n").expect("sent");
     until("it is logged", || {
-        fs::read_to_string(&log).ok().filter(|it| it.contains("another server was not let in"))
+        fs::read_to_string(&log)
+            .ok()
+            .filter(|it| it.contains("rejected a connection from another server"))
     });
 }
 
@@ -469,7 +471,7 @@ fn a_server_with_writes_that_the_others_lost_stops() {
     let own = format!("127.0.0.1:{}", servers.peer_ports[leader - 1]);
     let again = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let (status, _, why) = servers.beach(leader, &again);
-    assert!(status == 5 && why.contains("the others have lost"), "{status}: {why}");
+    assert!(status == 5 && why.contains("the other servers have lost"), "{status}: {why}");
     assert_eq!(servers.beach(leader, &["scan"]).1, "lost\t1\n");
 }
 
@@ -507,13 +509,13 @@ fn a_copied_store_or_one_from_another_cluster_is_refused() {
     let own = format!("127.0.0.1:{}", free_port());
     let serve = ["serve", "--listen", "127.0.0.1:0", "--peer-listen", &own];
     let (status, _, why) = beach(&copy, &serve);
-    assert!(status == 2 && why.contains("was put back or copied"), "{status} {why}");
+    assert!(status == 2 && why.contains("was restored or copied"), "{status} {why}");
     assert_eq!(servers.call(2, &["SET", "k", "v"]), "+OK\r\n");
     let mut others = TestCluster::new(1);
     others.kill(1);
     let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
     let (status, _, why) = others.beach(1, &[&serve[..], &["--join", &first]].concat());
-    assert!(status == 2 && why.contains("this is a server of another cluster"), "{status} {why}");
+    assert!(status == 2 && why.contains("belong to different clusters"), "{status} {why}");
 }
 
 /// A Raft follower serves its own change feed, which continues across a change of leader. It

@@ -305,7 +305,7 @@ fn a_torn_tail_is_shown_and_is_not_corruption() {
     assert_eq!((&holes[0]["class"], &holes[0]["damaged"]), (&"torn_tail".into(), &false.into()));
     assert_eq!(dump.of_kind("summary")[0]["torn"], 1);
     let text = copy.run(WAL, &[&file]);
-    assert!(text.out.contains("a crash may leave this"), "{}", text.out);
+    assert!(text.out.contains("a crash can explain this"), "{}", text.out);
 }
 
 /// The dump shows every record of a WAL whose header is wiped.
@@ -376,9 +376,9 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
         (SST, &manifest, MANIFEST),
         (MANIFEST, &log, WAL),
         (MANIFEST, &table, SST),
-        (WAL, "sand/photo.jpg", "begins with"),
-        (SST, "sand/photo.jpg", "begins with"),
-        (MANIFEST, "sand/photo.jpg", "begins with"),
+        (WAL, "sand/photo.jpg", "must begin with"),
+        (SST, "sand/photo.jpg", "must begin with"),
+        (MANIFEST, "sand/photo.jpg", "must begin with"),
         (WAL, "sand/CURRENT", "CURRENT"),
         (WAL, "sand/nowhere", "no such file"),
     ] {

@@ -135,9 +135,9 @@ fn a_violation_is_detected_and_can_be_replayed() {
     let late = r#"(sleep 0.4; echo '{"t":"ack","stream":4,"n":1,"seqno":0}') &"#;
     let silent = format!("{late} exec WORKER > /dev/null");
     let (what, _) = violation_with(&home.path().join("silent"), &silent);
-    assert!(what.contains("one under way"), "{what}");
+    assert!(what.contains("at most one in flight"), "{what}");
     let (what, _) = violation_with(&home.path().join("ends"), "exit 5");
-    assert!(what.contains("ended by itself"), "{what}");
+    assert!(what.contains("exited unexpectedly"), "{what}");
     let complaint = r#"echo '{"t":"broken","detail":"a snapshot is wrong"}'; exec sleep 60"#;
     let (what, _) = violation_with(&home.path().join("complains"), complaint);
     assert!(what.contains("a snapshot is wrong"), "{what}");
@@ -178,6 +178,6 @@ fn a_directory_with_unrelated_files_is_refused() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("letter"), "dear").expect("a file");
     let (code, _, err) = run_beach_crash(home.path(), &["run", "--dir", ".", "--cycles", "1"]);
-    assert!(code == 2 && err.contains("holds other things"), "{code} {err}");
+    assert!(code == 2 && err.contains("do not belong to a crash test"), "{code} {err}");
     assert_eq!(fs::read_dir(home.path()).expect("the directory").count(), 1);
 }

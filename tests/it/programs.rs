@@ -85,8 +85,8 @@ fn the_examples_for_testing_your_program_work() {
     );
     let (out, err) = yard.run(hasty, 7);
     assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
-    let (first, again) = err.split_once("; to do the same again: ").expect("a command");
-    assert_eq!(yard.run(again, 7), (out, format!("{first}; to do the same again: {again}")));
+    let (first, again) = err.split_once("; to reproduce: ").expect("a command");
+    assert_eq!(yard.run(again, 7), (out, format!("{first}; to reproduce: {again}")));
     if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
         // `python3` may be a wrapper script that makes more system calls than the program itself,
         // so use the real interpreter.
@@ -172,11 +172,11 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
     let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
     let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
     for (options, script, code, why) in [
-        ("--cycles 3", "echo hello", 4, "nothing was confirmed"),
-        ("--cycles 0", HONEST, 4, "nothing was confirmed"),
-        ("--wait 0.1", "sleep 60", 4, "no `ok` came"),
+        ("--cycles 3", "echo hello", 4, "no operation was confirmed"),
+        ("--cycles 0", HONEST, 4, "no operation was confirmed"),
+        ("--wait 0.1", "sleep 60", 4, "no `ok` within"),
         ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
-        ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed nothing"),
+        ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
         (
             "",
             "echo no such thing >&2; exit 3",

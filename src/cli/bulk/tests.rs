@@ -239,7 +239,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
         ),
         (
             "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"key_b64\":\"\",\"value\":\"\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
-            "both there",
+            "cannot be used together",
         ),
         (
             "{\"key\":\"a\",\"value\":\"1\"}\n{\"op\":\"del\",\"key\":\"b\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
@@ -297,8 +297,8 @@ fn operations_are_parsed_strictly() {
     for (line, why) in [
         (r#"{"op":"put","key":"a"}"#, "no \"value\""),
         (r#"{"op":"del"}"#, "no \"key\""),
-        (r#"{"op":"del_range","keyspace":"users"}"#, "no \"from\" and no \"to\""),
-        (r#"{"op":"put","key":"a","value":"","tag":256}"#, "\"tag\" is above 255"),
+        (r#"{"op":"del_range","keyspace":"users"}"#, "needs \"from\", \"to\" or both"),
+        (r#"{"op":"put","key":"a","value":"","tag":256}"#, "\"tag\" must be at most 255"),
         (r#"{"op":"delete","key":"a"}"#, "unknown operation \"delete\""),
         (r#"{"key":"a","value":"1"}"#, "beach load"),
         (r#"{"op":"put","key":"\ud800","value":""}"#, "bad JSON"),

@@ -61,7 +61,7 @@ fn every_malformed_batch_is_rejected_for_its_own_reason() {
         ("01 0000", "ends inside its header"),
         ("01 01000000", "with 1 operations to come"),
         ("01 01000000 02 01 61", "inside a key"),
-        ("01 01000000 02 01 61 01 61", "ends before it begins"),
+        ("01 01000000 02 01 61 01 61", "is not greater than its start key"),
         ("01 01000000 03 01 61 00", "unsupported kind 3"),
         ("01 01000000 00 808004", "inside a key"),
         ("01 01000000 01 01 61 8180808001", "inside a value"),

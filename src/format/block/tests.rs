@@ -125,7 +125,7 @@ fn order_is_checked_apart_from_structure() {
     let block = Block::new(content(&[(b"b", 0x201, b""), (b"a", 0x101, b"")])).unwrap();
     assert_eq!(
         block.verify_order().unwrap_err(),
-        "the key of entry 1 does not follow the one before it"
+        "the key of entry 1 is not greater than the previous key"
     );
     let block = Block::new(content(&[(b"a", 0x201, b""), (b"a", 0x201, b"")])).unwrap();
     assert!(block.verify_order().is_err());
@@ -262,9 +262,9 @@ fn hostile_sizes_are_refused() {
         (sealed(b"abcd", 1, 3, 0, 4), "unknown compression 3"),
         (sealed(b"\x40abcd", 1, 2, 0, 4), "its columns do not fit into it"),
         (sealed(b"abcd", 1, 0, 1, 4), "reserved bytes"),
-        (sealed(b"\xff\xff\xff\xff", 1, 1, 0, 64), "could not be unpacked"),
+        (sealed(b"\xff\xff\xff\xff", 1, 1, 0, 64), "could not be decompressed"),
         (sealed(b"\x40abcd", 1, 1, 0, 5), "4 bytes unpacked, expected 5"),
-        (sealed(b"\x40abcd", 1, 1, 0, 3), "could not be unpacked"),
+        (sealed(b"\x40abcd", 1, 1, 0, 3), "could not be decompressed"),
         (sealed(b"", 1, 1, 0, 1), "0 stored bytes cannot hold 1"),
     ];
     for (bytes, reason) in cases {

@@ -191,8 +191,8 @@ fn misplaced_and_foreign_frames_are_damage() {
 #[test]
 fn hostile_headers_are_refused() {
     let cases = [
-        (sealed([0xbe, 0xad], 1, 0, 0), "format 1"),
-        (sealed(MAGIC, 1, 1, 0), "format 1"),
+        (sealed([0xbe, 0xad], 1, 0, 0), "format version 1"),
+        (sealed(MAGIC, 1, 1, 0), "format version 1"),
         (sealed(MAGIC, 0, 0, 0), "unknown frame kind 0"),
         (sealed(MAGIC, 8, 0, 0), "unknown frame kind 8"),
         (sealed(MAGIC, 1, 0, (1 << 30) + 1), "limit is 1073741824"),

@@ -197,10 +197,13 @@ fn a_scan_checks_the_neighbours_of_a_block() {
     };
     let overlap = ForgedTable::new(&[&[("c", put(1))], &[("b", put(1)), ("d", put(1))]]);
     let found = error(overlap);
-    assert!(found.contains("its first key does not follow the block before it"), "{found}");
+    assert!(
+        found.contains("its first key does not sort after the previous block's last key"),
+        "{found}"
+    );
     let other = ForgedTable::new(&[&[("a", put(1))], &[("d", put(1))]]);
     let found = error(ForgedTable { first_index_key: Some("b"), ..other });
-    assert!(found.contains("its last key is not the one in the index"), "{found}");
+    assert!(found.contains("its last key does not match its index entry"), "{found}");
 }
 
 /// After an I/O error, the scan stays at its end. A truncated file also ends a scan with an error.

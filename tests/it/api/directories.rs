@@ -390,7 +390,7 @@ fn the_lock_error_names_open_snapshots_and_iterators() -> Result<()> {
     let first = db.snapshot();
     db.put("b", "2")?;
     let (second, pairs) = (db.snapshot(), db.iter());
-    assert!(refusal().ends_with("this process: it is open here"), "{}", refusal());
+    assert!(refusal().ends_with("this process: the store is already open"), "{}", refusal());
     db.close()?;
     let all = "2 snapshots, the oldest at sequence number 1, and an iterator or a cursor";
     assert!(refusal().ends_with(all), "{}", refusal());

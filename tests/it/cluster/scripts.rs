@@ -33,6 +33,6 @@ fn scripts_are_replicated_by_their_effects() {
     // A script whose writes do not fit in one Raft proposal is undone completely.
     let much =
         "redis.call('del', 'drawn') for i = 1, 30 do redis.pcall('setrange', i, 1e6, 'x') end";
-    assert!(servers.call(other, &["EVAL", much, "0"]).contains("writes too much"));
+    assert!(servers.call(other, &["EVAL", much, "0"]).contains("exceeds the write size limit"));
     assert_eq!(servers.call(other, &["DBSIZE"]), ":1\r\n");
 }

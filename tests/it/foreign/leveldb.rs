@@ -100,7 +100,7 @@ fn every_dialect_is_listed_as_its_engine_lists_it() {
             (expected, count, listed),
             "{name}: {said}"
         );
-        assert_eq!(said.contains("orders them by"), name == "reverse", "{name}: {said}");
+        assert_eq!(said.contains("uses the comparator"), name == "reverse", "{name}: {said}");
         assert_eq!(store.beach("check").0, expected, "{name}");
         assert!(
             store.beach("--enc hex scan --reverse").1.lines().rev().eq(pairs.lines()),

@@ -413,7 +413,7 @@ fn unsupported_records_and_commands_are_named_in_the_error() {
     let log = |items| encode_log(NUMBERED, 9, &[batch(1, 1, "0 a"), batch(2, 1, items)]);
     let edit = |edit| manifest(&["1 order", edit]);
     for (tool, line, bytes, what) in [
-        ("beach-walDump", "", log("19 a b"), "a range key of Pebble"),
+        ("beach-walDump", "", log("19 a b"), "a Pebble range key"),
         ("beach-walDump", "", log("26 a"), "ingested"),
         ("beach-walDump", "", log("99 a"), "an operation of type 99"),
         ("beach-walDump", "", fragment((9, 7), 0, b"\x04\0\0\0"), "compression 4"),
@@ -427,12 +427,12 @@ fn unsupported_records_and_commands_are_named_in_the_error() {
         ),
         ("beach-walDump", "--follow", log("0 b"), "following is only for"),
         ("beach-walDump", "salvage --dry-run", log("0 b"), "salvage is only for"),
-        ("beach-manifest", "", edit("105 7 99"), "virtual tables of Pebble"),
-        ("beach-manifest", "", edit("107 1 1 9 9 0"), "blob files of Pebble"),
+        ("beach-manifest", "", edit("105 7 99"), "Pebble virtual SSTables"),
+        ("beach-manifest", "", edit("107 1 1 9 9 0"), "Pebble blob files"),
         ("beach-manifest", "", edit("103 0 5 99 a! b! 1 2 90 new 1"), "field 90"),
         ("beach-manifest", "", edit("500 1"), "tag 500"),
         ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),
-        ("beach-manifest", "summarize", edit("2 4"), "every command but lsm"),
+        ("beach-manifest", "summarize", edit("2 4"), "every command except lsm"),
     ] {
         assert_output(run_dump_on_bytes(tool, line, &bytes), 5, &[what]);
     }

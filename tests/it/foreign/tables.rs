@@ -326,14 +326,14 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
     for (bytes, line, name) in [
         (table("v2-xxhash64-bzip2"), "it", "bzip2"),
         (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
-        (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "its program's own"),
+        (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "application-defined"),
         (changed("v5-xxh3-lz4", None, 9), "it", "RocksDB in format 9"),
-        (PebbleTableBuilder::default().finish(5, Vec::new()), "it", "Pebble in columns"),
-        (PebbleTableBuilder::default().finish(2, range_key), "it", "a range key of Pebble"),
-        (Vec::new(), "@rocksdb/plain-table/000009.sst", "the plain format of RocksDB"),
-        (table("v5-xxh3-lz4"), "--layout it", "--layout is only for BeachDB's own"),
-        (table("v5-xxh3-lz4"), "--block 0 it", "--block is only for BeachDB's own"),
-        (table("v5-xxh3-lz4"), "at it 0", "`at` is only for BeachDB's own"),
+        (PebbleTableBuilder::default().finish(5, Vec::new()), "it", "a columnar Pebble SSTable"),
+        (PebbleTableBuilder::default().finish(2, range_key), "it", "a Pebble range key"),
+        (Vec::new(), "@rocksdb/plain-table/000009.sst", "RocksDB's PlainTable format"),
+        (table("v5-xxh3-lz4"), "--layout it", "--layout supports only BeachDB's SSTables"),
+        (table("v5-xxh3-lz4"), "--block 0 it", "--block supports only BeachDB's SSTables"),
+        (table("v5-xxh3-lz4"), "at it 0", "`at` supports only BeachDB's SSTables"),
         (Vec::new(), "get @rocksdb/base k", "find KEY"),
     ] {
         let (status, _, said, _) = tool(&bytes, line);

@@ -203,7 +203,10 @@ fn an_interrupted_backup_is_not_treated_as_a_backup() {
         fs::remove_dir_all(backups.join(name)).expect("removed");
     }
     let (code, _, error) = beach(&home.path().join("then"), &["restore", text(&backups)]);
-    assert!(code == 5 && error.contains("not a BeachDB backup: there is none in it"), "{error}");
+    assert!(
+        code == 5 && error.contains("not a BeachDB backup: the directory contains no backups"),
+        "{error}"
+    );
     let made = back_up(&dir, &backups, &[]);
     assert_eq!(
         names(&backups),
@@ -328,10 +331,10 @@ fn backup_and_restore_refuse_an_occupied_destination() {
     let made = back_up(&dir, &backups, &[]);
     let before = beach(&dir, &["scan"]);
     for (words, status, why) in [
-        (["backup", text(&dir)], 2, "in the store itself"),
-        (["backup", text(&dir.join("within"))], 2, "in the store itself"),
-        (["backup", text(&made)], 2, "it is a store"),
-        (["backup", text(&file)], 2, "it is a file"),
+        (["backup", text(&dir)], 2, "inside the store"),
+        (["backup", text(&dir.join("within"))], 2, "inside the store"),
+        (["backup", text(&made)], 2, "is itself a store"),
+        (["backup", text(&file)], 2, "is a file, not a directory"),
         (["restore", text(&dir)], 2, "it holds a store"),
         (["restore", text(&backups)], 2, "it holds a store"),
     ] {

@@ -121,7 +121,7 @@ fn a_consumer_must_resync_after_a_restore_or_repair() {
     assert_eq!(run(line).1, "4\n");
     let server = ServerProcess::start(&home.path().join("sand"), HTTP);
     let gone = http_call(&server, &format!("GET /v1/changes?since={position}"), "");
-    assert!(gone.status == 410 && gone.body.contains("begin again"), "{}", gone.body);
+    assert!(gone.status == 410 && gone.body.contains("resync"), "{}", gone.body);
     assert_eq!(http_call(&server, "GET /v1/changes?since=yesterday", "").status, 400);
 }
 

@@ -56,7 +56,7 @@ fn an_error_in_the_config_file_is_reported_with_its_line() {
     for (line, what) in [
         ("lisen 127.0.0.1:1", "unknown option lisen; valid: listen, "),
         ("config other.conf", "unknown option config"),
-        ("listen here", "invalid value 'here' for '--listen <ADDRESS>': it must be an address"),
+        ("listen here", "invalid value 'here' for '--listen <ADDRESS>': expected an address"),
         ("listen", "a value is required for '--listen <ADDRESS>'"),
         ("durability soon", "[possible values: sync, second, none]"),
         ("memory 64M", "\"memory 64M\" repeats an option from above"),
@@ -97,10 +97,14 @@ fn a_configuration_is_checked_without_a_server() {
         (&["sand", "--tls-cert", "note.txt"], 2, "--tls-key"),
         (&["sand", "--listen", "0.0.0.0:0"], 2, "give --password-file or --users"),
         (&["sand", "--http", "0.0.0.0:0"], 2, "give --password-file or --users"),
-        (&["sand", "--peer-listen", "127.0.0.1:0"], 2, "sand belongs to no cluster yet"),
+        (&["sand", "--peer-listen", "127.0.0.1:0"], 2, "sand does not belong to a cluster yet"),
         (&["new", "--peer-listen", "127.0.0.1:0", "--bootstrap"], 2, "give --node"),
         (&["member"], 2, "member belongs to a cluster; give --peer-listen"),
-        (&["sand", "--peer-listen", "127.0.0.1:0", "--join", "h:1", "--node", "2"], 2, "has keys"),
+        (
+            &["sand", "--peer-listen", "127.0.0.1:0", "--join", "h:1", "--node", "2"],
+            2,
+            "already contains keys",
+        ),
         (&["."], 5, "not a store"),
         (&["note.txt/sand"], 5, "note.txt"),
     ] {
@@ -143,7 +147,7 @@ fn a_refused_join_leaves_the_store_standalone() {
     let place = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--node", "2"];
     let mut joining = beach(&["--db", "sand", "serve", "--join", "127.0.0.1:1"], home.path());
     let (code, _, err) = run_to_completion(joining.args(place));
-    assert!(code == Some(2) && err.contains("has keys of its own"), "{err}");
+    assert!(code == Some(2) && err.contains("already contains keys"), "{err}");
     assert_eq!(put("b"), Some(0));
 }
 
@@ -186,7 +190,7 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     let refused = of("refused a login");
     assert_eq!((&refused[0]["user"], &refused[0]["level"]), (&"eve\n".into(), &"WARN".into()));
     assert!(refused[0]["address"].as_str().is_some_and(|it| it.starts_with("127.0.0.1:")));
-    let more = of("refused more logins, not logged one by one");
+    let more = of("more logins were refused; their log lines were suppressed");
     let left_out: u64 = more.iter().filter_map(|line| line["count"].as_u64()).sum();
     assert_eq!(refused.len() as u64 + left_out, 200);
     assert!(refused.len() < 200);

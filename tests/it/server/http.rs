@@ -131,7 +131,7 @@ fn a_key_is_a_resource_with_conditional_requests() {
         ("PUT /v1/keys/a?ttl=soon", "ttl: "),
         ("PATCH /v1/keys/a", "GET, HEAD, PUT, DELETE"),
         ("GET /v2/keys", "see /openapi.json"),
-        ("POST /metrics", "not supported"),
+        ("POST /metrics", "method not allowed"),
     ] {
         let wrong = answer(head, "x");
         assert!(wrong.status >= 400 && wrong.body.contains(wanted), "{head}: {}", wrong.body);

@@ -25,7 +25,10 @@ fn ranges_can_be_selected_by_prefix_and_counted() {
         ("RANGE   PREFIX on: REV LIMIT 1 KEYSONLY", "*1\r\n$7\r\non:1499\r\n"),
         ("RANGE   PREFIX", "-ERR syntax error\r\n"),
         ("DELRANGE a z PREFIXES on:", "-ERR syntax error\r\n"),
-        ("DELRANGE   PREFIX ", "-ERR both ends are empty; FLUSHDB deletes all keys\r\n"),
+        (
+            "DELRANGE   PREFIX ",
+            "-ERR the range has neither a start nor an end; use FLUSHDB to delete all keys\r\n",
+        ),
         ("DELRANGE x  PREFIX on:", "+OK\r\n"),
         ("DELRANGE   PREFIX on:00", "+OK\r\n"),
     ] {

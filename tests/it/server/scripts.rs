@@ -59,7 +59,7 @@ fn a_script_that_exceeds_a_limit_is_undone() {
     let kinds = [
         ("50", ENDLESS, "ran for more than 50 ms"),
         ("60000", GREEDY, "64 MiB"),
-        ("60000", &much, "too much"),
+        ("60000", &much, "write size limit"),
     ];
     for (time, scripts, why) in kinds {
         assert_eq!(client.call(&["CONFIG", "SET", "lua-time-limit", time]), "+OK\r\n");
@@ -93,7 +93,7 @@ fn scripts_within_a_transaction_fail_alone() {
     }
     let said = client.call(&["EXEC"]);
     assert!(said.starts_with("*3\r\n-ERR user_script:1: no script: "), "{said}");
-    assert!(said.ends_with("what it wrote is undone\r\n$1\r\n2\r\n"), "{said}");
+    assert!(said.ends_with("its writes were rolled back\r\n$1\r\n2\r\n"), "{said}");
     client.call(&["MULTI"]);
     client.call(&["ATOMIC"]);
     eval(&mut client, "redis.call('incr', 'n') error('no')");
@@ -261,7 +261,7 @@ fn the_script_cache_is_bounded() {
         info.lines().find_map(|line| line.strip_prefix("used_memory_scripts:")?.parse().ok());
     assert!(size.is_some_and(|size: u32| (8 << 20..18 << 20).contains(&size)), "{info}");
     assert_eq!(client.call(&["EVALSHA", loaded.lines().nth(1).expect("a name"), "0"]), ":7\r\n");
-    assert!(eval(&mut client, &data.repeat(5)).contains("at most 4 MiB"));
+    assert!(eval(&mut client, &data.repeat(5)).contains("the limit of 4 MiB"));
 }
 
 /// `MONITOR` shows a script and then its commands exactly once, even though the script is

@@ -82,7 +82,7 @@ fn a_transaction_cannot_fill_the_memory_with_zeros() {
     let part = "x".repeat(50_000_000);
     client.call(&["MSET", "c", &part, "d", &part]);
     let answers = client.call(&["EXEC"]);
-    let refusal = "-ERR the transaction writes too much\r\n";
+    let refusal = "-ERR the transaction exceeds the write size limit\r\n";
     assert!(answers.ends_with(&refusal.repeat(2)), "{answers}");
     assert_eq!(client.call(&["EXISTS", "b", "c", "d"]), ":0\r\n");
 }
@@ -94,7 +94,7 @@ fn a_reply_cannot_fill_the_memory() {
     let (_home, server) = served(&["--durability", "none"]);
     let mut client = server.connect();
     client.call(&["SET", "k", &"x".repeat(64 << 20)]);
-    let refusal = "-ERR the answer would be larger than 256 MiB; ask for less at a time\r\n";
+    let refusal = "-ERR the reply would be larger than 256 MiB; request less data at a time\r\n";
     assert_eq!(client.call(&["MGET", "k", "k", "k", "k", "k", "k"]), refusal);
     client.call(&["MULTI"]);
     for _ in 0..6 {
@@ -228,7 +228,7 @@ fn a_server_without_a_unix_socket_prints_a_warning() {
         assert_eq!(server.connect().call(&["SHUTDOWN"]), "");
         assert_eq!(server.process.wait().expect("an end").code(), Some(0));
         let said = std::fs::read_to_string(&log).expect("what it said");
-        assert!(said.contains("there is no socket in "), "{said}");
+        assert!(said.contains("could not create a socket in "), "{said}");
     }
 }
 

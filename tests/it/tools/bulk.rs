@@ -185,7 +185,7 @@ fn input_that_is_not_a_dump_is_refused() {
     let place = TestDir::new();
     let known = [
         (&b"SQLite format 3\0\x10\0\x01\x01\0\x40\x20\x20\0\0\0\t\n"[..], "an SQLite database"),
-        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03\t\n", "gzip data, to be unpacked first"),
+        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03\t\n", "gzip data; decompress it first"),
         (b"k\0\t\0v\0\n\0", "UTF-16 text"),
         (&[0; 5000], "zeros"),
     ];

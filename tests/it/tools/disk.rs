@@ -162,8 +162,8 @@ fn a_store_is_made_where_directories_cannot_be_synced() {
         return;
     };
     ran.expect(0)
-        .stderr_has("without syncs of directories")
-        .stderr_has("locks and syncs may not hold there");
+        .stderr_has("no directory fsync")
+        .stderr_has("locks and fsync may be unreliable there");
     place.run(["get", "a"]).expect(0).prints("1\n");
 }
 

@@ -55,7 +55,7 @@ fn the_same_rows_are_loaded_from_every_csv_dialect() {
 fn duplicate_keys_and_a_missing_key_option_are_reported() {
     let (place, rows) = (TestDir::new(), "id\tname\tfee\n1\ta\t5\n2\tb\t5\n2\tc\t5\n1\td\t5\n");
     place.feed(&["load", "-"], rows).expect(2).stderr_has("--key COLUMN");
-    let said = "2 rows replaced an earlier one with the same key; the first was 2";
+    let said = "2 rows replaced an earlier row with the same key; the first duplicate key was 2";
     place.feed(&["load", "--key", "id", "-"], rows).expect(0).stderr_has(said);
 }
 
@@ -82,7 +82,7 @@ fn json_is_loaded_by_a_field() {
         assert!(!place.db().exists(), "a store for nothing");
         ran
     };
-    refused(&["--key", "id"], &array[..array.len() - 1]).stderr_has("cut off");
+    refused(&["--key", "id"], &array[..array.len() - 1]).stderr_has("is truncated");
     refused(&["--key", "id"], "[1,\n2]").stderr_has("jq -c '.[]'");
     refused(&["--key", "at"], "{\"id\":1}\n").stderr_has("no field \"at\"");
     refused(&["--key", "id"], "{\"id\":null}\n").stderr_has("no key");
@@ -130,7 +130,7 @@ fn the_escapes_option_controls_backslashes_in_tsv() {
     for input in
         ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
     {
-        assert!(value(&[], input).1.contains("quotes as text; see --key"), "{input}");
+        assert!(value(&[], input).1.contains("literal quotes; see --key"), "{input}");
     }
 }
 
@@ -147,9 +147,9 @@ fn ambiguous_input_is_refused_with_a_hint() {
         (key, b"```csv\nsku,name\nA1,x\n```\n", "a separator line"),
         (key, b"sku,n\n---,-\nA1,x\n", "a separator line"),
         (key, b"| sku | name |\n|:-|:-|\n| A1 | x |\n", "a separator line"),
-        (key, b"sku,name\nA1,x\nsku,name\nB2,y\n", "the names of the columns again"),
-        (key, b"sku,name\nA1,x\n\xef\xbb\xbf\"sku\",name\n", "the names of the columns again"),
-        (key, b"Stock\nsku,name\rA1,x\r", "a carriage return within"),
+        (key, b"sku,name\nA1,x\nsku,name\nB2,y\n", "repeats the header"),
+        (key, b"sku,name\nA1,x\n\xef\xbb\xbf\"sku\",name\n", "repeats the header"),
+        (key, b"Stock\nsku,name\rA1,x\r", "contains a carriage return"),
         (key, b"sku|name\nA1|x\n(1 row)\n", "not a row"),
         (key, b"sku,name\r\nA1,x\r\n\x1a", "not a row"),
         (key, b"sku,name\n,Bob\n", "no key"),
@@ -162,7 +162,7 @@ fn ambiguous_input_is_refused_with_a_hint() {
         (key, b"sku,a,a\n1,2,3\n", "two columns are called \"a\""),
         (key, b"sku,,\n1,2,3\n", "columns without a name"),
         (&[], b"b\t1\n\t\n", "neither key nor value"),
-        (&[], b"\tBob\n\tCy\n", "a second line without a key"),
+        (&[], b"\tBob\n\tCy\n", "a second line has an empty key"),
         (&[], b"key,value\n,1\n", "the key is empty"),
         (&[], b"a\tcaf\xe9\r\n", "--charset windows-1252"),
         (&[], b"key,value\r\na,caf\xe9\r\n", "--charset windows-1252"),

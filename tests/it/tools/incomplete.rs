@@ -43,7 +43,7 @@ fn an_initial_copy_without_its_last_chunk_is_reported() {
     source.run(["flush"]).expect(0);
     let feed = source.run(["changes"]).expect(0).text().to_owned();
     let first_piece = feed.find("\"partial\":true}\n").expect("several pieces") + 16;
-    TestDir::new().feed(&["apply"], &feed[..first_piece]).expect(3).stderr_has("only a part");
+    TestDir::new().feed(&["apply"], &feed[..first_piece]).expect(3).stderr_has("only part of");
     TestDir::new().feed(&["apply"], &feed).expect(0);
 }
 
@@ -54,7 +54,7 @@ fn a_dump_that_ends_within_a_value_does_not_store_it() {
         let dump = source.run(["dump", "--format", format]).expect(0).text().to_owned();
         let copy = TestDir::new();
         let ran = copy.feed(&["load", "-"], &dump[..dump.find("456").expect("the value")]);
-        ran.expect(3).stderr_has("cut off").stderr_has("1 record was stored");
+        ran.expect(3).stderr_has("is truncated").stderr_has("1 record was stored");
         copy.run(["scan"]).expect(0).prints("a\t1\n");
     }
     TestDir::new().feed(&["load", "-"], "a\t1\nb\t123").expect(0).stderr_has("loaded 2 records");

@@ -31,7 +31,7 @@ fn every_command_uses_the_given_keyspace() {
     // Commands that do not work on a keyspace refuse `--in`, and reading does not create a
     // keyspace.
     users(&["check"]).expect(2).stderr_has("--in does not apply");
-    place.run(["--in", "a\nb", "get", "k"]).expect(2).stderr_has("cannot name a keyspace");
+    place.run(["--in", "a\nb", "get", "k"]).expect(2).stderr_has("invalid keyspace name");
     let before = place.file_states();
     place.run(["--in", "nobody", "scan"]).expect(0).prints("");
     assert_eq!(place.file_states(), before);
@@ -149,7 +149,11 @@ fn a_keyspace_without_a_name_stays_apart() {
     let db = beachdb::Db::open(place.db()).expect("a store");
     db.delete(beachdb::StoredKey::from_stored(*b"\xff\xff\x01keyspace users")).expect("a delete");
     db.close().expect("closed");
-    place.run(["keyspaces"]).expect(0).stderr_has("has lost its name").prints("#2\norders\n");
+    place
+        .run(["keyspaces"])
+        .expect(0)
+        .stderr_has("name of a keyspace is lost")
+        .prints("#2\norders\n");
     place.run(["--in", "#2", "get", "ada"]).expect(0).prints("1\n");
     place
         .run(["--in", "#9", "put", "ada", "1"])
@@ -197,14 +201,14 @@ fn a_wrong_name_leaves_nothing_behind() {
     let place = TestDir::new();
     let lines = "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"1\",\"keyspace\":\"\"}\n\
         {\"key\":\"c\",\"value\":\"1\"}\n";
-    place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: \"\" cannot name a keyspace");
+    place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: \"\" invalid keyspace name");
     place.feed(&["load", "--lenient", "-"], lines).expect(6).stderr_has("loaded 2 records");
     place.run(["--in", "misspelt", "del", "a"]).expect(0);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);
     place.run(["--in", "right", "put", "a", "1"]).expect(0);
     place.run(["--in", "#2", "get", "a"]).expect(0).prints("1\n");
     let nowhere = TestDir::new();
-    nowhere.run(["--in", "", "put", "a", "1"]).expect(2).stderr_has("cannot name a keyspace");
+    nowhere.run(["--in", "", "put", "a", "1"]).expect(2).stderr_has("invalid keyspace name");
     assert!(!nowhere.db().exists());
 }
 

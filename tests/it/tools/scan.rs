@@ -86,7 +86,7 @@ fn a_pair_is_one_line_whatever_is_in_it() {
     let place = TestDir::with(&[("a\tb", "1\n2"), ("c", "\u{0}")]);
     place.run(["scan"]).expect(0).prints("a\\tb\t1\\n2\nc\t\\x00\n");
     place.run(["scan", "-0", "--keys-only"]).expect(0).prints("a\tb\0c\0");
-    place.run(["scan", "-0"]).expect(2).stderr_has("holds a separator");
+    place.run(["scan", "-0"]).expect(2).stderr_has("contains a separator");
     place
         .run(["scan", "-0", "--enc", "hex"])
         .expect(0)

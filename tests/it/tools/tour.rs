@@ -78,5 +78,8 @@ fn the_tour_pauses_between_its_steps() {
     assert!((0..20).any(|_| tour.read_line().contains("1F602: 1F602")));
     tour.signal(rustix::process::Signal::TERM);
     let _still_open = tour.child().stdin.take();
-    assert_eq!(tour.wait().expect(143).prints("").err.matches("Enter goes on").count(), 2);
+    assert_eq!(
+        tour.wait().expect(143).prints("").err.matches("press Enter to continue").count(),
+        2
+    );
 }

@@ -98,7 +98,7 @@ fn writes_without_a_time_are_not_left_out_silently() {
     RunResult::of(Command::new("cp").args(["-r", older]).arg(place.db())).expect(0);
     place.run(["put", "new", "1"]).expect(0);
     let ran =
-        dump(&place, &["--since", "1h"]).stderr_has("up to seqno 2 the logs do not know the time");
+        dump(&place, &["--since", "1h"]).stderr_has("writes up to seqno 2 have no recorded time");
     assert_eq!(keys(&ran), "new");
 }
 

@@ -67,7 +67,7 @@ fn a_watch_ends_after_count_steps() {
     let place = TestDir::with(&[("a", "1")]);
     let before = place.file_states();
     let words = ["stats", "--watch", "10ms", "--count", "2"];
-    let ran = place.run(words).expect(0).stderr_has("do not show reads and stalls");
+    let ran = place.run(words).expect(0).stderr_has("reads and stalls are not available");
     let lines: Vec<Vec<&str>> =
         ran.text().lines().map(|it| it.split_whitespace().collect()).collect();
     assert_eq!((lines.len(), lines[0][1]), (3, "writes/s"));
