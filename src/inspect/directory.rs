@@ -19,7 +19,7 @@ use super::live_files::{self, number_of};
 use super::view::StoreView;
 use crate::error::Result;
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, FileName, is_table_kept};
-use crate::format::header::FileKind;
+use crate::format::header::{FileKind, HEADER_SIZE};
 use crate::format::identity;
 use crate::format::state::State;
 use crate::record::{self, none_if_damaged};
