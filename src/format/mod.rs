@@ -1,5 +1,6 @@
-//! The on-disk formats. This code is pure: it takes slices, returns structures and never panics on
-//! bad input. A decoder's error is only a reason; the caller adds the file and offset.
+//! The on-disk formats. This code does no I/O: it takes slices, returns structures and never panics
+//! on bad input. A decoder's error describes only the problem, and the caller adds the file and
+//! offset.
 
 pub mod attributes;
 pub mod batch;

@@ -82,8 +82,8 @@ fn is_past_end(to: &[u8], key: &[u8]) -> bool {
     !to.is_empty() && to <= key
 }
 
-/// A callback that takes a sequence number, and returns the highest smaller sequence number at
-/// which a snapshot or a new read can read, if there is one.
+/// A callback that finds the nearest reader below a given sequence number. It returns the sequence
+/// number that this reader (a snapshot or a new read) uses, or `None` if there is no such reader.
 pub type ReaderBefore<'a> = &'a dyn Fn(SeqNo) -> Option<SeqNo>;
 
 /// A set of range tombstones, such as those of a memtable, of all SSTables, or of the whole store.
@@ -285,8 +285,8 @@ impl RangeTombstones {
         newest.is_some_and(|newest| newest.seqno > version)
     }
 
-    /// Whether the tombstones up to sequence number `upto` delete all entries from `smallest` to
-    /// `largest` whose sequence number is at most `version`.
+    /// Whether the tombstones hide every entry with a key from `smallest` to `largest` and a
+    /// sequence number of at most `version`. Tombstones newer than `upto` are ignored.
     #[must_use]
     pub fn hide_range(&self, smallest: &[u8], largest: &[u8], version: SeqNo, upto: SeqNo) -> bool {
         let mut at = smallest;
@@ -330,8 +330,8 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Unbounded, Bound::Excluded(key))
 }
 
-/// Drops each delete that is not the newest visible delete for any reader. `deletes` is ordered
-/// newest first.
+/// Keeps only the newest delete that each reader can see, and drops the others. `deletes` is
+/// ordered newest first.
 ///
 /// Thousands of snapshots may each need their own delete, so a full pass can be expensive. For a
 /// long list, this function usually stops at the first older delete that is still needed. It makes

@@ -1,4 +1,5 @@
-//! The state of a store after applying a manifest's edits. Pure; shared by recovery and the tools.
+//! The state of a store after applying a manifest's edits. This code does no I/O, and is shared by
+//! recovery and the tools.
 
 mod tree;
 

@@ -12,8 +12,8 @@ use crate::types::{SeqNo, utc};
 /// recorded for a sequence number.
 pub const MARK_MS: u64 = 1000;
 
-/// When a timeline reaches twice this many runs, neighbouring runs are merged until at most this
-/// many remain.
+/// The maximum number of runs (`TimedRun`) that remain after a timeline merges neighbouring runs.
+/// It merges them when it reaches twice this number.
 const RUNS_KEPT: usize = 1024;
 
 /// An inclusive time interval, in milliseconds since 1970.

@@ -169,8 +169,8 @@ impl<E: From<Error>> Check<'_, E> {
         }
     }
 
-    /// Adds CURRENT, the manifest and the WALs to the totals. They were read when the view was
-    /// taken.
+    /// Adds CURRENT, the manifest and the WALs to the totals. These files were already read when
+    /// `view` was created.
     fn count_metadata_and_logs(&mut self, vfs: &dyn Vfs, view: &StoreView) -> Result<(), E> {
         if let Ok(Some(file)) = open_if_exists(vfs, &view.dir.join(filename::CURRENT)) {
             self.report.count_file(file.size()?);

@@ -222,7 +222,7 @@ fn purpose_of(name: FileName, bytes: &[u8]) -> Option<Purpose> {
             let is_whole = bytes[digits..] == *b"\n" || bytes[digits..].starts_with(b"\nsource ");
             if is_whole { Purpose::Field } else { Purpose::Torn }
         }
-        // Leftovers that no writer reads.
+        // These are leftover files that the engine never reads.
         FileName::TableAside(_) | FileName::CurrentTemp | FileName::CheckpointTemp => Purpose::Torn,
         FileName::Other => Purpose::Other,
         _ => return None,

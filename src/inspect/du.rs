@@ -197,9 +197,10 @@ struct DuCounter {
     /// The prefixes that may still get more keys. Each is a prefix of the next, and the last
     /// belongs to the current key.
     prefixes: Vec<PrefixSum>,
-    /// The key of the previous version. `decided` below is whether the version that a read of this
-    /// key returns has been seen.
+    /// The key of the previous version.
     key: LastKey,
+    /// Whether the scan has already seen a value or tombstone for `key`. Such a version hides all
+    /// older ones.
     decided: bool,
 }
 
@@ -233,16 +234,18 @@ impl DuCounter {
         }
     }
 
-    /// Pops and returns a prefix that can get no more keys now that the scan is at `key`. Call this
-    /// until it returns `None`. That last call starts the sums for the prefix of `key`, if it is
-    /// new.
+    /// Removes and returns a prefix that is complete now that the scan has reached `key`.
+    ///
+    /// Call this method until it returns `None`. If the prefix of `key` is new, the final call also
+    /// adds empty sums for that prefix.
     fn advance_to(&mut self, key: &[u8]) -> Option<PrefixSum> {
         let cut = self.by_prefix.as_ref()?;
         let prefix = cut.of(key);
         match self.prefixes.last() {
             Some(last) if last.prefix == prefix => return None,
-            // With a separator, keep a prefix open while longer prefixes extend it: its own keys
-            // can sort both before and after theirs.
+            // With a separator, a prefix is not complete while the scan is in a longer prefix that
+            // begins with it. Keys of the shorter prefix can sort both before and after those of
+            // the longer prefix.
             Some(last)
                 if matches!(cut, PrefixCut::Bytes(_)) || !prefix.starts_with(&last.prefix) =>
             {

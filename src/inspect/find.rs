@@ -183,9 +183,9 @@ pub fn find_among<E: From<Error>>(
 /// Information about an SSTable that is collected before its versions are read.
 #[derive(Debug, Default)]
 struct TableNotes {
-    /// Whether the Bloom filter wrongly excludes the key. `is_reported` below is whether a finding
-    /// has been emitted for that.
+    /// Whether the Bloom filter wrongly excludes the key.
     filter_hides_key: bool,
+    /// Whether a finding about the faulty Bloom filter has been emitted.
     is_reported: bool,
     producer: Option<TableProducer>,
     /// Problems in the SSTable's properties. They are reported only if the SSTable holds a version.

@@ -103,8 +103,8 @@ impl Finding {
         self.severity() == Severity::Damage
     }
 
-    /// Whether the finding is about another engine's block or record that was read after correcting
-    /// a flipped bit. Among the findings about other engines, only these have a non-empty `why`.
+    /// Whether the finding reports a corrected bit flip in another engine's block or record. No
+    /// other finding about another engine's files has a non-empty `why`.
     pub(crate) fn is_bit_corrected(&self) -> bool {
         self.is_foreign && !self.why.is_empty()
     }

@@ -74,8 +74,8 @@ type BlobFiles = BTreeMap<u64, (Arc<dyn File>, bool)>;
 struct PlacedTable {
     table: ForeignTable,
     shape: KeyFormat,
-    /// A range that contains the SSTable's keys, and to which its range deletions are clipped.
-    /// Unbounded while its column family is unknown.
+    /// A key range that contains all keys of the SSTable. The SSTable's range deletions are clipped
+    /// to this range. The range is unbounded as long as the column family is unknown.
     span: KeyRange,
     /// Whether the keys, without their timestamps, are known to be in ascending bytewise order.
     is_ordered: bool,
@@ -144,8 +144,8 @@ impl ForeignStore {
         Ok(store)
     }
 
-    /// Sets an SSTable's keyspace and key order from its own properties, and returns the column
-    /// family that they name.
+    /// Sets an SSTable's keyspace and key order from its table properties. Returns the column
+    /// family that the properties specify.
     fn assign_family_from_properties(
         &self,
         placed: &mut PlacedTable,
@@ -231,8 +231,8 @@ impl ForeignStore {
         all.filter(move |it| it.1 == is_live).map(|it| it.0)
     }
 
-    /// Returns the finding for a missing file. It quotes the directory options whose names end with
-    /// `option`.
+    /// Returns the finding for a missing file. The finding quotes each directory setting in the
+    /// OPTIONS file that contains `option`.
     fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
         let mut what = "it is missing, but the store needs it".to_owned();
         for line in self.dir_options.iter().filter(|line| line.contains(option)) {

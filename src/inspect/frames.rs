@@ -1,9 +1,9 @@
 //! Reads a file of frames from end to end: the common part of WAL and manifest reports.
 //!
-//! The file is read twice. The first pass collects the sync promises: each intact frame records in
-//! `synced_upto` how far the file had been fsynced. Frames after an unreadable region are included.
-//! The second pass visits each part and uses the promises to classify unreadable regions. Two
-//! passes keep memory use independent of the file's size.
+//! The file is read twice. The first pass finds out how far the file is known to have been fsynced.
+//! Each intact frame records such an offset (a "promise") in `synced_upto`, and frames after an
+//! unreadable region count too. The second pass visits each part and uses the promises to classify
+//! unreadable regions. Two passes keep memory use independent of the file's size.
 //!
 //! An unreadable region is corruption if a promise covers it, if a single flipped bit explains it,
 //! or if it follows the end frame of a WAL. Any other unreadable region can be the result of a
@@ -69,31 +69,32 @@ pub struct FileHeader {
 /// A region that holds no valid frame and is not just unused space.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
-    /// The offset of the hole, where a frame was expected.
+    /// The offset of the unreadable region. A frame was expected here.
     pub offset: u64,
     /// The number of bytes up to the next frame or, if no frame follows, to the last non-zero byte.
     pub size: u64,
-    /// The kind of hole.
+    /// The kind of unreadable region.
     pub class: HoleClass,
     /// What was found and expected, and whether a crash explains it.
     pub finding: Finding,
-    /// The single flipped bit that explains the hole: (offset in the file, bit).
+    /// The flipped bit, as (offset in the file, bit), if a single bit flip made the region
+    /// unreadable.
     pub flipped: Option<(u64, u8)>,
-    /// In a WAL, the last sequence number before the hole.
+    /// In a WAL, the last sequence number before the unreadable region.
     pub seqno_before: Option<SeqNo>,
-    /// In a WAL, the first sequence number after the hole.
+    /// In a WAL, the first sequence number after the unreadable region.
     pub seqno_after: Option<SeqNo>,
 }
 
 impl Hole {
-    /// Whether the hole is corruption, as opposed to the result of a crash.
+    /// Whether the unreadable region is corruption, as opposed to the result of a crash.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         self.finding.is_damage()
     }
 
-    /// The number of operations missing in the hole, if the sequence numbers on both sides are
-    /// known.
+    /// The number of operations lost in the unreadable region, if the sequence numbers on both
+    /// sides are known.
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
         between((self.seqno_before, self.seqno_after))
@@ -109,13 +110,13 @@ pub(super) fn between((before, after): (Option<SeqNo>, Option<SeqNo>)) -> Option
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HoleClass {
-    /// No intact frame follows the hole.
+    /// No intact frame follows the unreadable region.
     #[strum(to_string = "torn tail")]
     TornTail,
-    /// Intact frames follow the hole.
+    /// Intact frames follow the unreadable region.
     #[strum(to_string = "hole")]
     Hole,
-    /// The hole contains only zeros, where data was expected.
+    /// The region contains only zeros, although data was expected.
     #[strum(to_string = "zero-filled")]
     ZeroFilled,
     /// A frame with one flipped bit.

@@ -98,7 +98,7 @@ pub(super) fn name_of(path: &Path) -> FileName {
     filename::parse(path.file_name().and_then(|name| name.to_str()).unwrap_or_default())
 }
 
-/// The number in a file's name, or 0, which no file has.
+/// Returns the number in a file's name, or 0 if there is none. No store file has the number 0.
 pub(crate) fn number_of(path: &Path) -> FileNumber {
     name_of(path).number().unwrap_or_default()
 }
@@ -254,8 +254,8 @@ pub(super) fn from_manifest(
     let promised = promise.filter(|(manifest, _)| *manifest == number).map_or(0, |(_, upto)| upto);
     let expect = FileExpectation { promised, size: promised, ..FileExpectation::default() };
     if promised > read.state_end {
-        // A WAL records more of the manifest as fsynced than was just read. Those edits were either
-        // written after the read or lost, so read again.
+        // According to a WAL, the manifest was fsynced beyond the part that was just read. The
+        // extra edits were either written after that read or lost, so read the manifest again.
         (read, findings) = read_totals(&*file, &expect)?;
     }
     let live = match read.damaged {
@@ -349,8 +349,7 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> LiveFiles {
 /// may be an outdated copy. An unreadable WAL is skipped, and its problems are reported elsewhere.
 pub(super) struct WalEvidence {
     pub(super) store: StoreId,
-    /// The newest manifest that the WAL records an fsync of, and the largest offset recorded as
-    /// fsynced.
+    /// The latest manifest fsync that the WAL records, as (manifest number, fsynced offset).
     promise: Option<(FileNumber, u64)>,
     /// The number and length of the manifest at the time when the WAL was closed.
     pub(super) closed: Option<(FileNumber, u64)>,

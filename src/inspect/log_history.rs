@@ -1,5 +1,5 @@
-//! The write history that a store still has: when operations were written, and which of them are in
-//! live or retained WALs.
+//! The remaining write history of a store: when operations were written, and which of them are
+//! still in live or retained WALs.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -36,9 +36,9 @@ pub struct PastLog {
     /// The sequence numbers of the operations up to the WAL's end or first unreadable region. These
     /// operations are known to have taken effect.
     ///
-    /// `None` for a retained WAL that a crash truncated, if the manifest that recorded its end is
-    /// gone. A gap between the ranges of two WALs means that operations were lost, or that an
-    /// ingest used those numbers.
+    /// `None` if this is a retained WAL that a crash truncated, and the manifest that recorded its
+    /// end no longer exists. A gap between the ranges of two WALs means that operations were lost,
+    /// or that an ingest used those numbers.
     pub seqnos: Option<RangeInclusive<SeqNo>>,
     /// Whether the WAL has a known end, and no unreadable region before that end.
     pub is_whole: bool,

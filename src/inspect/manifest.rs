@@ -59,7 +59,7 @@ pub struct ManifestTotals {
     pub edits: u64,
     /// The number of unreadable regions that a crash can explain.
     pub torn: u64,
-    /// The number of corrupt holes, edits and headers.
+    /// The number of corrupt parts: unreadable regions, edits and headers.
     pub damaged: u64,
     /// The state after the edits up to `state_end`.
     pub state: State,
@@ -140,8 +140,8 @@ pub(super) fn read_totals(
     }
 }
 
-/// Returns the hole that reports a manifest without edits. This is corruption, because a manifest
-/// becomes current only after its first edit is durable.
+/// Returns a `Hole` that reports that the manifest has no edits. This is corruption, because a
+/// manifest becomes current only after its first edit is durable.
 fn no_edits(file: &dyn File) -> Hole {
     let place = (HEADER_SIZE as u64, 0);
     let what = "the manifest has no edit that identifies the store";

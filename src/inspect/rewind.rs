@@ -175,12 +175,13 @@ struct Rewinder<'a> {
     query: &'a RewindQuery,
     /// The store's SSTables, followed by the SSTables of each copy.
     sets: Vec<TableSet>,
-    /// One context for each bound of the target time, or a single context if the bounds are equal.
+    /// One context for each of the two sequence numbers that bound the target time, or a single
+    /// context if they are equal.
     contexts: Vec<RewindContext>,
     /// The range tombstones that are in effect now.
     deleted_now: KeyMarks,
-    /// The findings about corrupt live WALs that are still to be reported, and whether any live WAL
-    /// is corrupt. If one is, the current value of every key is unknown.
+    /// A pair: the unreported findings about corrupt live WALs, and whether any live WAL is
+    /// corrupt. A corrupt live WAL makes the current value of every key unknown.
     log_damage: (Vec<Finding>, bool),
     totals: RewindTotals,
 }
@@ -271,9 +272,9 @@ impl<'a> Rewinder<'a> {
         (proven(early)?.value.is_none() && is_quiet).then_some(last).ok_or(Uncertainty::Timing)
     }
 
-    /// Reports the key ranges in which a key that appears in no file may still have existed at the
-    /// target time. The answer is constant between the boundaries of the `KeyMarks`, so only those
-    /// boundaries are tested.
+    /// Reports the key ranges where keys may have existed at the target time and then vanished from
+    /// all files. The result can change only at keys where one of the `KeyMarks` maps changes, so
+    /// only those keys are tested.
     fn ranges<E>(&mut self, visit: &mut RewindVisitor<'_, E>) -> Result<(), E> {
         let range = &self.query.range;
         let marks = self.contexts.iter().flat_map(RewindContext::marks);

@@ -203,8 +203,8 @@ impl Salvage<'_> {
             LogRecord::Mark(mark) => self.keep(FrameKind::Mark, &[&mark.encode()])?,
             LogRecord::Time(time) => self.keep(FrameKind::Time, &[&time.encode()])?,
             LogRecord::Close(close) => {
-                // A close frame records the offset of the first close frame. Translate that offset
-                // to the new file.
+                // Each close frame stores the offset of the WAL's first close frame. Convert that
+                // offset to the corresponding offset in the new file.
                 let back = frame.offset - close.log_end;
                 self.write_gap()?;
                 let log_end = self.out.offset().saturating_sub(back);

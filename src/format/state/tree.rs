@@ -24,9 +24,11 @@ pub struct Tree {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TablePosition<K> {
     /// Orders L0 by highest sequence number, then lowest sequence number, then file number, all
-    /// descending. The lowest sequence number matters because the SSTables of one ingest share
-    /// their highest. If one of them was compacted with older SSTables, the output holds older
-    /// versions, so it must sort after the rest of the ingest.
+    /// descending.
+    ///
+    /// The lowest sequence number is needed because all SSTables of one ingest have the same
+    /// highest sequence number. If one of them is compacted with older SSTables, the output holds
+    /// older versions, so it must sort after the rest of the ingest.
     Age(Reverse<(SeqNo, SeqNo, FileNumber)>),
     /// Orders the levels below L0 by first user key, which is unique within such a level.
     Key(K),

@@ -144,8 +144,8 @@ impl Footer {
         Some((Footer { id, filter, properties, index, version }, cursor.array()?, cursor.u32()?))
     }
 
-    /// Whether the footer is valid apart from its magic. If so, a wrong magic is corruption and not
-    /// a sign of a foreign file.
+    /// Whether the footer is valid apart from its magic number. If so, a wrong magic number means
+    /// that the file is a corrupt SSTable rather than another kind of file.
     #[must_use]
     pub fn is_intact_but_for_magic(bytes: &[u8], offset: u64) -> bool {
         let mut repaired = bytes.to_vec();

@@ -9,10 +9,11 @@ use crate::format::block::{Block, Builder};
 use crate::format::key::{self, InternalKey, Trailer};
 use crate::types::ValueKind;
 
-/// An index leaf is complete once it has at least `LEAF_SIZE` bytes and `LEAF_ENTRIES` entries. It
-/// is then small enough to be read for a single lookup, and large enough that the root stays much
-/// smaller than the index, however long the keys are.
+/// The size in bytes at which an index leaf is complete, provided that it also has `LEAF_ENTRIES`
+/// entries. Such a leaf is small enough to be read for a single lookup.
 const LEAF_SIZE: u64 = 2048;
+/// The minimum number of entries in a complete index leaf. This keeps the root block much smaller
+/// than the index, however long the keys are.
 const LEAF_ENTRIES: usize = 16;
 
 /// The value of an index entry, which describes one data block.
@@ -66,8 +67,9 @@ pub(super) fn decode_expiry(bytes: &[u8]) -> Option<Option<u64>> {
 /// Builds the index of an SSTable from its data blocks, in order.
 #[derive(Debug, Default)]
 pub struct IndexBuilder {
-    /// The encoded leaves that are complete. `entries` holds the leaf being built.
+    /// The complete leaves, encoded.
     leaves: Vec<u8>,
+    /// The leaf that is being built.
     entries: Builder,
     /// The most recent block. It is not in `entries` yet, because its separator depends on the next
     /// block's first key.
@@ -174,9 +176,9 @@ pub fn leaves(content: &[u8]) -> Result<Vec<(usize, Block)>, String> {
 /// Whether a data block's last key is consistent with the block's index entry. `is_last` is whether
 /// this is the SSTable's last block.
 ///
-/// The index key is either the block's last key or a separator derived from it, so few keys pass
-/// this check. It detects a block that lost its last entries, unless the remaining last key yields
-/// the same separator.
+/// The index key is either the block's last key or a separator (a short key between this block and
+/// the next), so few keys pass this check. The check detects a block that lost its last entries,
+/// unless the block's new last key yields the same separator.
 #[must_use]
 pub fn may_end_with(
     (index, position): (&Block, usize),

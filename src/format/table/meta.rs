@@ -102,7 +102,7 @@ impl TableMeta {
     /// Decodes what [`TableMeta::encode`] wrote; unknown fields are skipped.
     ///
     /// # Errors
-    /// Which field is missing or malformed.
+    /// If a field is missing or malformed. The message names the field.
     pub fn decode(bytes: &[u8]) -> Result<TableMeta, String> {
         let fields = TaggedFields::decode(bytes)?;
         Ok(TableMeta {
@@ -128,7 +128,7 @@ impl TableMeta {
     /// blocks fill the end of the file.
     ///
     /// # Errors
-    /// Which fields contradict each other.
+    /// If fields contradict each other. The message describes the contradiction.
     pub fn check(&self) -> Result<(), String> {
         check_bounds((&self.smallest, &self.largest), (self.min_seqno, self.max_seqno))?;
         check_places(self.filter, self.properties, self.index, (self.root(), self.size))

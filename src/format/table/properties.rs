@@ -132,7 +132,7 @@ impl Properties {
     /// Decodes the content of a properties block; unknown fields are skipped.
     ///
     /// # Errors
-    /// Which field is missing or malformed.
+    /// If a field is missing or malformed. The message names the field.
     pub fn decode(content: &[u8]) -> Result<Properties, String> {
         let fields = TaggedFields::decode(content)?;
         let origin: u8 = narrow(fields.number(6, "origin")?, "origin")?;

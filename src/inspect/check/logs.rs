@@ -28,7 +28,7 @@ pub(super) struct LogsReport {
     pub(super) failed: Vec<Error>,
 }
 
-/// Takes a view and reads its WALs, repeating until there are no findings or two consecutive
+/// Creates a `StoreView` and reads its WALs. Repeats until there are no findings or two consecutive
 /// attempts agree.
 pub(super) fn read_until_stable(vfs: &dyn Vfs, dir: &Path) -> Result<(StoreView, LogsReport)> {
     let attempt = || {

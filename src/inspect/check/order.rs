@@ -49,8 +49,9 @@ pub(super) fn problems(view: &StoreView, facts: &[TableFacts]) -> Vec<Finding> {
     found
 }
 
-/// Returns, for each SSTable, whether it needs a key-by-key check. It does if it overlaps another
-/// SSTable and their sequence number ranges do not prove that the upper one is entirely newer.
+/// Returns, for each SSTable, whether it needs a key-by-key check. Two overlapping SSTables need
+/// the check unless their sequence number ranges prove that the one a read searches first is
+/// entirely newer.
 fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
     let mut needs_check = vec![false; facts.len()];
     let bounds = facts.iter().map(|facts| facts.bounds.as_ref()).enumerate();

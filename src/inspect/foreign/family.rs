@@ -10,6 +10,7 @@ use crate::types::SeqNo;
 
 /// The names of the bytewise comparators: the default of all three engines, and that of MyRocks.
 const BYTEWISE: [&str; 2] = ["leveldb.BytewiseComparator", "RocksDB_SE_v3.10"];
+/// The names of the reverse bytewise comparators of RocksDB and MyRocks.
 const REVERSED: [&str; 2] = ["rocksdb.ReverseBytewiseComparator", "rev:RocksDB_SE_v3.10"];
 /// The suffix of a comparator's name if keys end with an eight-byte timestamp.
 const TIMESTAMP_SUFFIX: &str = ".u64ts";
@@ -96,9 +97,9 @@ type DeletionEnd = (SeqNo, Vec<u8>);
 /// before the scan reaches its first key, and is dropped after its last key.
 #[derive(Debug, Default)]
 pub(super) struct DeletionSweep {
-    /// `ahead` holds the deletions that the scan has not reached, nearest first. `begun` holds the
-    /// others, newest first.
+    /// The deletions that the scan has not reached yet, nearest first.
     ahead: BinaryHeap<Reverse<(Vec<u8>, DeletionEnd)>>,
+    /// The deletions whose first key the scan has reached, newest first.
     begun: BinaryHeap<DeletionEnd>,
 }
 

@@ -183,8 +183,9 @@ impl ForeignJournal {
         for (position, engine) in self.engines.iter().enumerate() {
             match decode(*engine) {
                 Ok(content) => return Ok(Some(content)),
-                // Keep the previous engine's error, unless that engine is LevelDB. Its decoder
-                // reports anything unknown as another engine's feature, so its error says little.
+                // Keep the previous engine's error, unless that engine is LevelDB. LevelDB's
+                // decoder reports anything unknown as another engine's feature, so its error is not
+                // informative.
                 Err(ForeignDecodeError::Malformed)
                     if position > 0 && self.engines[position - 1] != LevelDb => {}
                 failed => found = failed,

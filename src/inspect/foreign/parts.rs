@@ -18,8 +18,8 @@ pub use super::table::ForeignHead;
 pub use crate::format::foreign::dialect::ForeignKind;
 pub use crate::format::foreign::table::ForeignHandle;
 
-/// An item of an SSTable. The head comes first, then each block followed by its entries, with the
-/// range deletions last.
+/// An item of an SSTable. The metadata (`Head`) comes first. Then come the data blocks, each
+/// followed by its entries, and finally the range deletions.
 #[derive(Debug)]
 pub enum ForeignItem<'a> {
     /// The SSTable's metadata, and the problems found outside the data and range deletion blocks.

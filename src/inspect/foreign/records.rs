@@ -159,26 +159,31 @@ struct RecordWalk<'w, E> {
 #[derive(Default)]
 struct WalkState {
     log: Option<u32>,
-    /// The largest header size seen. It exceeds LevelDB's header size if the file may be recycled.
+    /// The size of the largest fragment header seen so far. A header larger than LevelDB's means
+    /// that the file may be a recycled WAL.
     header: usize,
     /// Whether the records carry no log number. If so, bytes that look like a fragment with a log
     /// number are just part of a user's value.
     is_plain: bool,
     is_compressed: bool,
     is_skipped: bool,
-    /// The end offset of the last complete record. Below, `used` is the end of the data before the
-    /// preallocated zeros, and `own` is the end of the data that does not belong to an older WAL.
+    /// The end offset of the last complete record.
     done: u64,
+    /// The end offset of the data, excluding preallocated zeros.
     used: u64,
+    /// The end offset of this WAL's own data, excluding the remains of an older WAL in a recycled
+    /// file.
     own: u64,
-    /// The most severe anomaly since the last complete record. `older` below is the first number of
-    /// an older WAL seen since that record.
+    /// The most severe anomaly since the last complete record.
     anomaly: WalkAnomaly,
+    /// The log number in the first fragment of an older WAL that was seen since the last complete
+    /// record.
     older: Option<u32>,
-    /// The offset of the record being assembled, and whether the engine would skip it. `bytes` and
-    /// `flips` below hold its content and its corrected bit flips.
+    /// The offset of the record being assembled, and whether the engine would skip that record.
     begun: Option<(u64, bool)>,
+    /// The content of the record being assembled.
     bytes: Vec<u8>,
+    /// The bit flips that were corrected in the record being assembled.
     flips: Vec<Hole>,
     has_record: bool,
     unpacker: Unpacker,
@@ -245,9 +250,9 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let anomaly = match end {
             _ if is_truncated => WalkAnomaly::Truncated,
-            // The next two cases cannot be the remains of an older WAL in a recycled file. An older
-            // WAL would have left data after this fragment, and a fragment at the start of every
-            // block.
+            // The next two cases cannot be the remains of an older WAL in a recycled file. In the
+            // first case, an older WAL would have left data after this fragment. In the second, it
+            // would have left a fragment at the start of the block.
             Some(end) if end == self.size => WalkAnomaly::Damage,
             None if at.older.is_none() && offset.is_multiple_of(BLOCK_SIZE as u64) => {
                 WalkAnomaly::Damage

@@ -21,11 +21,13 @@ use crate::inspect::versions::DeadReason;
 pub(super) struct LoggedAt {
     /// The index of the WAL in the store's list of WALs.
     pub(super) log: usize,
-    /// The offset of the record. Below, `size` is the record's size, `position` is the operation's
-    /// index in the record, and `bytes` is the operation's share of `size`.
+    /// The offset of the record that contains the operation.
     pub(super) offset: u64,
+    /// The record's size in bytes.
     pub(super) size: u64,
+    /// The operation's index in the record.
     pub(super) position: u64,
+    /// The number of the record's bytes that are attributed to this operation.
     pub(super) bytes: u64,
 }
 

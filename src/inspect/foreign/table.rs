@@ -22,8 +22,8 @@ use crate::types::SeqNo;
 pub use head::ForeignHead;
 pub(super) use walk::ForeignWalk;
 
-/// An SSTable of a foreign store. The fields hold the store's metadata about it, and
-/// [`ForeignTable::head`] reads the metadata in the file itself.
+/// An SSTable in another engine's store. The fields hold the metadata that the store records about
+/// the SSTable. [`ForeignTable::head`] reads the metadata in the file itself.
 #[derive(Clone, Debug)]
 pub(super) struct ForeignTable {
     pub(super) file: StoreTable,
@@ -31,7 +31,8 @@ pub(super) struct ForeignTable {
     pub(super) size: u64,
     /// The first and last key, if the SSTable is known to be in bytewise order.
     pub(super) keys: Option<(Vec<u8>, Vec<u8>)>,
-    /// The engine of the store. It is used where the SSTable's own bytes are ambiguous.
+    /// The engine that wrote the store. It selects the format if the SSTable's own bytes are
+    /// ambiguous.
     pub(super) dialect: Option<Dialect>,
     /// The keyspace in which all keys are returned.
     pub(super) keyspace: Keyspace,

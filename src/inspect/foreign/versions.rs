@@ -25,9 +25,9 @@ use crate::inspect::versions::{
 };
 use crate::types::{SeqNo, ValueKind};
 
-/// The memory budget for sorting, in bytes. `VERSION_SIZE` below is the cost of each version in
-/// addition to its key and value.
+/// The memory budget for sorting, in bytes.
 const BUDGET: u64 = 96 << 20;
+/// The memory in bytes that each version needs in addition to its key and value.
 const VERSION_SIZE: u64 = 320;
 
 /// An iterator over the versions in a range of keys.
@@ -46,8 +46,8 @@ pub(in crate::inspect) struct ForeignVersions {
     is_from_run: Option<bool>,
     has_begun: bool,
     values: ValueReader,
-    /// The last key whose blob was read. A read does not need the blobs of that key's older
-    /// versions.
+    /// The last key whose blob was read. Older versions of this key are shadowed, so their blobs
+    /// are not needed.
     blob_key: LastKey,
     pub(super) wants_all_blobs: bool,
     reported: HashSet<Finding>,
@@ -89,8 +89,9 @@ struct VersionAge {
     seqno: SeqNo,
     /// The index of the file, counting the store's SSTables first and then its WALs.
     file: usize,
-    /// The offset of the version's block or record. `position` below is the version's index in it.
+    /// The offset of the version's block or record.
     offset: u64,
+    /// The version's index in its block or record.
     position: u64,
 }
 
@@ -394,8 +395,8 @@ impl ForeignVersions {
                 };
                 return offer(window, shape.keyspace.key(key).into_stored(), age, meta, op.value);
             }
-            // The engine stops replaying at corruption, and `find` (which sets `dead_files`)
-            // mirrors that. So `find` does not apply range deletions that follow corruption.
+            // The engine stops replaying a WAL at the first corruption. The `find` tool, which sets
+            // `dead_files`, does the same, so it ignores range deletions that follow corruption.
             let applies = |dead: DeadReason| {
                 dead == DeadReason::NoManifest || dead.is_read_if_foreign() && !query.dead_files
             };

@@ -26,8 +26,8 @@ pub fn layout<E: From<Error>>(
     walk(file, kind, expect, &mut |part| regions(file, kind, &part, visit))
 }
 
-/// Finds the header, record or hole that contains `offset`, and returns its first regions, at most
-/// `most` of them. The result is empty if `offset` is past the end of the file.
+/// Finds the header, record or unreadable range that contains `offset`, and returns up to `most`
+/// regions from its start. The result is empty if `offset` is past the end of the file.
 pub fn regions_at(
     file: &dyn File,
     kind: FileKind,

@@ -84,9 +84,9 @@ pub struct AppliedEdit<'a> {
     pub size: u64,
     /// The edit.
     pub edit: &'a Edit,
-    /// The edit's changes to the tree. The first edit of a manifest repeats the whole state, so for
-    /// that edit this is the difference from the previous state. It is empty unless earlier edits
-    /// are missing.
+    /// The edit's changes to the tree. The first edit of a manifest repeats the whole state, so its
+    /// change is computed as the difference from the previous state. That difference is empty
+    /// unless earlier edits are missing.
     pub change: &'a TreeChange,
     /// The state after the edit.
     pub state: &'a State,
@@ -142,7 +142,7 @@ impl ManifestHistory {
         let mut links = Vec::new();
         let numbers = live_files::manifest_numbers(&vfs.list(dir)?).into_iter();
         for number in numbers.take_while(|number| *number < number_of(&current)) {
-            // None if a rollover has just deleted it.
+            // The file does not exist if a manifest rollover has just deleted it.
             if let Some(file) = open_if_exists(vfs, &dir.join(filename::manifest(number)))? {
                 links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
@@ -161,8 +161,8 @@ impl ManifestHistory {
         Ok(ManifestHistory { links: vec![link], findings: Vec::new() })
     }
 
-    /// Returns the past trees of the manifests that a full compaction has purged, oldest first.
-    /// They are recorded in the first edit of the oldest remaining manifest.
+    /// Returns the earlier states of the LSM tree whose manifests a full compaction has deleted,
+    /// oldest first. The first edit of the oldest remaining manifest records these states.
     pub(in crate::inspect) fn purged_trees(&self) -> Result<Vec<PastTree>> {
         let Some(first) = self.links.first() else { return Ok(Vec::new()) };
         Ok(read_first_edit(&*first.file, PastTree::decode_all)?.unwrap_or_default())

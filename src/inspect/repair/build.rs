@@ -169,8 +169,8 @@ impl StoreBuilder<'_> {
         Ok(last)
     }
 
-    /// Visits the keys whose value may be outdated. With `delete_at`, also writes a tombstone for
-    /// each at that sequence number. Returns whether any tombstone was written.
+    /// Visits the keys whose value may be outdated. If `delete_at` is given, also writes a
+    /// tombstone with that sequence number for each key. Returns whether any tombstone was written.
     fn handle_stale_keys<E: From<Error>>(
         &mut self,
         lost: &[LostRange],
@@ -215,8 +215,8 @@ impl StoreBuilder<'_> {
         }
     }
 
-    /// Writes a sorted run of the surviving versions and range tombstones, without duplicates,
-    /// split into tables between user keys.
+    /// Writes the surviving versions and range tombstones as one sorted run, and skips duplicates.
+    /// All versions of a user key go into the same SSTable.
     fn write_run(
         &mut self,
         versions: &mut Versions,

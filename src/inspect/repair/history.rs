@@ -26,8 +26,9 @@ pub(super) struct EditHistory {
     /// Tables that existed after the last readable edit.
     pub(super) alive: BTreeSet<FileNumber>,
     pub(super) removed: BTreeSet<FileNumber>,
-    /// Whether a readable edit removes an SSTable that no readable edit added. If so, the edit that
-    /// added it is lost, and may itself have removed other SSTables.
+    /// Whether some SSTable is removed by a readable edit, although no readable edit added it. The
+    /// edit that added the SSTable must then be lost, and that edit may have removed other
+    /// SSTables.
     pub(super) has_lost_compaction: bool,
     /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,

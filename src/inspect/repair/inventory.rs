@@ -161,9 +161,11 @@ fn stale_manifest_reason(
     Ok((is_replaced && view.state.is_some()).then(|| what.to_owned()))
 }
 
-/// Returns the live files of a manifest that can still be trusted. That is the manifest that
-/// CURRENT points to, if all its corruption can be corrected. Without CURRENT, it is the manifest
-/// that the newest WAL was closed with, if no edit came later.
+/// Returns the live files according to a manifest that can still be trusted.
+///
+/// The manifest that CURRENT points to is trusted if all its corruption can be corrected. Without
+/// CURRENT, the manifest named in the newest WAL's close frame is trusted if it has no edits from
+/// after that WAL was closed.
 fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
     let found = live_files::by_name(vfs, dir)?;
     let newest = WalEvidence::all(vfs, &found.logs[found.logs.len().saturating_sub(1)..]).pop();
@@ -182,9 +184,11 @@ fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
     Ok((named.is_some() || is_last).then_some(live))
 }
 
-/// Returns the possible loss from leaving out an unreferenced SSTable, in case the edit that added
-/// it was written and then lost. A compaction output is never a loss: its data is also in the
-/// inputs, which exist until the edit is committed.
+/// Returns the data that repair may lose by leaving out an SSTable that no manifest edit
+/// references.
+///
+/// The SSTable may be live, because the edit that added it may be missing. Returns `None` for a
+/// compaction output: its data is also in the inputs, which exist until the edit is committed.
 fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
     let what = "no manifest edit references this SSTable, so it is unknown whether it is live";
     let loss = Loss::unknown(path, what);
@@ -221,8 +225,10 @@ impl RepairInventory {
     }
 
     /// Reports the SSTables that the last readable edits reference but that do not exist. Used when
-    /// no manifest is trusted. An SSTable is not missing if it was an input of an existing SSTable.
-    /// With `has_lost_compaction`, any SSTable may have been compacted away, so none is reported.
+    /// no manifest is trusted.
+    ///
+    /// An SSTable is not reported if it was compacted into an SSTable that exists. If
+    /// `has_lost_compaction` is set, any SSTable may have been compacted away, so none is reported.
     fn report_missing_tables(&mut self, vfs: &dyn Vfs) -> Result<()> {
         if self.history.has_lost_compaction {
             return Ok(());

@@ -32,8 +32,8 @@ pub(super) struct LogSurvey {
     pub(super) next: Option<SeqNo>,
     /// The first batch's sequence number.
     pub(super) first: Option<SeqNo>,
-    /// The possible loss if the WAL is truncated although it was recorded as fsynced to its end. If
-    /// no later batch follows, the extent of the loss is unknown.
+    /// The possible loss at the end of a truncated WAL. Set only if the WAL was recorded as fsynced
+    /// to its end. If no later batch follows, the extent of the loss is unknown.
     pub(super) truncation: Option<Loss>,
     pub(super) findings: Vec<Finding>,
     pub(super) losses: Vec<Loss>,

@@ -41,8 +41,9 @@ pub enum LostKey<'a> {
 /// A key range in which an SSTable may have lost versions.
 #[derive(Debug)]
 pub(super) struct LostRange {
-    /// The first key of the range; `last` is the last key.
+    /// The first key of the range.
     first: Vec<u8>,
+    /// The last key of the range, inclusive.
     last: Vec<u8>,
     /// An upper bound on the sequence numbers of the lost versions.
     newest: SeqNo,
@@ -59,7 +60,7 @@ impl LostRange {
         self.filter.as_ref().is_none_or(|it| it.may_contain(bloom_filter::hash(key)))
     }
 
-    /// Whether the lost range may have held a newer version of this version's key.
+    /// Whether the lost range may have held a newer version of the same key as `version`.
     fn may_hide(&self, version: &KeyVersion<'_>) -> bool {
         let is_above = version.place.level() < Some(self.level);
         let last_change = version.deleted_by.unwrap_or(version.seqno);
@@ -164,9 +165,9 @@ pub(super) fn find<E: From<Error>>(
     let mut later = lost.iter().peekable();
     let mut covering: Vec<&LostRange> = Vec::new();
     let mut key = LastKey::default();
-    // `missing` holds the current key if no value of it may have survived. It is cleared if a
-    // version in the new store shows otherwise. `is_decided` is whether such a version of the key
-    // was seen.
+    // `missing` holds the current key while it is a candidate for `LostKey::Missing`. `is_decided`
+    // becomes true at the key's first version that the new store keeps. That version determines how
+    // the key is reported, if at all.
     let (mut missing, mut is_decided) = (None::<(Vec<u8>, SeqNo, PathBuf)>, false);
     loop {
         let version = versions.next()?;

@@ -167,15 +167,15 @@ impl Survey {
             self.losses.extend(end.map(|loss| loss.at(offset, size)));
         }
         self.entries = span.as_ref().map_or(0, |span| span.entries);
-        // Prefer the recorded metadata to that of the readable entries. Its ranges include the lost
-        // blocks, which matters for ordering the SSTables.
+        // Prefer the recorded metadata to the metadata computed from the readable entries. The
+        // recorded ranges include the lost blocks, which matters for ordering the SSTables.
         let described = described.filter(|it| span.is_some() || !it.ranges.tombstones.is_empty());
         Ok(described.or(span))
     }
 }
 
-/// Returns the loss of the entries after the last block of a truncated SSTable, or `None` if there
-/// were no such entries. `is_only_loss` means that no other block is lost.
+/// Returns a `Loss` for the entries that were cut off the end of a truncated SSTable, or `None` if
+/// no entries were cut off. `is_only_loss` means that no other block is lost.
 fn truncation_loss(
     table: &StoreTable,
     left: &TableMeta,

@@ -32,8 +32,8 @@ pub enum CopyRelation {
 /// write times of operations).
 type OwnFiles<'a> = (&'a TableSet, &'a TreeHistory, &'a TrustedLogs, &'a Timeline);
 
-/// Selects the copies to read: the nearest at or before `at`, and the nearest after it. Proven
-/// copies are preferred.
+/// Selects the checkpoints or backups to read: the nearest at or before `at`, and the nearest after
+/// `at`. Copies that are proven to be past states of the store are preferred.
 pub(super) fn nearest<E: From<Error>>(
     copies: &[StoreView],
     own: OwnFiles<'_>,
@@ -69,7 +69,8 @@ fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Co
         copy.edits = tree.edit;
         return Ok(CopyRelation::Proven);
     }
-    // A true copy and the store must agree on when the copy's last operation was written.
+    // If the copy is a past state of the store, both must agree on when the copy's last operation
+    // was written.
     let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
     let times = times.zip(own.3.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
@@ -100,8 +101,8 @@ fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<Co
         return Ok(CopyRelation::Unproven);
     };
     (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
-    // Matching SSTables prove nothing if the set is empty or is the store's first: an unrelated
-    // store also starts with no SSTables, and copies of one store start with the same SSTables.
+    // Matching SSTables prove nothing in two cases. An empty set also matches an unrelated store.
+    // The store's initial set also matches any other store that was copied from the same source.
     let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
     let is_in_time = times.is_none_or(|(_, own)| own.from_ms <= made_ms);
     Ok(if has_evidence && is_in_time { CopyRelation::Proven } else { CopyRelation::Unproven })

@@ -76,28 +76,32 @@ impl TreeHistory {
     }
 }
 
-/// The operations that the files may no longer show, for one target time. An operation is
-/// *unlogged* if it is no longer in any WAL.
+/// Describes which operations may be missing from the store's files, for one target time. An
+/// operation is *unlogged* if it is no longer in any WAL.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// For each key, the newest unlogged operation up to the target time that may have affected it.
+    /// For each key, the newest operation that may have affected the key and is no longer in any
+    /// WAL. Only operations up to the target time count.
     pub(super) unlogged: KeyMarks,
-    /// For each key, the newest unlogged operation up to the target time that may have been dropped
-    /// because of a version written after that time.
+    /// For each key, the newest operation that a job may have dropped because of a version written
+    /// after the target time. Only operations up to the target time that are in no WAL count.
     pub(super) shadowed: KeyMarks,
-    /// For each key, the newest unlogged operation up to the target time that may have been dropped
-    /// because of a range tombstone written after that time.
+    /// For each key, the newest operation that a job may have dropped because of a range tombstone
+    /// written after the target time. Only operations up to the target time that are in no WAL
+    /// count.
     pub(super) range_deleted: KeyMarks,
-    /// For each SSTable, the newest unlogged operation up to the target time that a job may have
-    /// dropped as shadowed. The shadowing version is in this SSTable or in the SSTables that it was
-    /// compacted from.
+    /// For each SSTable, the newest operation that a job may have dropped because a newer version
+    /// shadowed it. That newer version is in this SSTable, or in the SSTables that this one was
+    /// compacted from. Only operations up to the target time that are in no WAL count.
     pub(super) by_table: BTreeMap<FileId, SeqNo>,
     /// For each key, the newest version that may have caused an older version to be dropped.
     pub(super) shadowed_by: KeyMarks,
-    /// Non-zero for the keys that an unlogged operation after the target time may have affected.
+    /// Non-zero for each key that may have been written after the target time by an operation that
+    /// is no longer in any WAL.
     pub(super) unlogged_later: KeyMarks,
-    /// For each key, the newest version that may have been removed at an unknown time without a
-    /// delete: by a repair, or because its SSTable was dropped for its age.
+    /// For each key, the newest version that may have been removed without a delete, at an unknown
+    /// time. A repair can remove a version in this way, and so can dropping an SSTable because of
+    /// its age.
     pub(super) discarded: KeyMarks,
 }
 
@@ -163,8 +167,8 @@ impl<'a> GapSearch<'a> {
         self.flushed = upto;
     }
 
-    /// Returns the newest unlogged operation from `first` to `last` that is not after the target
-    /// time.
+    /// Returns the newest operation from `first` to `last` that is no longer in any WAL. Operations
+    /// after the target time are ignored.
     fn missing(&self, first: SeqNo, last: SeqNo) -> SeqNo {
         self.logs.newest_missing(first, last.min(self.at))
     }
@@ -217,8 +221,8 @@ impl<'a> GapSearch<'a> {
         }
     }
 
-    /// Records that this SSTable's entries from after the target time may have caused a job to drop
-    /// operations up to `missing`.
+    /// Records that a job may have dropped operations with sequence numbers up to `missing`,
+    /// because this SSTable has entries from after the target time that may shadow them.
     fn shadow(&mut self, table: &TableMeta, missing: SeqNo) {
         if missing == SeqNo::ZERO {
             return;
@@ -244,8 +248,8 @@ impl<'a> GapSearch<'a> {
                 self.gaps.shadowed.raise_table(input, missing);
                 dropped = dropped.max(missing);
             }
-            // A range tombstone may have dropped the shadowing version too, which leaves no trace
-            // of the version that it shadowed.
+            // A range tombstone may also have dropped the newer version that shadowed a dropped
+            // version. Then no trace of either version remains.
             if !is_whole {
                 self.apply_range_deletes(input, missing.max(earlier));
             }

@@ -27,8 +27,8 @@ pub(super) struct TrustedLogs {
     pub(super) tombstones: Vec<RangeTombstone>,
     /// The store's last operation. Operations that a writer adds later are ignored.
     pub(super) last: SeqNo,
-    /// The corruption in live WALs. A corrupt retained WAL is not listed: it is only used up to the
-    /// corruption.
+    /// The corruption in live WALs. Corruption in a retained WAL is not listed. Such a WAL is
+    /// simply used up to the corrupt part.
     pub(super) damage: Vec<Finding>,
 }
 

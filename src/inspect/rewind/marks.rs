@@ -21,8 +21,8 @@ impl KeyMarks {
     /// than `upto`.
     pub(super) fn of<'a>(all: impl Iterator<Item = &'a RangeTombstone>, upto: SeqNo) -> KeyMarks {
         let mut all: Vec<_> = all.filter(|it| it.seqno <= upto).collect();
-        // Add the oldest first. Each tombstone then replaces all steps that it covers, which keeps
-        // the total cost linear.
+        // Add the oldest tombstone first. Each tombstone then replaces all map entries that it
+        // covers, which keeps the total cost linear.
         all.sort_unstable_by_key(|it| it.seqno);
         let mut marks = KeyMarks::default();
         all.iter().for_each(|it| marks.raise(&it.from, &it.to, it.seqno));

@@ -33,9 +33,9 @@ pub(super) struct TableSet {
     pub(super) upto: SeqNo,
     /// Whether the set comes from the store's own history. If not, it cannot serve as proof.
     pub(super) shares_history: bool,
-    /// The number of the store's manifest edit that produced these SSTables. `from_memory` below
-    /// lists the extra SSTables that a checkpoint wrote from the memtables.
+    /// The number of the store's manifest edit that produced these SSTables.
     pub(super) edits: u64,
+    /// The extra SSTables that a checkpoint wrote from the memtables.
     pub(super) from_memory: Vec<TableMeta>,
     /// The last sequence number in the SSTables that the store had at edit number `edits`.
     pub(super) shared_upto: SeqNo,
@@ -109,8 +109,8 @@ impl<'v> PastValue<'v> {
             .fold(PastValue { value: None, seqno: deleted, until: deleted }, PastValue::later)
     }
 
-    /// Returns the state with the higher `until`. In a tie, a value wins over a tombstone, because
-    /// a compaction turns an expired value into a tombstone.
+    /// Returns the state that is known to last longer (the higher `until`). In a tie, a value wins
+    /// over a tombstone, because a compaction turns an expired value into a tombstone.
     fn later(self, other: PastValue<'v>) -> PastValue<'v> {
         std::cmp::max_by_key(self, other, |it| (it.until, it.value.is_some()))
     }
@@ -123,8 +123,9 @@ pub(super) struct RewindContext {
     pub(super) at: SeqNo,
     /// For each key, the newest range tombstone in the WALs up to the target time.
     deleted: KeyMarks,
-    /// For each set of SSTables: the newest range tombstone over each key up to the target time,
-    /// and the operations that the set may no longer show.
+    /// One pair for each set of SSTables. The first element maps each key to its newest range
+    /// tombstone up to the target time. The second describes the operations that may be missing
+    /// from the set.
     sets: Vec<(KeyMarks, Gaps)>,
 }
 

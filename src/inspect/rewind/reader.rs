@@ -11,9 +11,9 @@ use crate::types::{FileId, SeqNo, ValueKind};
 /// A value or a tombstone of a single key.
 #[derive(Debug)]
 pub(super) struct SeenVersion {
-    /// The index of the set of SSTables that holds the version; `None` for a WAL. `table` is the
-    /// SSTable's id.
+    /// The index of the set of SSTables that holds the version; `None` for a WAL.
     pub(super) set: Option<usize>,
+    /// The id of the SSTable that holds the version; the default id for a WAL.
     pub(super) table: FileId,
     pub(super) seqno: SeqNo,
     value: Option<(Vec<u8>, Attributes)>,

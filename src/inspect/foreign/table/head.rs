@@ -15,12 +15,17 @@ use crate::format::key::Trailer;
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed, read};
 
-/// Block names in the meta index. Where there are several alternatives, the first that is present
-/// is used.
+/// The possible names of the properties block in the meta index. The first name that is present is
+/// used.
 pub(super) const PROPERTIES: [&str; 2] = ["rocksdb.properties", "rocksdb.stats"];
+/// The possible names of the range deletion block in the meta index. The first name that is present
+/// is used.
 pub(super) const RANGES: [&str; 2] = ["rocksdb.range_del2", "rocksdb.range_del"];
+/// The name of the compression dictionary block in the meta index.
 pub(super) const DICTIONARY: &str = "rocksdb.compression_dict";
+/// The name of Pebble's index of value blocks in the meta index.
 pub(super) const VALUE_INDEX: &str = "pebble.value_index";
+/// The name of the index block in the meta index.
 const INDEX: &str = "rocksdb.index";
 
 /// The metadata of an SSTable, which is read before its data blocks.
@@ -38,10 +43,11 @@ pub struct ForeignHead {
     pub(super) found: Option<Vec<ForeignHandle>>,
 }
 
-/// A range deletion. Its bounds are in the order of the store's comparator.
+/// A range deletion from `from` (inclusive) to `to` (exclusive). Both bounds are keys in the
+/// SSTable's keyspace, and are ordered by the store's comparator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::inspect::foreign) struct ForeignRangeDeletion {
-    /// Both bounds are keys of the SSTable's keyspace. `to` is exclusive.
+    /// The start key of the deleted range.
     pub(in crate::inspect::foreign) from: Vec<u8>,
     pub(in crate::inspect::foreign) to: Vec<u8>,
     pub(in crate::inspect::foreign) trailer: Trailer,
@@ -146,9 +152,9 @@ impl ForeignTable {
     fn read_meta(&self, head: &mut ForeignHead, notes: &mut ForeignNotes) -> Result<bool> {
         let Some(footer) = head.footer else { return Ok(false) };
         let mut blocks = ForeignBlocks::new(head.format);
-        // LevelDB's meta index lists only filters, so the SSTable is readable without it. That is
-        // certain only in a LevelDB store: a standalone SSTable in this format may come from an
-        // early RocksDB.
+        // LevelDB's meta index lists only filters, so a LevelDB SSTable is readable without its
+        // meta index. Rely on this only in a LevelDB store, because a standalone SSTable in this
+        // format may come from an early RocksDB.
         let is_plain = head.format.dialect == Dialect::LevelDb;
         let part =
             (if is_plain { Code::FilterDamaged } else { Code::PropertiesDamaged }, "meta index");
@@ -222,7 +228,8 @@ impl ForeignTable {
             .unwrap_or_default())
     }
 
-    /// Verifies the filters and the other meta blocks that reading the entries does not use.
+    /// Verifies the filter blocks, and all other meta blocks that are not needed to read the
+    /// entries.
     pub(in crate::inspect::foreign) fn check_filters(
         &self,
         notes: &mut ForeignNotes,

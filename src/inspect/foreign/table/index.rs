@@ -16,9 +16,10 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
-/// The memory budget for an index is the larger of `KEPT_MIN` bytes and 1/`KEPT_SHARE` of the
-/// SSTable's size. The index is then read at most about 20 times.
+/// The minimum memory budget for an index, in bytes.
 const KEPT_MIN: u64 = 256 << 10;
+/// The memory budget for an index is the SSTable's size divided by this number, but at least
+/// `KEPT_MIN`. With that budget, the index is read at most about 20 times.
 const KEPT_SHARE: u64 = 2048;
 
 /// A cursor over the data blocks that an SSTable's index lists.
@@ -212,11 +213,13 @@ impl KeyConverter {
 /// Totals computed from a whole index.
 #[derive(Debug, Default)]
 struct IndexSums {
-    /// The total size of the data blocks in bytes. `index` below is the size of the index.
+    /// The total size of the data blocks in bytes.
     data: u64,
+    /// The size of the index in bytes.
     index: u64,
-    /// The end offset of the last data block. `last_key` below is that block's index key.
+    /// The end offset of the last data block.
     end: u64,
+    /// The index key of the last data block.
     last_key: Option<Vec<u8>>,
 }
 

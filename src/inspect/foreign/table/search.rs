@@ -1,8 +1,9 @@
 //! Locates the blocks of an SSTable by their checksums, and classifies them by their content.
 //!
-//! Without a footer, each checksum type is tried until one matches a block. If the checksums
-//! include a per-file context value, that value is derived from a block that decompresses to valid
-//! entries, and is accepted if it also verifies the next block.
+//! Without a footer, each checksum type is tried until one matches a block. Some checksums also
+//! include a per-file context value. The search derives a candidate for that value from a block
+//! that decompresses to valid entries, and accepts the candidate if it also verifies the next
+//! block.
 
 use super::ForeignTable;
 use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
@@ -45,8 +46,8 @@ struct ChecksumSearch {
     data: Vec<ForeignHandle>,
     /// Whether a block other than a data block was seen. Data blocks come first in an SSTable.
     is_past_data: bool,
-    /// Whether every value starts with a value prefix of Pebble's formats 3 and 4. `None` until a
-    /// value is seen.
+    /// Whether every value starts with the prefix that Pebble's table formats 3 and 4 add to
+    /// values. `None` until a value is seen.
     has_prefixes: Option<bool>,
 }
 
@@ -68,8 +69,8 @@ impl ForeignTable {
     ) -> Result<ForeignHead> {
         let window = |start: u64| read(&*self.file.file, start, WINDOW_SIZE.min(end - start));
         let (mut bytes, mut start, mut search) = (window(0)?, 0, ChecksumSearch::new(self, &head));
-        // Trust the footer's checksum type only if it has verified the meta index. Otherwise the
-        // footer may be corrupt, so infer the type.
+        // Trust the footer's checksum type only if the meta index passed a checksum of that type.
+        // Otherwise the footer may be corrupt, so infer the type.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
             let found = search.infer_checksum(&bytes, head.footer.map(|_| checksum));
@@ -309,8 +310,9 @@ impl ChecksumSearch {
         first
     }
 
-    /// Whether a block is an index. It must list earlier blocks, and these must either include a
-    /// data block that the search found, or all lie in unreadable regions.
+    /// Whether a block is an index. An index must list blocks that precede it in the file. In
+    /// addition, either the search found one of the listed blocks as a data block, or all listed
+    /// blocks lie in unreadable regions.
     fn is_index(&self, block: ForeignHandle, content: &[u8]) -> bool {
         let is_lost = |handle: &ForeignHandle| {
             let next = self.data.partition_point(|it| it.end() <= handle.offset);

@@ -18,8 +18,7 @@ use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 
-/// The bit in an entry's kind with which Pebble marks a version that is shadowed by a newer
-/// version.
+/// The flag that Pebble sets in an entry's kind byte if a newer version shadows the entry.
 const HIDDEN: u64 = 64;
 
 /// An iterator over the entries of an SSTable, excluding range deletions.
@@ -51,9 +50,9 @@ pub(in crate::inspect::foreign) struct ForeignWalk {
     keys: KeyConverter,
     next_key: Vec<u8>,
     global_seqno: u64,
-    /// The number of entries read from this block. `uncounted` below is the number of the block's
-    /// bytes not yet attributed to an entry.
+    /// The number of entries read from this block.
     count: u64,
+    /// The number of this block's bytes that are not yet attributed to an entry.
     uncounted: u64,
     has_begun: bool,
 }
@@ -298,8 +297,9 @@ pub(super) fn version_of(
 struct ValueBlocks {
     handles: Vec<ForeignHandle>,
     blocks: ForeignBlocks,
-    /// The number of the last block read, and whether it was readable. `content` holds its bytes.
+    /// The number of the last block read, and whether it was readable.
     current: Option<(u64, bool)>,
+    /// The content of the last block read.
     content: Vec<u8>,
 }
 
