@@ -56,7 +56,7 @@ pub struct VersionQuery {
 #[derive(Debug)]
 pub struct Versions {
     source: VersionSource,
-    /// The progress last reported, with the total size of all SSTables.
+    /// The progress that was last reported. Its total is the size of all SSTables.
     progress: Progress,
 }
 
@@ -195,8 +195,8 @@ impl Versions {
         }
     }
 
-    /// Returns the bytes that hold no key versions, by usage category. Covers the WALs and the
-    /// SSTables that have been read to their end.
+    /// Returns the number of bytes that hold no key versions, for each category of disk usage. An
+    /// SSTable is included once it has been read to its end. The WALs are included too.
     pub(super) fn overhead(&self) -> &ByteSums {
         match &self.source {
             VersionSource::Native(native) => &native.search.overhead,
@@ -250,8 +250,8 @@ impl NativeVersions {
                 None => self.logs.advance()?,
             }
         }
-        // A linear scan suffices: there are few sources, since non-overlapping SSTables form one
-        // run.
+        // A linear search is fast enough. There are few sources, because non-overlapping SSTables
+        // share one sorted run.
         let heads = self.runs.iter().map(SortedRun::head).chain([self.logs.head()]).enumerate();
         let heads = heads.filter_map(|(source, head)| Some((source, head?)));
         self.source = heads.min_by(|a, b| key::compare(a.1, b.1)).map(|(source, _)| source);

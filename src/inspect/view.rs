@@ -38,7 +38,7 @@ pub struct StoreView {
     pub state: Option<State>,
     /// The current manifest, if there is one.
     pub manifest: Option<Arc<dyn File>>,
-    /// What the WALs record about the manifest: how much of it was synced.
+    /// How much of the manifest was synced, according to the WALs.
     pub manifest_expect: FileExpectation,
     /// The WALs, oldest first.
     pub logs: Vec<StoreLog>,
@@ -76,7 +76,8 @@ pub struct StoreTable {
     pub is_live: bool,
     /// The SSTable's index in [`StoreView::tables`].
     pub position: usize,
-    /// The footer; set once the whole SSTable has been read and all its problems reported.
+    /// The SSTable's footer. Set only after the whole SSTable has been read and all its problems
+    /// have been reported.
     pub surveyed: Option<Footer>,
 }
 
@@ -202,8 +203,8 @@ impl StoreView {
                 None => {
                     let found = Finding::new(Code::TableMissing, path, what).in_level(level);
                     missing.push(match meta {
-                        // Limit the affected keys to the SSTable's key range only if it has no
-                        // range tombstones, which may cover keys outside that range.
+                        // Report the SSTable's key range as affected, unless the SSTable has range
+                        // tombstones. Those may affect keys outside that range.
                         Some(meta) if meta.ranges.tombstones.is_empty() => {
                             found.of_keys(&meta.smallest.user, &meta.largest.user)
                         }
@@ -228,7 +229,8 @@ impl StoreView {
         self.manifest.as_ref().map(|file| number_of(file.path()))
     }
 
-    /// Returns the view's files by path, each with what the other files record about it.
+    /// Returns the view's files by path. Each comes with the facts that other files record about
+    /// it, such as how much of it was synced.
     pub(super) fn files(&self) -> BTreeMap<&Path, (&Arc<dyn File>, FileExpectation)> {
         let tables = self.tables.iter().map(|table| (&table.file, FileExpectation::default()));
         let logs = self.logs.iter().map(|log| (&log.file, log.expect));

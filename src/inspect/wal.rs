@@ -84,7 +84,7 @@ pub struct LogTotals {
     pub ops_missing: u64,
     /// The number of unreadable regions that a crash explains.
     pub torn: u64,
-    /// The number of gap frames, where a salvage omitted data.
+    /// The number of gap frames. A gap frame marks a place where a salvage omitted data.
     pub gaps: u64,
     /// The number of corrupt regions, frames and headers.
     pub damaged: u64,
@@ -106,7 +106,7 @@ pub struct LogTotals {
 }
 
 impl LogTotals {
-    /// Returns how the WAL ends. `expect` must be the expectation that the WAL was read with.
+    /// Returns how the WAL ends. `expect` must be the same value that was used to read the WAL.
     pub(super) fn ending(&self, expect: &FileExpectation) -> LogEnding {
         let LogPrefix { end: valid_end, is_ended, is_broken, .. } = self.prefix;
         LogEnding {
@@ -124,8 +124,8 @@ impl LogTotals {
 pub struct LogPrefix {
     /// The offset after the last of these frames.
     pub end: u64,
-    /// For the batches in the prefix: (first sequence number, last sequence number, (offset, size)
-    /// of the first batch frame).
+    /// The first and last sequence numbers of the batches in the prefix, followed by the (offset,
+    /// size) of the first batch frame.
     pub seqnos: Option<(SeqNo, SeqNo, (u64, u64))>,
     /// Whether the prefix ends with the WAL's end frame.
     pub is_ended: bool,
@@ -165,11 +165,12 @@ pub fn read_log<E: From<Error>>(
 #[derive(Debug)]
 pub(super) struct LogReader<'f> {
     path: PathBuf,
-    /// The sequence number that precedes the next expected operation.
+    /// The last sequence number so far. The next operation should have the number after it.
     last_seqno: Option<SeqNo>,
     /// Whether an unreadable region or a gap frame was found since the last batch.
     broken: bool,
-    /// The period given by the latest time frame; `None` if a later time frame may have been lost.
+    /// When the current batches were written, according to the latest time frame (a WAL frame with
+    /// timestamps). `None` if a newer time frame may have been lost.
     written: Option<Period>,
     ahead: BatchSearch<'f>,
     pub(super) totals: LogTotals,
@@ -264,10 +265,11 @@ impl<'f> LogReader<'f> {
         let first = payload.first;
         let expected = self.last_seqno.map_or(first, |last| last.plus(1));
         let broken = std::mem::take(&mut self.broken);
-        // The first batch may start at a higher sequence number than expected, because an ingest
-        // may have used a sequence number in the meantime. The difference counts as missing
-        // operations only after an unreadable region or a gap frame. A separate check, which can
-        // reread the files, verifies that the WALs and SSTables are consistent.
+        // The WAL's first batch may start at a higher sequence number than expected, because an
+        // ingest may have used a sequence number in the meantime. For that batch, the skipped
+        // numbers count as missing operations only if an unreadable region or a gap frame precedes
+        // it. A separate check, which can reread the files, verifies that the WALs and SSTables are
+        // consistent.
         let is_placed = totals.batches > 0 || broken;
         let damage = (first < expected || (first > expected && !broken && is_placed))
             .then(|| format!("it begins with seqno {first}, expected {expected}"));

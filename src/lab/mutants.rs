@@ -85,7 +85,8 @@ pub struct Campaign {
     pub is_long: bool,
 }
 
-/// The number of the cluster rule. Only the cluster simulation runs the code of its mutants.
+/// The number of the rule about clusters. The mutants for this rule change code that only the
+/// cluster simulation runs.
 const CLUSTER_RULE: u8 = 20;
 
 /// The name of the campaign for cluster mutants, which runs this crate's own tests.
@@ -198,8 +199,8 @@ pub fn insert_mutants(file: &str, source: &str) -> Result<String, String> {
     Ok(mutated + &source[done..])
 }
 
-/// Returns the byte range in `source` of the part of `code` between `«` and `»`, or of all of
-/// `code` if it has no such markers. Ignores whitespace. Returns `None` unless `code` occurs
+/// Finds `code` in `source`, ignoring whitespace, and returns its byte range. If `code` has a part
+/// between `«` and `»`, returns the range of only that part. Returns `None` unless `code` occurs
 /// exactly once.
 fn find(source: &str, code: &str) -> Option<(usize, usize)> {
     let (before, rest) = code.split_once('«').unwrap_or(("", code));

@@ -24,8 +24,9 @@ pub(crate) struct DrawnTable<'a> {
     tombstones: u64,
     first: ByteString<'a>,
     last: ByteString<'a>,
-    /// The keyspaces of `first` and `last`; none for the default one.
+    /// The keyspace of `first`; `None` for the default keyspace.
     first_in: Option<String>,
+    /// The keyspace of `last`; `None` for the default keyspace.
     last_in: Option<String>,
     lo: f64,
     hi: f64,
@@ -93,9 +94,10 @@ pub(super) fn keyspace_of(stored: &[u8]) -> Option<String> {
     (keyspace != Keyspace::DEFAULT).then(|| keyspace.to_string())
 }
 
-/// Returns how far `key` lies between `from` and `to`, based on the first bytes in which `from` and
-/// `to` differ. These bytes are read as digits whose base is the range of byte values that occur,
-/// so that decimal keys are spaced evenly.
+/// Returns how far `key` lies between `from` and `to`, from 0 to 1. Each key is converted to a
+/// number, whose digits are the first bytes after the common prefix of `from` and `to`. The base is
+/// the number of byte values between the smallest and largest digit of these two keys, so that
+/// decimal keys are spaced evenly.
 fn fraction(from: &[u8], to: &[u8], key: &[u8]) -> f64 {
     let same = from.iter().zip(to).take_while(|(a, b)| a == b).count();
     let both = || from.iter().skip(same).take(8).chain(to.iter().skip(same).take(8));

@@ -22,7 +22,7 @@ const SYNCS_KEPT: usize = 512;
 /// How many finished jobs are kept.
 const JOBS_KEPT: usize = 16;
 
-/// How long a read is remembered as the slowest, in milliseconds.
+/// How long the record for the slowest read is kept, in milliseconds.
 const SLOWEST_KEPT_MS: u64 = 60_000;
 
 /// An event for observers.
@@ -38,9 +38,10 @@ pub(crate) enum FeedItem {
 #[derive(Debug)]
 pub struct EventFeed {
     watchers: Sender<Arc<FeedItem>>,
-    /// How many writes may still be shown individually before the next tick. `skipped_writes`
-    /// counts the writes that were not shown.
+    /// How many writes may still be shown individually before the next tick (periodic status
+    /// update).
     writes_left: AtomicU32,
+    /// The number of writes that were not shown individually.
     skipped_writes: AtomicU64,
     /// The duration of the slowest recent read, in nanoseconds.
     slowest_ns: AtomicU64,
@@ -98,8 +99,9 @@ impl EventFeed {
         self.watchers.subscribe()
     }
 
-    /// Sets how many writes are shown individually until the next tick. `writes` is the number of
-    /// writes since the previous tick; if it is too high, none are shown.
+    /// Sets how many writes are shown individually until the next tick (periodic status update).
+    /// `writes` is the number of writes since the previous tick. If that number is too high, no
+    /// writes are shown.
     pub(super) fn ticked(&self, writes: u64) {
         let shown = if writes > u64::from(WRITES_SHOWN) { 0 } else { WRITES_SHOWN };
         self.writes_left.store(shown, Ordering::Relaxed);
@@ -142,8 +144,8 @@ impl Listener for EventFeed {
                 recent.ended.push_front(event.clone());
                 recent.ended.truncate(JOBS_KEPT);
             }
-            // The event does not identify the failed job, so clear all. A job that is still running
-            // reappears when it ends.
+            // The event does not identify the failed job, so clear the whole list of running jobs.
+            // Any other job is listed again, as finished, when it ends.
             Event::JobFailed { .. } => self.recent.lock().running.clear(),
             _ => {}
         }

@@ -20,8 +20,8 @@ use crate::{
     ValueKind,
 };
 
-/// The maximum number of entries for which a new SSTable's entries are listed individually. For a
-/// whole store, the limit is four times as high.
+/// A new SSTable's entries are listed individually only if there are at most this many. For a whole
+/// store, the limit is four times as high.
 const LISTED_MAX: u64 = 64;
 
 /// The maximum size in bytes of a store or SSTable whose entries are listed, since listing reads
@@ -39,20 +39,21 @@ const VALUE_SHOWN: usize = 100;
 pub(crate) struct ObserverState {
     files: ShownFiles,
     axis: KeyAxis,
-    /// The jobs that were running when the full state was last sent. `ended` holds the jobs that
-    /// had recently finished by then.
+    /// The jobs that were running when the full state was last sent.
     running: BTreeSet<u64>,
+    /// The jobs that had recently finished when the full state was last sent.
     ended: BTreeSet<u64>,
     /// The sequence number of the last operation reported.
     seqno: u64,
-    /// The store's write count at the last tick. `ticked_us` is the time of that tick.
+    /// The store's write count at the last tick (periodic status update).
     writes: u64,
+    /// The time of the last tick, in microseconds.
     ticked_us: u64,
     /// When a compaction's progress was last reported.
     merged_us: Option<u64>,
     /// The feed's count of writes that were not shown individually, as of the last tick.
-    /// `was_large` is whether a batch since then was too large to show.
     skipped_writes: u64,
+    /// Whether a batch since the last tick was too large to show.
     was_large: bool,
     /// The number of events lost because the observer was too slow. The next full state reports it.
     pub(crate) missed: u64,
@@ -317,9 +318,9 @@ impl ObserverState {
         }
     }
 
-    /// Returns the gauges, if they have changed since the last tick or the observer is new. If the
-    /// store has grown so much that the key axis is outdated, the full state is returned before the
-    /// gauges.
+    /// Returns a periodic status update (a tick) with the store's current statistics, if they have
+    /// changed since the last tick or the observer is new. If the store has grown so much that the
+    /// key axis is outdated, the full state precedes the update.
     ///
     /// # Errors
     /// As [`ObserverState::hello`].
@@ -335,8 +336,8 @@ impl ObserverState {
         let has_changed = std::mem::replace(&mut self.done, done) != done;
         let was_writing = std::mem::replace(&mut self.was_writing, writes > 0 && !is_first);
         if writes == 0 && !was_writing && !has_changed && !is_first {
-            // After a burst in which writes were skipped, resend the full state if the memtable is
-            // small.
+            // A burst of writes has ended. If some of them were not shown, resend the full state,
+            // provided that the memtable is small.
             let is_over = self.is_behind && stats.memtable_entries <= LISTED_MAX;
             return is_over.then(|| self.hello(db, feed)).into_iter().collect();
         }

@@ -51,8 +51,8 @@ pub(crate) enum PageMode {
     Watch,
     /// Put and delete keys as well.
     Write,
-    /// Get, put and delete keys, and kill the store. This is a dedicated practice store with this
-    /// many entries per memtable.
+    /// Get, put and delete keys, and kill the store. The store exists only for practice, and its
+    /// memtable holds this many entries.
     Practice(u64),
     /// Watch and control the servers of a cluster, instead of a store.
     Cluster,

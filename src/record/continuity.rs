@@ -10,7 +10,8 @@
 pub(crate) struct LogEnding {
     /// The WAL's end offset, if recovery has recorded it in the manifest.
     pub(crate) recorded_end: Option<u64>,
-    /// The offset after the last frame before the first bad region.
+    /// The offset at which the valid frames end. Frames after the first invalid region are not
+    /// included.
     pub(crate) valid_end: u64,
     /// Whether the frame before `valid_end` marks the end of the WAL.
     pub(crate) is_ended: bool,
@@ -20,7 +21,7 @@ pub(crate) struct LogEnding {
     pub(crate) promised: u64,
 }
 
-/// Whether the next WAL may continue a WAL.
+/// Whether replay may continue from a WAL into the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogContinuity {
     /// The WAL is complete, and the next WAL continues it.

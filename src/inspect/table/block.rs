@@ -135,7 +135,7 @@ pub(super) fn explain((offset, bit): (u64, u8)) -> String {
 /// The maximum readahead size. A larger request is read without readahead.
 const WINDOW_SIZE: u64 = 1 << 20;
 
-/// A buffered reader whose window follows the requested ranges of a file.
+/// A buffered file reader. Its buffer (the window) moves to cover each requested range.
 #[derive(Debug)]
 pub(super) struct WindowReader<F> {
     file: F,

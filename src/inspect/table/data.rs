@@ -38,9 +38,9 @@ impl<F: Deref<Target: File>> DataReader<F> {
         DataReader { window: WindowReader::new(file, limit), id, content: Vec::new() }
     }
 
-    /// Reads the block at `handle`, and checks its keys against `place`: the index, and the block's
-    /// ordinal in it. Without an index, the keys must follow `before`, the last key of the previous
-    /// block.
+    /// Reads the block at `handle`, and checks its keys. `place` holds the SSTable's index and the
+    /// block's ordinal in that index. Without an index, the keys must sort after `before`, the last
+    /// key of the previous block.
     pub(super) fn read(
         &mut self,
         handle: Handle,

@@ -186,8 +186,8 @@ fn find_before_appended_bytes(file: &dyn File, size: u64) -> Result<Option<(Foot
 fn misplaced(bytes: &[u8]) -> Option<(Footer, u64)> {
     let (Footer { id, filter, index, .. }, ..) = Footer::read(bytes)?;
     let folded = block::mix_of(bytes.get(..FOOTER_SIZE - MAGIC.len())?)? ^ mix(id, 0);
-    // The checksum holds the offset folded to 32 bits, which is ambiguous beyond 4 GiB. So also try
-    // the offset at which the index ends.
+    // The checksum reveals only a 32-bit form of the offset, which is ambiguous beyond 4 GiB. So
+    // also try the offset at which the index ends.
     let written = [u64::from(folded), index.end()?]
         .into_iter()
         .find(|at| mix(id, *at) == mix(id, 0) ^ folded)?;

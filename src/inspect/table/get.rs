@@ -103,13 +103,13 @@ fn check_filter(parts: &Parts<'_>, user: &[u8]) -> FilterAnswer {
     }
 }
 
-/// Returns the blocks that may hold the key, using the index or, without an index, the blocks' own
-/// keys.
+/// Returns the blocks that may hold the key. Uses the index if there is one, and otherwise reads
+/// the keys in the blocks.
 fn candidates(parts: &Parts<'_>, user: &[u8]) -> Result<Vec<(u64, Handle)>> {
     let mut places = Vec::new();
     if let Some(index) = parts.index.value.as_ref().map(Index::block) {
         let first = index.lower_bound(user, Trailer::FIRST);
-        // If a block ends with the key, the next one may have it too.
+        // If a block ends with this key, the next block may hold more versions of the key.
         let full = (first..index.count()).take_while(|position| index.key_is(*position, user));
         for position in first..=first + full.count() {
             places.extend(parts.handle(position).map(|handle| (position as u64, handle)));

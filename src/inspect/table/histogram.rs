@@ -8,8 +8,8 @@ use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
 use crate::vfs::File;
 
-/// The maximum number of prefixes to count separately. Entries with further prefixes are counted
-/// together.
+/// The maximum number of distinct prefixes that get their own counter. All other prefixes share one
+/// counter.
 const PREFIXES_MAX: usize = 1 << 16;
 
 /// A histogram with power-of-two buckets. Bucket 0 counts the value 0, and bucket `n` counts the

@@ -169,7 +169,7 @@ impl<'f> Parts<'f> {
         (0..index.count()).find(|position| index.handle(*position).end() > Some(offset))
     }
 
-    /// An upper limit for the end of the data blocks.
+    /// Returns an offset at or before which the data blocks end.
     pub(super) fn data_end(&self) -> u64 {
         self.report.footer.map_or(self.report.offset, |footer| footer.filter.offset)
     }

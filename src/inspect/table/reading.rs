@@ -67,8 +67,9 @@ struct TableReader<'r, 'f, 'v, E> {
     data: DataReader<&'f dyn File>,
     /// A reused buffer for a key.
     user: Vec<u8>,
-    /// The first and the last key read.
+    /// The first key read.
     first: Option<InternalKey>,
+    /// The last key read.
     last: Option<InternalKey>,
     /// Whether a part was unreadable, so that the totals do not cover the whole SSTable.
     is_partial: bool,
@@ -84,8 +85,8 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         (self.visit)(TableItem::Damage(finding))
     }
 
-    /// Reports the properties, Bloom filter, index and root block. Each part's finding precedes its
-    /// content.
+    /// Reports the properties, Bloom filter, index and root block. If a part has a problem, the
+    /// problem is reported before the part's content.
     fn report_metadata_blocks(&mut self, footer: &Footer) -> Result<(), E> {
         let Parts { properties, filter, index, root, .. } = self.parts;
         properties.finding.clone().map_or(Ok(()), |found| self.damage(found))?;

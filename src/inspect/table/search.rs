@@ -83,7 +83,7 @@ pub(super) struct FoundBlocks {
     pub(super) id: FileId,
     /// An index of the blocks found. Each gap between them is listed as if it were a block.
     pub(super) index: Index,
-    /// The end of the last block found, if more data blocks may have followed it.
+    /// The end offset of the last block found. Set only if later data blocks may have been lost.
     pub(super) truncated_at: Option<u64>,
 }
 
@@ -134,7 +134,7 @@ pub(super) struct BlockSearch<'f> {
     window: WindowReader<&'f dyn File>,
     id: FileId,
     at: u64,
-    /// The end of the file, or of its data.
+    /// The offset at which the search stops: the end of the file, or the end of the data blocks.
     limit: u64,
 }
 
@@ -195,7 +195,8 @@ impl<'f> BlockSearch<'f> {
         Ok(None)
     }
 
-    /// Returns the gap from `start`, where no intact block begins, to the next intact block.
+    /// Returns the unreadable range from `start` to the next intact block. The caller has found no
+    /// intact block at `start`.
     fn gap_at(&mut self, start: u64) -> Result<Handle> {
         let mut tries = 0;
         let mut at = start;
@@ -226,7 +227,7 @@ impl<'f> BlockSearch<'f> {
 pub(super) struct BlockTrailer(pub(super) BlockKind, pub(super) bool, pub(super) u32);
 
 impl BlockTrailer {
-    /// Whether the trailer is plausible for a block with `stored` bytes before the trailer.
+    /// Whether this trailer is plausible for a block whose stored content has `stored` bytes.
     fn fits(&self, stored: u64) -> bool {
         let size = u64::from(self.2);
         if self.1 { size <= stored.saturating_mul(256) } else { size == stored }

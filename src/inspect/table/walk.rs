@@ -123,17 +123,18 @@ pub(in crate::inspect) struct TableWalk {
     pub(in crate::inspect) truncated_at: Option<u64>,
     index: Index,
     data: DataReader<Arc<dyn File>>,
-    /// The current block. `next` is the ordinal of the block after it.
+    /// The current block.
     block: Option<Block>,
+    /// The ordinal of the next block to read.
     next: usize,
     entry: usize,
     user: Vec<u8>,
     /// The last key of the last valid block.
     last: Option<InternalKey>,
     share: BlockShare,
-    /// The bytes that hold no key versions, by usage category.
+    /// The number of bytes that hold no key versions, for each category of disk usage.
     pub(in crate::inspect) overhead: ByteSums,
-    /// The number of bytes of the file that have been read or need not be read.
+    /// The progress through the file: the number of bytes read or skipped.
     pub(in crate::inspect) read: u64,
 }
 

@@ -93,8 +93,8 @@ pub enum DeadReason {
 }
 
 impl DeadReason {
-    /// Whether such a version is still read in another engine's store. Those stores cannot be
-    /// repaired, so all intact data is read.
+    /// Whether a version with this reason is still read if it is in another engine's store. Those
+    /// stores cannot be repaired, so all their intact data is read.
     pub(crate) fn is_read_if_foreign(self) -> bool {
         matches!(self, DeadReason::NoManifest | DeadReason::BehindDamage | DeadReason::ValueLost)
     }
@@ -109,7 +109,8 @@ pub struct KeyVersion<'a> {
     pub seqno: SeqNo,
     /// A value or a tombstone.
     pub kind: ValueKind,
-    /// The value; empty for a tombstone, and for an operation in a log if values were not requested.
+    /// The value. It is empty for a tombstone. It is also empty for an operation in a WAL, unless
+    /// the query requested values.
     pub value: &'a [u8],
     /// Size of the value in bytes.
     pub value_size: u64,
@@ -117,8 +118,8 @@ pub struct KeyVersion<'a> {
     pub attributes: Attributes,
     /// Whether the value has expired.
     pub is_expired: bool,
-    /// The space that the version takes in its file: key and value in a WAL, or its share of the
-    /// stored block in an SSTable.
+    /// The number of bytes that the version takes in its file. In a WAL, this is the size of its
+    /// key and value. In an SSTable, it is the version's share of the stored block.
     pub bytes: u64,
     /// Why no read sees the version; `None` if reads can reach it.
     pub dead: Option<DeadReason>,

@@ -109,8 +109,8 @@ impl Logs {
 
     /// Reads all WALs once, and fills the sort window with the next operations in key order.
     pub(super) fn read(&mut self, search: &mut VersionSearch) -> Result<()> {
-        // Once recovery would stop in one WAL, it ignores all later WALs. This is the reason to
-        // report for their operations.
+        // If recovery would stop in one WAL, it would ignore all later WALs. `later_dead` then
+        // holds the reason why no read sees their operations.
         let mut later_dead = None;
         let logs = std::mem::take(&mut self.logs);
         for (log, source) in logs.iter().enumerate() {
@@ -129,8 +129,8 @@ impl Logs {
         Ok(())
     }
 
-    /// Reads one WAL. If `dead` is set, no read sees the WAL's operations, for that reason. If
-    /// recovery would ignore the WALs after this one, returns the reason.
+    /// Reads one WAL. `dead` is the reason why no read sees this WAL's operations, if there is one.
+    /// Returns the same kind of reason for the later WALs, if recovery would ignore them.
     fn read_one(
         &mut self,
         log: usize,

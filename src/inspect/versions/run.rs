@@ -24,8 +24,8 @@ pub(super) struct SortedRun {
 pub(super) struct VersionSearch {
     pub(super) range: KeyRange,
     pub(super) findings: Vec<Finding>,
-    /// The bytes that hold no key versions, by usage category. Covers the WALs and the SSTables
-    /// that have been read to their end.
+    /// The number of bytes that hold no key versions, for each category of disk usage. An SSTable
+    /// is included once it has been read to its end. The WALs are included too.
     pub(super) overhead: ByteSums,
     pub(super) read: u64,
     /// The live range tombstones. Tombstones in WALs are added when the WALs are read.
@@ -82,7 +82,7 @@ impl SortedRun {
         if more { Ok(()) } else { self.open(search) }
     }
 
-    /// Closes the table, and counts its bytes.
+    /// Closes the current SSTable, and adds its byte counts to `search`.
     fn close(&mut self, search: &mut VersionSearch) {
         if let Some(walk) = self.walk.take() {
             search.overhead.add_all(&walk.overhead);

@@ -10,7 +10,8 @@ pub(in crate::inspect) struct SortWindow<K, V> {
     kept: BTreeMap<K, (V, u64)>,
     size: u64,
     budget: u64,
-    /// Keys below `floor` were in an earlier window. Keys from `limit` on belong to a later window.
+    /// The inclusive lower bound of this window. Smaller keys were in an earlier window. The
+    /// exclusive upper bound is `limit`.
     pub(in crate::inspect) floor: Option<K>,
     pub(in crate::inspect) limit: Option<K>,
 }

@@ -89,8 +89,8 @@ fn with_raw_and_sealed(bytes: &[u8], run: &dyn Fn(&SimVfs, &Arc<dyn File>)) {
     }
 }
 
-/// Returns two `FileExpectation`s to read the file with: one that expects nothing, and one that
-/// probably contradicts the file.
+/// Returns two sets of expected facts to check the file against. The first set is empty, and the
+/// second probably contradicts the file.
 fn expectations(size: u64) -> [FileExpectation; 2] {
     let wrong = FileExpectation {
         id: Some(FileId(1)),

@@ -11,8 +11,8 @@ use crate::server::lua::{ScriptBudget, install};
 
 const MEMORY_MAX: usize = 16 << 20;
 
-/// The checks, in Lua. Lua's built-in pattern matcher runs only on inputs that our matcher finished
-/// within the time limit.
+/// The Lua source of the checks. They run Lua's built-in pattern matcher on an input only if our
+/// own matcher finished that input within the time limit.
 const CHECKS: &str = r#"
 local own = {find = string.find, match = string.match, gsub = string.gsub, gmatch = string.gmatch}
 local function all(gmatch, subject, pattern)
@@ -40,8 +40,8 @@ return function(bytes, is_in_time)
     end
 end"#;
 
-/// Checks that patterns match as in Lua itself, and that a decoded and re-encoded value decodes
-/// again.
+/// Checks that our pattern matching gives the same results as Lua's. Also checks that a decoded
+/// value can be encoded and then decoded again.
 pub(super) fn libraries(bytes: &[u8]) {
     let run = || {
         let (lua, budget) = (Lua::new(), Arc::new(ScriptBudget::new(MEMORY_MAX)));

@@ -51,8 +51,8 @@ pub(super) fn damaged(bytes: &[u8]) -> FuzzFiles {
     sealed(files, first & 0x80 != 0)
 }
 
-/// Unpacks files from the input with [`parse_files`]. The first byte selects whether to correct the
-/// checksums.
+/// Unpacks files from the input with [`parse_files`]. The first input byte selects whether the
+/// files' checksums are corrected.
 pub(super) fn unpacked(bytes: &[u8]) -> FuzzFiles {
     let mut input = Input(bytes);
     let first = input.u8();

@@ -111,8 +111,8 @@ pub fn run(seed: u64, number: u64, runtime: &Arc<dyn Runtime>) -> Result<CrowdCo
         checkpoints: Vec::new(),
         send: Box::new(move |message| receiver.lock().messages.record(message)),
     };
-    // Run the maintenance stream only in every third run, because it reduces the number of writes
-    // that share an fsync.
+    // The maintenance stream (flushes, compactions and the like) reduces the number of writes that
+    // share an fsync. So include it only in every third run.
     let stream_ids = 0..if number.is_multiple_of(3) { MAINTENANCE_STREAM + 1 } else { WRITERS };
     let threads =
         expect_ok("the initial scan", WriterThreads::start(context, stream_ids, &[], WRITES, 1))?;

@@ -129,9 +129,9 @@ impl From<Error> for EarlyEnd {
 /// Calls `on_cycle` after each cycle.
 ///
 /// # Errors
-/// The second value is the reason why the run ended early. After a violation, the directory's
-/// `store` is as the last kill left it, and `artifact.json` next to it records the acknowledged
-/// operations.
+/// If the run ended early, the second returned value is the reason. After a violation, the `store`
+/// subdirectory stays as the last kill left it, and `artifact.json` next to it records the
+/// acknowledged operations.
 pub fn run(
     config: &Config,
     runtime: &dyn Runtime,
@@ -163,7 +163,7 @@ pub fn run(
     (run.report, ended)
 }
 
-/// Rechecks the store that a failed run left, against the run's artifact.
+/// Checks the store that a failed run left behind once more, using the run's `artifact.json`.
 ///
 /// # Errors
 /// The violation, if it still occurs, or an error if the artifact is invalid.
@@ -266,8 +266,9 @@ impl KillRun<'_> {
         KillPlan { fresh, failpoint, early, orderly, delay_us, grace_us }
     }
 
-    /// Returns the next failpoint in round-robin order, and `n` such that it fires the `n`th time
-    /// it is reached. `n` is 1 until the failpoint has fired once, and random afterwards.
+    /// Returns the next failpoint in round-robin order, and a number `n`. The failpoint fires the
+    /// `n`th time that it is reached. `n` is 1 until the failpoint has fired once, and random
+    /// afterwards.
     fn arm(&mut self, rng: &mut SeededRng) -> (&'static str, u64) {
         let count = FAILPOINTS.len() as u64;
         let name = FAILPOINTS[(self.armed % count) as usize];

@@ -121,8 +121,8 @@ impl ExpectedState {
         first_difference(&self.model.content, &found).map_or(Ok(()), Err)
     }
 
-    /// Checks a checkpoint made since the store was last checked. It must hold every write before
-    /// its creation, and no later write.
+    /// Checks a checkpoint that was made after the last check of the store. The checkpoint must
+    /// hold every write made before its creation, and no later write.
     pub(super) fn check_checkpoint(
         &self,
         db: &Db,

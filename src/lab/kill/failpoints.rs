@@ -155,8 +155,8 @@ fn name_of(op: OpKind, path: &Path, closing: &AtomicBool) -> Option<String> {
         _ if closing.load(Ordering::Relaxed) => "close",
         _ => "open",
     };
-    // Calls that any of several threads may make share one failpoint. Separate failpoints would
-    // rarely be hit.
+    // If any of several threads may make a call, use one failpoint for all those threads. A
+    // separate failpoint for each would rarely be hit.
     let who = match (who, does, what) {
         ("checkpoint", ..) => who,
         ("open", "remove", _) | ("open", "rename", "old_table" | "log") => {

@@ -25,8 +25,8 @@ pub(crate) struct AckedOp {
     pub(crate) stream: u64,
     /// The operation's number in its stream.
     pub(crate) n: u64,
-    /// The sequence number of the operation's last change. For a maintenance operation, the last
-    /// sequence number that it covers.
+    /// The sequence number of the operation's last change. A maintenance operation, such as a
+    /// flush, changes no keys, so it reports the last sequence number that it covers.
     pub(crate) seqno: u64,
     /// The number of the checkpoint directory, if this operation created a checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]

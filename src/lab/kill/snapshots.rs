@@ -14,8 +14,8 @@ pub(super) fn of_writer(stream: u64, pairs: &Pairs) -> Pairs {
 
 /// Takes a snapshot, and checks that:
 /// - two reads of it agree, by forward scan, reverse scan and gets;
-/// - it holds exactly the pairs that the calling `writer` has written, if the caller is a writer;
-/// - it holds no value that is newer than the counter of the value's writer.
+/// - if the caller is a writer, the snapshot holds exactly the pairs that `writer` has written;
+/// - no value comes from a later operation than its writer's counter shows.
 pub(super) fn check_snapshot(db: &Db, writer: Option<(u64, &Pairs)>) -> Result<(), Violation> {
     let snapshot = db.snapshot();
     let shown = content_of(&snapshot)?;

@@ -52,8 +52,8 @@ impl WorkerConfig {
     }
 }
 
-/// Runs the operations determined by the first line of `input` until the input ends, then closes
-/// the store; or runs until the process is killed.
+/// Runs a worker. The first line of `input` determines the operations to run. When the input ends,
+/// the worker closes the store, unless it has been killed by then.
 ///
 /// # Errors
 /// If the store cannot be opened or closed. Errors of individual operations are written to `output`
@@ -230,8 +230,9 @@ impl Drop for PanicGuard<'_> {
 struct StreamRunner {
     context: Arc<WorkerContext>,
     stream: u64,
-    /// The number of the last completed operation. The stream stops when this reaches `last`.
+    /// The number of the last completed operation.
     n: u64,
+    /// The stream stops after the operation with this number.
     last: u64,
     unfinished: Arc<AtomicU64>,
     /// The pairs that the store must hold for this stream.
@@ -248,8 +249,8 @@ impl StreamRunner {
         let context = Arc::clone(&self.context);
         let op = context.streams.op(self.stream, self.n);
         let done = context.run_and_report(|| self.perform(&op));
-        // If the operation failed but did not poison the store, it had no effect, so retry it. An
-        // empty write tests for this: it fails only on a poisoned store.
+        // If the operation failed but did not poison the store, it had no effect, so retry it. To
+        // find out, try an empty write, which fails only on a poisoned store.
         let nothing = || context.db.write(WriteBatch::new(), Durability::Buffered);
         if matches!(done, Err(OpError::Engine(_))) && nothing().is_ok() {
             self.n -= 1;
@@ -295,8 +296,9 @@ impl StreamRunner {
         Ok(())
     }
 
-    /// Runs a maintenance operation. Returns the last sequence number before it began. For a
-    /// checkpoint, returns the checkpoint's last sequence number and its slot.
+    /// Runs a maintenance operation, and returns the store's last sequence number from before the
+    /// operation. For a checkpoint, returns the checkpoint's last sequence number instead, and the
+    /// number of its directory.
     fn run_maintenance(&mut self, maintenance: &Maintenance) -> Result<(SeqNo, Option<u64>)> {
         let db = &self.context.db;
         let before = db.stats().last_seqno;

@@ -184,7 +184,8 @@ impl StreamOp {
         batch
     }
 
-    /// Whether this operation makes all writes durable up to the sequence number that it returns.
+    /// Whether this operation syncs. If so, all writes up to the sequence number that it returns
+    /// are durable afterwards.
     #[must_use]
     pub(super) fn is_durable(&self) -> bool {
         match &self.task {

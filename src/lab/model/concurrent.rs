@@ -359,8 +359,9 @@ impl TransactionReads {
         records: &Mutex<ThreadRecords>,
     ) {
         let written = written(self.after.0);
-        // A transaction checks expiry against the store's time at its start. So if its batch
-        // advanced that time, its second read would disagree with the oracle, and is not recorded.
+        // A transaction checks expiry against the store's time at the start of the transaction. If
+        // the batch advanced that time, the second read would disagree with the oracle. So do not
+        // record that read.
         let has_time =
             written.batch.iter().any(|(key, _)| Keyspace::split(key).0 == Keyspace::SYSTEM);
         let after = (!has_time).then_some(self.after);

@@ -63,10 +63,12 @@ struct Consumer {
     position: Option<ChangePosition>,
     /// The feed, if this consumer keeps it open between polls.
     feed: Option<Changes>,
-    /// Whether the store's directory was replaced since the last poll. This flag and the next two
-    /// each justify a resync at the next poll.
+    /// Whether the store's directory was replaced since the last poll. This justifies a resync.
     was_replaced: bool,
+    /// Whether WALs that this consumer still needs may have been deleted since the last poll. This
+    /// justifies a resync.
     has_lost_wals: bool,
+    /// Whether the copy has a keyspace that the consumer created itself. This justifies a resync.
     has_own_keyspace: bool,
 }
 
@@ -348,7 +350,8 @@ mod tests {
     #[test]
     fn a_copy_is_exact_or_its_consumer_is_told_to_resync() {
         let failed = |seed| super::run(seed, 120).err().map(|broken| (seed, broken));
-        // The four extra seeds each restore a directory in a way that the other seeds miss.
+        // Each of the four extra seeds covers a way of restoring a directory that the other seeds
+        // miss.
         let seeds = (0..by_tier(10, 300)).chain([376, 594, 736, 1388]);
         assert_eq!(seeds.filter_map(failed).take(5).collect::<Vec<_>>(), []);
     }

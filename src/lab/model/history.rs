@@ -64,7 +64,7 @@ impl Thresholds {
         manifest: &[u64],
     ) -> Thresholds {
         let strategy = rng.below(3) as u8;
-        // A list with only one size consumes no random number.
+        // If a list has only one size, do not draw a random number for it.
         let size = |all: &[u64]| if let [only] = all { *only } else { rng.one_of(all) };
         let [memtable_size, table_size, manifest_size] = [memtable, table, manifest].map(size);
         let compressed = rng.below(2) == 0;
@@ -400,8 +400,8 @@ fn random_key_namer(rng: &mut SeededRng) -> impl Fn(u64) -> String + use<> {
 }
 
 /// Generates a change to a random key among `keys` distinct keys. With probability `values / all`,
-/// the change is a put with a value size from `sizes`, sometimes with a TTL. Otherwise it is a
-/// delete, or advances the store's time.
+/// the change is a put with a value size from `sizes`, sometimes with a TTL. Otherwise the change
+/// is a delete or an advance of the store's time.
 pub(crate) fn random_change(
     rng: &mut SeededRng,
     keys: u64,
@@ -417,7 +417,7 @@ pub(crate) fn random_change(
     if rng.below(4) == 0 {
         return KeyChange::time(1 + rng.below(3));
     }
-    // A delete of the key, or with equal chance of a range that starts there.
+    // With equal probability, delete either the key or a range that starts at the key.
     match rng.below(2) {
         0 => KeyChange::new(name(key), None),
         _ => KeyChange::delete_range(name(key), name(key + 1 + rng.below(keys - key))),

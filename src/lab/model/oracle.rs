@@ -230,7 +230,7 @@ impl Oracle {
         self.seqnos[..batches].iter().sum()
     }
 
-    /// The content after the first `batches`, by stored key.
+    /// Returns the content after the first `batches` batches, by stored key.
     #[must_use]
     pub fn content(&self, batches: usize) -> Pairs {
         let mut content = BTreeMap::<&[u8], (&[u8], u64)>::new();
@@ -254,7 +254,7 @@ impl Oracle {
         (self.content(self.acknowledged), self.now_ms(self.acknowledged))
     }
 
-    /// The store's time after the first `batches`.
+    /// Returns the store's time after the first `batches` batches.
     #[must_use]
     pub fn now_ms(&self, batches: usize) -> u64 {
         let mut last = self.batches[..batches].iter().flatten().rev();
@@ -287,8 +287,8 @@ impl Oracle {
         ops.any(|(of, with)| of == key && matches!(with, OpEffect::Expiring(..)))
     }
 
-    /// Returns `n` such that the first `n` batches end exactly at `last_seqno`, if there is such an
-    /// `n`.
+    /// Returns the number of batches up to `last_seqno`, or `None` if no batch ends exactly at that
+    /// sequence number.
     #[must_use]
     pub fn batches_of(&self, last_seqno: u64) -> Option<usize> {
         let all = self.batches.len();
@@ -297,7 +297,8 @@ impl Oracle {
         exact.or_else(|| is_ingest.then_some(all))
     }
 
-    /// Checks that the store holds a prefix of the batches, at least `floor` of them, and returns how many.
+    /// Checks that the store holds exactly the first `n` batches, for some `n` of at least `floor`.
+    /// Returns `n`.
     ///
     /// # Errors
     /// The guarantee that is violated.
@@ -330,8 +331,8 @@ impl Oracle {
         Ok(due)
     }
 
-    /// Checks that a snapshot holds exactly the first `batches`, by forward scan, reverse scan and
-    /// gets. Returns the content.
+    /// Checks that a snapshot holds exactly the first `batches` batches, by forward scan, reverse
+    /// scan and gets. Returns the content.
     ///
     /// # Errors
     /// The first difference.

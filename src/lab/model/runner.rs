@@ -339,8 +339,8 @@ impl HistoryRunner {
         }
         self.open()?;
         // Recovery from an unclean shutdown syncs the replayed data, so all writes become durable.
-        // If the store was closed cleanly, nothing is replayed or synced. The close itself may
-        // still be unsynced, because a kill keeps unsynced data.
+        // After a clean close, nothing is replayed or synced. The record of that close may itself
+        // be unsynced, because unsynced data survives a kill.
         if !self.db()?.recovery().clean {
             self.oracle.lock().all_durable();
         }
@@ -368,8 +368,9 @@ impl HistoryRunner {
         if changes.is_empty() {
             return Ok(());
         }
-        // The ingested values encode their batch number, and the ingest commits after `meanwhile`.
-        // So generate them from a copy of the oracle that already has `meanwhile`.
+        // Each ingested value encodes its batch number, and the ingest commits after the batch
+        // `meanwhile`. So generate the values from a copy of the oracle that already includes that
+        // batch.
         let mut then = self.oracle.lock().clone();
         if !meanwhile.is_empty() {
             then.issue(meanwhile);
@@ -451,9 +452,9 @@ impl HistoryRunner {
         Ok(())
     }
 
-    /// Checks the store, each held snapshot and the read-only handle against the oracle, and that
-    /// every live SSTable has its file. Calls `visit` with each snapshot and its content in the
-    /// default keyspace.
+    /// Checks the store, each held snapshot and the read-only handle against the oracle. Also
+    /// checks that the file of every live SSTable exists. Calls `visit` with each snapshot and its
+    /// content in the default keyspace.
     ///
     /// # Errors
     /// The first difference.

@@ -34,10 +34,11 @@ use tally::DetectionPoint;
 
 pub use tally::{DamageAnswers, DamageCounts, FILES, HARMS};
 
-/// The maximum size of a WAL's last frame if it is a sync mark, a close frame or a small batch.
+/// The maximum size in bytes of a WAL's last frame. In these histories, that frame is a sync mark
+/// (which records the synced offset), a close frame or a small batch.
 const LAST_FRAME_SIZE: usize = 64;
 
-/// The seed for the ids of files that a corrupted store creates when it is opened.
+/// The random seed for opening a corrupted store. It determines the ids of newly created files.
 const EXAMINE_SEED: u64 = 5000;
 
 /// Generates a history with small files: few steps, small values, and sometimes a write that makes
@@ -108,14 +109,15 @@ pub fn run(setup: &TestCase, number: u64) -> Result<(), Violation> {
 struct BaseStore {
     disk: SimVfs,
     oracle: Oracle,
-    /// The store's files. For comparison, `older` holds the files after each step, and `twin` holds
-    /// the twin store's files.
+    /// The store's files.
     files: StoreFiles,
+    /// The store's files after each step of the history.
     older: Vec<StoreFiles>,
+    /// The files of the twin: a store with the same layout, but other keys and another identity.
     twin: StoreFiles,
     /// For each WAL, the offset up to which the manifest records it as synced.
     promises: BTreeMap<PathBuf, u64>,
-    /// The sampled corruption cases. The exhaustive bit flips are numbered after them.
+    /// The sampled corruption cases. Case numbers beyond this list stand for the single-bit flips.
     sampled: Vec<DamagedFile>,
 }
 
@@ -200,9 +202,9 @@ impl BaseStore {
         FILES.iter().position(|&file| file == name).unwrap_or_default()
     }
 
-    /// Whether the store must refuse to open, even if no data depends on the corrupt part. The
-    /// store can detect these cases because the manifest records the size of each WAL, and because
-    /// each history ends with a write whose WAL frames record the whole manifest as synced.
+    /// Whether the store must refuse to open, even if no data depends on the corrupt part. Two
+    /// records let the store detect these cases. The manifest records the size of each WAL. And
+    /// each history ends with a write, whose WAL frames record that the whole manifest is synced.
     fn must_refuse(&self, case: &DamagedFile) -> bool {
         let path = case.path.as_path();
         match &case.kind {
@@ -221,8 +223,8 @@ impl BaseStore {
 /// Returns the minimum number of batches that the store must hold if it opens and is readable
 /// despite this corruption.
 ///
-/// Data that is not recorded as synced may be missing after a crash. The WAL's last frame holds the
-/// latest such record, so the record is lost if the corruption reaches that frame. The frame has at
+/// A crash may lose any data beyond the recorded synced offset. The latest synced offset is stored
+/// in the WAL's last frame, so it is lost if the corruption reaches that frame. The frame has at
 /// most `last_frame` bytes.
 pub(super) fn min_batches(
     case: &DamagedFile,
@@ -232,8 +234,8 @@ pub(super) fn min_batches(
 ) -> usize {
     let is_log = is_log(&case.path);
     let end = match case.kind {
-        // An older copy of a WAL is intact. If the store opens with it, the manifest records
-        // nothing beyond its end as synced, so any number of batches is allowed.
+        // An older copy of a WAL is intact. The store opens with it only if the synced offset in
+        // the manifest lies within the copy. So any number of batches is allowed.
         DamageKind::Older(_) if is_log => return 0,
         DamageKind::Fill { at, size, .. }
         | DamageKind::Twin { at, size }
@@ -278,8 +280,8 @@ pub(super) fn used_len(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
-/// Returns the same history with other keys, so that the twin's data cannot be mistaken for the
-/// original's.
+/// Returns the same history with other keys. It builds the twin, a second store whose data cannot
+/// be mistaken for the original's.
 fn twin_of(setup: &TestCase) -> TestCase {
     let mut twin = setup.clone();
     twin.seed ^= 1 << 40;
@@ -376,9 +378,10 @@ mod tests {
     use crate::lab::model::oracle::Pairs;
     use crate::support::by_tier;
 
-    /// Compares `check` with opening, on thousands of corrupted stores. Opening must fail exactly
-    /// if `check` finds corruption in a file that opening reads, and with an error code that
-    /// `check` reports. `check` must also find any corruption that makes a read fail.
+    /// Compares the result of `check` with the result of opening, on thousands of corrupted stores.
+    /// Opening must fail if and only if `check` finds corruption in a file that opening reads. The
+    /// error code must be one that `check` reports. `check` must also find any corruption that
+    /// makes a read fail.
     #[test]
     fn the_check_and_opening_agree() -> Result<(), Violation> {
         let (mut stores, mut wrong) = (0, Vec::new());

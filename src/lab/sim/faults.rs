@@ -22,7 +22,7 @@ use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Db, Durability, Error, Result, Snapshot, WriteBatch};
 
-/// Where to inject faults: the kind of call, and the part of the path that selects the file.
+/// Where to inject faults. Each entry is a kind of file system call, and a substring of the path.
 pub const PLACES: &[(OpKind, &str)] = &[
     (OpKind::Create, ".wal"),
     (OpKind::Create, ".sst"),
@@ -75,13 +75,15 @@ counts! {
         unknown: u64,
         /// Runs in which the store returned no error, because the fault lost no data.
         silent: u64,
-        /// Runs without an error in which every reopen also found the store cleanly closed.
+        /// Runs in which the fault left no trace: the store returned no error, and every reopen
+        /// found it cleanly closed.
         #[serde(skip)]
         unnoticed: u64,
     }
 }
 
-/// Injects the fault into each matching call in turn, one call per run of the history.
+/// Runs the history once for each file system call that matches, and injects the fault into that
+/// call.
 ///
 /// # Errors
 /// The first violation.

@@ -52,7 +52,7 @@ const SIMPLE_PLANS: [CrashPlan; 4] = [
     CrashPlan { data: DataPlan::KeepAll, dir: DirPlan::LoseAll, seed: 0 },
 ];
 
-/// When searching for a single crash, how many disk operations to try past the original crash
+/// The search for a single crash continues for this many disk operations past the original crash
 /// point.
 const EXTRA_OPS: u64 = 64;
 
@@ -161,9 +161,9 @@ impl Shrinker<'_, '_> {
         }
     }
 
-    /// Removes steps from the history, or from one thread of a concurrent step if `thread` holds
-    /// their indexes as (step, thread). Tries removing halves first, then smaller ranges down to
-    /// single steps.
+    /// Removes steps from the history. If `thread` is set, it holds the indexes (step, thread) of
+    /// one thread of a concurrent step, and the steps are removed from that thread instead. Tries
+    /// removing halves first, then smaller ranges down to single steps.
     fn shorten(&mut self, thread: Option<(usize, usize)>) {
         let mut size = list(&mut self.best.setup, thread).len().div_ceil(2).max(1);
         loop {
@@ -248,8 +248,8 @@ mod tests {
         setup.steps.iter().position(is_put)
     }
 
-    /// A failure that needs three steps in order, hidden in a long history, is reduced to those
-    /// three, with one small change in the batch.
+    /// The failure needs three particular steps in order, which are hidden in a long history.
+    /// Minimizing must leave only those three steps, and shrink the batch to one small change.
     #[test]
     fn a_failure_is_reduced_to_the_steps_it_needs() {
         let mut fails = |setup: &TestCase| {
@@ -274,9 +274,9 @@ mod tests {
         assert!(seen > 3, "{seen} of the histories fail so");
     }
 
-    /// Three crashes are reduced to a single crash if that is enough to fail, and otherwise to
-    /// fewer and simpler crashes. In the second case, the second crash only has to lose directory
-    /// entries, and the third is irrelevant.
+    /// Minimizes a list of three crashes, in two cases. If a single crash is enough to fail, only
+    /// one remains. In the other case, the failure needs a second crash that loses directory
+    /// entries, so the second crash is simplified and the third is dropped.
     #[test]
     fn crashes_are_reduced_and_simplified() {
         let odd = CrashPlan { data: DataPlan::ALL[5], dir: DirPlan::LoseAll, seed: 9 };

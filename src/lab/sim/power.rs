@@ -26,24 +26,27 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 
-/// The recovery of one in this many disk images is itself crashed. The same ratio applies to the
-/// images that those crashes leave.
+/// For one in this many disk images, the test also simulates crashes during recovery. The same
+/// ratio applies to the images that those crashes leave.
 const RECOVERY_CRASH_ONE_IN: u64 = 61;
 
-/// When recovery is crashed, only one in this many crash plans is tried at each operation.
+/// When simulating crashes during recovery, try only one in this many crash plans at each disk
+/// operation.
 const RECOVERY_PLAN_STRIDE: usize = 7;
 
-/// The seed for opening a disk image to check it. File ids are derived from the seed, so this seed
-/// and `RECOVERY_SEED` must differ from the seeds of the histories.
+/// The seed for opening a disk image to check it. File ids are derived from the seed, so it must
+/// differ from the seeds of the histories.
 const CHECK_SEED: u64 = 7000;
+/// The seed for opening a disk image to simulate crashes during its recovery. It must also differ
+/// from the seeds of the histories.
 const RECOVERY_SEED: u64 = 3000;
 
 /// One crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "CrashJson", into = "CrashJson")]
 pub struct Crash {
-    /// The number of disk operations before the crash, counted across kills. For a crash during
-    /// recovery, counted from the start of the open.
+    /// The number of disk operations before the crash. The count does not restart after a kill. For
+    /// a crash during recovery, the count starts when the store begins to open.
     pub op: u64,
     /// Which unsynced data the power failure loses. `None` for a kill.
     pub plan: Option<CrashPlan>,
@@ -97,8 +100,8 @@ counts! {
         histories: u64,
         /// Disk images created by simulated crashes.
         states: u64,
-        /// Images that differed from all earlier images in their content or in the data they had to
-        /// hold.
+        /// Images that were not duplicates. A duplicate has the same content as an earlier image,
+        /// and is required to hold the same data.
         distinct: u64,
         /// Kills checked.
         kills: u64,
@@ -293,16 +296,16 @@ impl Crasher {
         let hash = image.image_hash_but("LOCK");
         let acknowledged = oracle.acknowledged() as u64;
         let parts = [hash, floor as u64, acknowledged, oracle.hash()].map(u64::to_le_bytes);
-        // The deduplication key includes the kind and number of crashes. An image left by a kill
-        // can still lose unsynced data, so it is not equivalent to an equal image left by a power
-        // failure. The key alone decides whether the recovery is crashed too, so the result does
-        // not depend on which thread reaches an image first.
+        // The deduplication key includes the kind and number of crashes. The kind matters because
+        // an image left by a kill can still lose unsynced data, while an identical image left by a
+        // power failure cannot. Only the key decides whether to simulate crashes during recovery
+        // too, so the result does not depend on which thread reaches an image first.
         let key = xxh3_64_with_seed(&parts.concat(), crashes.len() as u64 * 2 + u64::from(is_kill));
         if !self.checked.0.lock().insert(key) {
             return Ok(());
         }
         counts.distinct += 1;
-        // Keep a copy for crashing the recovery, because the check itself writes to the image.
+        // The check writes to the image, so keep a copy for simulating crashes during recovery.
         let is_deep = crashes.len() < 3 && key.is_multiple_of(RECOVERY_CRASH_ONE_IN);
         let before = is_deep.then(|| image.kill());
         let failed =

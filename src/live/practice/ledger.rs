@@ -59,8 +59,8 @@ impl Ledger {
         self.last.keys().chain(self.unsure.iter().map(|(key, _)| key)).cloned().collect()
     }
 
-    /// Compares the ledger with `found`, the store's current values for the same keys. A write with
-    /// an unknown outcome that survived counts as acknowledged from then on.
+    /// Compares the ledger with `found`, the store's current values for the same keys. If a write
+    /// had an unknown outcome and is found in the store, it counts as acknowledged from then on.
     pub(crate) fn compare(&mut self, found: &BTreeMap<String, Option<Vec<u8>>>) -> Verdict {
         let mut verdict = Verdict { acked: self.acked, there: self.acked, more: 0 };
         for (key, value) in std::mem::take(&mut self.unsure) {

@@ -57,8 +57,8 @@ pub(crate) fn practice_options(options: Options) -> Options {
     options.strategy(Strategy::Leveled).table_size(TABLE_SIZE).compression(Compression::None)
 }
 
-/// Returns the name of a practice store that follows `earlier` previous stores. The web UI
-/// distinguishes stores by name.
+/// Returns the name of a new practice store. `earlier` is the number of practice stores created
+/// before it. The web UI distinguishes stores by name.
 pub(crate) fn name(earlier: u64) -> String {
     if earlier == 0 { "practice".to_owned() } else { format!("practice-{earlier}") }
 }

@@ -29,7 +29,8 @@ const EXTENT_MAX: u64 = 1 << 20;
 /// The maximum number of corrupt bytes to search for in other locations.
 const SEARCHED_MAX: u64 = 64 << 20;
 
-/// Finds the causes of corruption in a part that no single flipped bit explains.
+/// Finds the causes of corruption in a part of an SSTable, when a single flipped bit does not
+/// explain it.
 pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Vec<DamageCause>> {
     let (file, report) = (parts.file, &parts.report);
     let bytes = read_part(file, handle)?;
@@ -136,8 +137,8 @@ fn detect_misplaced_block(
     (has_foreign_seqnos && !is_ours).then_some(DamageCause::Foreign)
 }
 
-/// For each corrupt part whose cause is unknown or a foreign block, searches this file and `others`
-/// for copies of the part's sectors. A copy shows where the wrong bytes came from.
+/// Finds out where wrong bytes came from, by searching this file and `others` for copies of the
+/// corrupt sectors. Covers only the parts whose cause is still `Unknown` or `Foreign`.
 pub(super) fn search_elsewhere(
     file: &dyn File,
     others: &[&dyn File],

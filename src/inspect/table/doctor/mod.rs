@@ -133,8 +133,8 @@ pub struct Diagnosis {
     pub cure: Option<BytePatch>,
 }
 
-/// Diagnoses all problems of an SSTable. `others` are SSTables whose blocks may have been written
-/// into it by mistake.
+/// Diagnoses all problems of an SSTable. `others` are further SSTables to search, in case one of
+/// their blocks was written into `file` by mistake.
 pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
     let mut findings = Vec::new();
     read_table(file, false, &mut |item: TableItem<'_>| {

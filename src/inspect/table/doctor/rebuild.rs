@@ -55,8 +55,9 @@ fn first_match(
     Ok(None)
 }
 
-/// Whether a rebuilt part matches the original in size and stored checksum. If the checksum was
-/// overwritten too, the counts in the properties are relied on instead.
+/// Whether a rebuilt part has the same size and checksum as the original. If the original's
+/// checksum was overwritten too, the size must match and the properties block must be intact,
+/// because its counts are then used to verify the rebuilt part.
 fn matches_original(parts: &Parts<'_>, handle: Handle, made: &[u8]) -> Result<bool> {
     let mut stored = [0; 4];
     parts.file.read_at(&mut stored, handle.end().unwrap_or(0).saturating_sub(4))?;
@@ -127,8 +128,8 @@ fn sealed(id: FileId, kind: BlockKind, content: &[u8], offset: u64) -> Vec<u8> {
 fn filter_at(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> {
     let mut stored = [0];
     parts.file.read_at(&mut stored, handle.offset)?;
-    // Try the stored number of probes, which may have survived, and then 6, the default for ten
-    // bits per key.
+    // Try two values for the Bloom filter's number of probes. The stored value may have survived,
+    // and 6 is the default for ten bits per key.
     let candidates = [stored[0], 6].into_iter().filter(|probes| (1..=16).contains(probes));
     first_match(parts, handle, candidates.map(|probes| filter_of(parts, handle, probes)))
 }

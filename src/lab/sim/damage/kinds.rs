@@ -28,7 +28,8 @@ pub(crate) enum DamageKind {
         size: usize,
         byte: u8,
     },
-    /// Overwrites a range with the same range of the twin store's file.
+    /// Overwrites a range with the same range of the corresponding file in another store (the
+    /// twin).
     Twin {
         at: usize,
         size: usize,
@@ -101,7 +102,8 @@ pub(crate) fn sample_kinds(
     kinds
 }
 
-/// Corrupts a file on the disk. `older` and `twin` supply the replacement bytes.
+/// Corrupts a file on the disk. Replacement bytes come from `older` (earlier copies of the store's
+/// files) or `twin` (the files of another store).
 pub(crate) fn damage(
     disk: &SimVfs,
     case: &DamagedFile,
@@ -120,8 +122,8 @@ pub(crate) fn damage(
     expect_ok("injecting the corruption", harmed)
 }
 
-/// Corrupts a file's bytes in place. `twin` is the content of the twin's file. The caller handles
-/// deleting and replacing the file.
+/// Corrupts a file's bytes in place. `twin` is the content of the corresponding file in another
+/// store. The caller handles deleting and replacing the file.
 fn apply(kind: &DamageKind, bytes: &mut Vec<u8>, twin: Option<&Vec<u8>>) {
     let within = |at: usize, size: usize, all: usize| at.min(all)..(at + size).min(all);
     match *kind {
