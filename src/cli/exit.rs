@@ -35,7 +35,8 @@ pub(crate) enum Status {
     Undecided = 4,
     /// I/O error, no such store, not a BeachDB file, an unsupported format version.
     Failure = 5,
-    /// The command finished, but skipped some data, as salvage, repair and a lenient load may.
+    /// The command finished, but skipped some data. This can happen in a salvage, a repair or a
+    /// lenient load.
     Losses = 6,
     /// A durability or consistency guarantee was violated. Only the crash tester uses this status.
     Violated = 7,
@@ -138,8 +139,8 @@ pub(crate) enum CommandError {
 pub(crate) type CliResult<T = Status> = Result<T, CommandError>;
 
 impl CommandError {
-    /// Returns the error for a command that writes or waits, which the browser build does not
-    /// support.
+    /// Returns the error for a command that the browser build does not support, because the command
+    /// writes or waits.
     pub(crate) fn needs_the_program() -> CommandError {
         let what =
             "this command needs the installed program: the browser version can only read files";

@@ -40,8 +40,8 @@ struct Member {
     condition: Mutex<ServerCondition>,
 }
 
-/// Builds the command that runs `program` as a server for the store in `dir`, until its standard
-/// input ends. The caller appends the cluster options of `beach serve`.
+/// Builds the command that runs `program` as a server for the store in `dir`. The server runs until
+/// its standard input is closed. The caller appends the cluster options of `beach serve`.
 pub(crate) type ServerCommand = fn(number: u64, program: &Path, dir: &Path) -> Command;
 
 /// A server's address for clients, and its address for the other servers.

@@ -118,7 +118,8 @@ mod tests {
         finish_command(outcome, &mut out)
     }
 
-    /// A failed command outranks a failed flush, and a failed flush outranks success.
+    /// A command's error takes precedence over an error from flushing the output. A flush error
+    /// takes precedence over success.
     #[test]
     fn a_command_error_outranks_a_flush_error_which_outranks_success() {
         let damage = || Err(CommandError::Damaged("the dump is cut".to_owned()));

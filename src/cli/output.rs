@@ -32,7 +32,7 @@ use crate::text::encode::printable;
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
 
-/// Colors for [`Output::colored_line`].
+/// The ANSI code for bold text. Pass it, or one of the color codes, to [`Output::colored_line`].
 pub(crate) const BOLD: &str = "1";
 pub(crate) const RED: &str = "31";
 pub(crate) const GREEN: &str = "32";
@@ -45,15 +45,15 @@ const PAGE_WIDTH: usize = 100;
 /// The maximum size of a message, in bytes. The middle of a longer message is removed.
 const MESSAGE_SIZE_MAX: usize = 4000;
 
-/// When to color.
+/// When to use colors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Color {
-    /// On a terminal that has colors, unless `NO_COLOR` is set or `CLICOLOR=0`.
+    /// Use colors on a terminal that supports them, unless `NO_COLOR` is set or `CLICOLOR=0`.
     #[default]
     Auto,
-    /// Always, even into a pipe.
+    /// Always use colors, even when writing to a pipe.
     Always,
-    /// Never.
+    /// Never use colors.
     Never,
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// The process's own streams.
+    /// Creates an output that writes to the process's standard output and standard error.
     pub(crate) fn standard(common: &Common) -> Output {
         let (stdout, stderr) = (streams::stdout(), streams::stderr());
         common.color.apply();

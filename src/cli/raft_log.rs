@@ -17,7 +17,7 @@ pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<boo
     Ok(!out.is_json())
 }
 
-/// The most operations of an entry that a line shows.
+/// The maximum number of operations shown on the line for one Raft log entry.
 const SHOWN_MAX: usize = 16;
 
 /// Formats an entry as one line with its term, its leader and its operations.

@@ -29,8 +29,9 @@ pub(crate) fn install() -> io::Result<()> {
 
     // A signal that was ignored when this process started stays ignored.
     for signal in [SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)) {
-        // The order matters. Under a `ShutdownGuard`, the first signal finds `EXIT_IMMEDIATELY`
-        // false, is recorded, and then sets the flag for the second signal.
+        // The order of registration matters. Under a `ShutdownGuard`, `EXIT_IMMEDIATELY` is false
+        // when the first signal arrives. The handlers record that signal and only then set the
+        // flag, so that a second signal ends the process.
         flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?;
         flag::register_usize(signal, &CAUGHT, signal as usize)?;
         // A server reloads its files on SIGHUP, so repeated SIGHUPs must not end it.

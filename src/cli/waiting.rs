@@ -13,8 +13,8 @@ use crate::{Error, Result};
 /// How many times a read is tried before it fails with [`Error::Moved`].
 const READS_MAX: u32 = 10;
 
-/// Calls `open` until the store is not locked or `wait` has passed; then returns the last
-/// [`Error::Locked`], which names the holder.
+/// Calls `open`, and retries while the store is locked. After `wait` has passed, returns the last
+/// [`Error::Locked`], which names the lock's holder.
 ///
 /// The pauses are random, so that many waiting processes do not all retry at once.
 pub(crate) fn retry_while_locked<T>(

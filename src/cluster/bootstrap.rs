@@ -47,7 +47,8 @@ pub struct NodeOptions {
     pub name: Option<String>,
     /// Whether the server bootstraps, joins or restarts.
     pub start: NodeStart,
-    /// TLS between the servers, for an address that other machines can reach.
+    /// The TLS settings for connections between servers. Needed if other machines can reach the
+    /// address.
     pub tls: Option<PeerTls>,
     /// Bytes of Raft log to keep for lagging servers. When the log grows beyond this, half of it is
     /// purged, and servers that need the purged entries get a full snapshot.
@@ -78,8 +79,8 @@ pub fn is_of_cluster(store: &Path) -> bool {
     log_dir(store).exists() || store.parent().is_some_and(is_log)
 }
 
-/// Checks, using only local files, whether the server of the store in `dir` could start in its
-/// cluster. `db` is the store, if it exists. Changes nothing.
+/// Checks whether a server could start in its cluster with the store in `dir`. `db` is that store,
+/// if it exists. Reads only local files, and changes nothing.
 ///
 /// # Errors
 /// The reason why the server could not start.

@@ -57,9 +57,10 @@ pub struct NodeIdentity {
 /// A write to the store that a leader proposes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The index of the last proposal that had been applied when this proposal was evaluated, or 0
-    /// if there was none. If another proposal is applied in between, this proposal is stale and no
-    /// node applies it. `None` if the proposal does not depend on any read.
+    /// Identifies the state that this proposal read: the index of the last proposal applied at that
+    /// time, or 0 if there was none. If another proposal is applied after that index and before
+    /// this proposal, this proposal is stale and no node applies it. `None` if the proposal does
+    /// not depend on any read.
     pub after: Option<u64>,
     /// The writes to apply.
     #[serde(with = "batch_bytes")]
@@ -150,8 +151,8 @@ impl Members {
         Members { since: since.map(StoredLogId::of), voters, nodes, ..Members::default() }
     }
 
-    /// Fills in `former` from the previous membership, `before`: its former servers, and its
-    /// members that are missing from this membership.
+    /// Sets `former` to all servers that have left: those that had already left in the previous
+    /// membership, `before`, and those that this membership removes.
     pub(super) fn with_former(mut self, before: Members) -> Self {
         self.former = before.former;
         self.former.extend(before.nodes.into_keys().filter(|it| !self.nodes.contains_key(it)));
@@ -189,7 +190,7 @@ pub(super) fn from_json<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> io::Result<T
     serde_json::from_slice(bytes).map_err(io_error)
 }
 
-/// Encodes an entry without its index, which is its key.
+/// Encodes an entry. The index is omitted, because it is stored as the entry's key.
 pub(super) fn encode_entry(entry: &EntryOf<RaftTypes>) -> io::Result<Vec<u8>> {
     let StoredLogId { term, leader, .. } = StoredLogId::of(&entry.log_id);
     let mut bytes = vec![ENTRY_VERSION];

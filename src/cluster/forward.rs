@@ -1,5 +1,5 @@
-//! Forwards the clients of a server that is not the leader: their requests go to the leader, and
-//! its replies come back.
+//! Proxies clients from a server that is not the leader: sends their requests to the leader, and
+//! relays its replies.
 
 use std::io;
 use std::os::fd::OwnedFd;

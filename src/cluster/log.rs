@@ -83,12 +83,13 @@ struct SharedLog {
     applied: Arc<AtomicU64>,
 }
 
-/// The state after the last write that ran: that write's ordinal number and the store's last
-/// sequence number. The next write compares both with the values that it expects. A mismatch means
-/// that an earlier write failed.
+/// The state after the most recent write. The next write compares it with the expected state. A
+/// mismatch means that an earlier write failed.
 #[derive(Default)]
 struct LastWrite {
+    /// The write's position in submission order, counted from 1.
     number: u64,
+    /// The store's last sequence number after the write.
     seqno: SeqNo,
 }
 
@@ -272,9 +273,10 @@ impl RaftLog {
         Arc::clone(&self.shared.applied)
     }
 
-    /// Discards the log if it neither contains nor has purged `applied`, the last entry applied to
-    /// the data store. If the power failed after a snapshot was installed, the log may still hold
-    /// the entries that the snapshot replaced.
+    /// Discards the log if it does not match the data store. `applied` is the last entry applied to
+    /// that store, and the log must either contain it or have purged it. A mismatch can follow a
+    /// power failure after a snapshot was installed: the log may still hold the entries that the
+    /// snapshot replaced.
     pub(super) fn reconcile_with_applied(&self, applied: LogIdOf<RaftTypes>) -> io::Result<()> {
         let has_purged = self.shared.ends.lock().purged >= Some(applied);
         let is_same = |it: &EntryOf<RaftTypes>| it.log_id == applied;

@@ -67,9 +67,9 @@ pub struct MemberStatus {
     /// catching up.
     pub votes: bool,
     /// The index of the last entry known to be replicated to the member. Only the leader reports
-    /// this and `silent_ms`.
+    /// this.
     pub last: Option<u64>,
-    /// Milliseconds since the member last responded.
+    /// Milliseconds since the member last responded. Only the leader reports this.
     pub silent_ms: Option<u64>,
 }
 

@@ -199,9 +199,9 @@ impl Replica {
         self.now_ms().saturating_sub(self.clock.now_ms())
     }
 
-    /// Commits a proposal that was evaluated in `term`. Without a proposal, confirms that the reads
-    /// made in `term` were not stale. Then calls `done`, with the entry's index if there was a
-    /// proposal.
+    /// Commits a proposal that was evaluated in `term`, and then calls `done` with the entry's
+    /// index. If no proposal is given, only confirms that the reads made in `term` were not stale,
+    /// and calls `done` without an index.
     pub fn commit(
         &self,
         term: u64,

@@ -38,9 +38,10 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the receiver may take to install a complete snapshot.
 const INSTALL_MAX: Duration = Duration::from_secs(3600);
 
-/// A snapshot is sent in messages of about `CHUNK_SIZE` bytes. After each message, the sender
-/// pauses `PAUSE` times as long as the message took, to leave resources for clients.
+/// The approximate size in bytes of each message of a snapshot transfer.
 const CHUNK_SIZE: usize = 1 << 20;
+/// After each snapshot message, the sender pauses this many times as long as the message took, to
+/// leave resources for clients.
 const PAUSE: u32 = 2;
 
 /// How long a new commit index is held back so that it can be sent with the next entries.

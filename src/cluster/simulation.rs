@@ -40,8 +40,9 @@ const NODES: u64 = 3;
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 3;
 
-/// Clients send requests for `WORKLOAD_TIME`. The servers then have `CONVERGE_TIME` to converge.
+/// How long clients send requests.
 const WORKLOAD_TIME: Duration = Duration::from_secs(12);
+/// How long the servers may take to converge after the clients have stopped.
 const CONVERGE_TIME: Duration = Duration::from_secs(5);
 
 /// A running server, until its power fails.

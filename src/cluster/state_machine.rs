@@ -28,8 +28,9 @@ use crate::{
     Db, Durability, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
 };
 
-/// Keys in the system keyspace, for the last applied log id and the cluster's membership.
+/// The key in the system keyspace that stores the last applied log id.
 const APPLIED: &str = "raft applied";
+/// The key in the system keyspace that stores the cluster's membership.
 const MEMBERS: &str = "raft members";
 
 /// How far the Raft log has been applied to a store.

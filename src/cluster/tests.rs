@@ -87,8 +87,9 @@ impl TestEnv {
     /// Simulates every kind of crash at every change of the disk, and calls `check` on each
     /// resulting disk.
     fn check_every_crash(&self, check: impl Fn(&TestEnv) + Send + 'static) {
-        // Deduplicate kills and power losses separately. A killed process also leaves unsynced
-        // data, so its disk is a different state even if the bytes are equal.
+        // Skip repeated disk states, but track kills and power losses separately. After a kill some
+        // data is still unsynced, so the state differs from that after a power loss even if the
+        // bytes are equal.
         let mut last = [None; 2];
         self.disk.set_observer(Box::new(move |op, disk| {
             let plans = CrashPlan::all(op).map(|plan| (0, disk.crash(&plan)));

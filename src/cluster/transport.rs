@@ -175,7 +175,7 @@ impl PeerTransport {
     }
 
     async fn wait_for_partition_state(&self, is_partitioned: bool) {
-        // The sender lives as long as `self`, so this cannot fail.
+        // The watch channel's sender lives as long as `self`, so this cannot fail.
         let _ = self.is_partitioned.subscribe().wait_for(|it| *it == is_partitioned).await;
     }
 

@@ -14,7 +14,8 @@ use crate::lab::sim::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
-/// Corrupts the files that many histories leave, and checks how the store responds.
+/// Runs many histories (sequences of operations), corrupts the resulting files, and checks how the
+/// store responds.
 pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
     let cycles = args.extent.cycles(ci, full);
@@ -60,7 +61,7 @@ fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
     out.table(&table)
 }
 
-/// Corrupts and repairs the stores that many histories leave.
+/// Runs many histories (sequences of operations), then corrupts and repairs the resulting stores.
 pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let cycles = args.extent.cycles(100, 2_000);
     let setup = |number| TestCase::churning(args.extent.seed + number);

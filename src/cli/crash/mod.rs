@@ -25,7 +25,7 @@ use campaign::{CampaignArgs, ExtentArgs};
 use mutants::MutantsArgs;
 use run::{BankArgs, RunArgs};
 
-/// Crash, damage and repair stores on purpose, and check that no promise is broken
+/// Crash, corrupt and repair stores, and check that the guarantees hold
 #[derive(Clone, Debug, Parser)]
 #[command(name = "beach-crash")]
 pub(crate) struct CrashArgs {
@@ -35,55 +35,65 @@ pub(crate) struct CrashArgs {
     pub verb: CrashVerb,
 }
 
-/// What `beach-crash` can do.
+/// The subcommands of `beach-crash`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum CrashVerb {
-    /// Kill writers, or your own program, with SIGKILL, reopen the store, compare; exit 7 if anything is lost, torn or invented
+    /// Kill writers or your own program with SIGKILL, then check the store; exit 7 on lost, torn or
+    /// unexpected data
     ///
-    /// With --dir, the writers are built in. After `--` stands a program of yours, in any language, that writes to the store
-    /// of --db, or to any database that --dump can print. On its standard output, unbuffered, it prints each operation
-    /// before it asks for it, as `beach apply` reads them, and a line `ok` once it was told that all so far are safe:
+    /// With --dir, the built-in writers are tested. To test your own program, in any language, put
+    /// its command after `--`. The program must write to the store given by --db, or to any
+    /// database that --dump can print. Before each operation, it must print that operation to
+    /// standard output, unbuffered, in the format of `beach apply`. It must print a line `ok` once
+    /// the database has acknowledged all operations so far:
     ///
     /// echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
     ///
-    /// It is killed, with all that it has started, at system calls and at random moments, and started again on the same
-    /// store; BEACH_SEED is another number each time. Power loss is not tested. See docs/your-program.md.
+    /// The program and all its child processes are killed at system calls and at random moments.
+    /// The program is then restarted on the same store, with a different number in BEACH_SEED each
+    /// time. Power loss is not tested. See docs/your-program.md.
     #[command(override_usage = "beach-crash run [OPTIONS] --dir <DIR>
        beach-crash run [OPTIONS] <--db <DIR>|--dump <COMMAND>> -- <PROGRAM>...")]
     Run(RunArgs),
-    /// Cut the power at every operation of a simulated disk, in every legal way; exit 7 if a promise
-    /// is broken
+    /// Simulate a power loss at every disk operation, with every allowed outcome; exit 7 if a
+    /// guarantee is violated
     Power {
         #[command(flatten)]
         campaign: CampaignArgs,
-        /// Run all histories of up to N steps [default: 2 for ci, 4 for full]
+        /// Run all histories (sequences of operations) of up to N steps [default: 2 for ci, 4 for
+        /// full]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=5))]
         length: Option<u32>,
     },
-    /// Fail every call to a simulated file system, once or permanently; exit 7 if an answer is wrong
+    /// Make each call to a simulated file system fail, once or permanently; exit 7 if a result is
+    /// wrong
     Faults(CampaignArgs),
-    /// Run each history under many sets of options; exit 7 if the answers differ
+    /// Run the same operations under many sets of options; exit 7 if the results differ
     Variants(CampaignArgs),
-    /// Mix everything that a store and the tools can do, also in threads; exit 7 if an answer is not what a simple model says
+    /// Mix all store and tool operations, including concurrent ones; exit 7 if a result differs
+    /// from a simple model
     Mixed(CampaignArgs),
-    /// Flip bits in files of small stores, truncate, swap and remove them; exit 7 if damage goes unnoticed
+    /// Corrupt small stores by flipping bits and by truncating, swapping or removing files; exit 7
+    /// if corruption goes undetected
     Damage {
         #[command(flatten)]
         campaign: CampaignArgs,
-        /// Also flip each bit of each file; runs fewer histories by default, as each takes thousands of stores
+        /// Also flip every bit of every file. Each history then needs thousands of stores, so fewer
+        /// histories run by default
         #[arg(long)]
         every_bit: bool,
     },
-    /// Damage small stores and repair them; exit 7 if a loss is hidden or deleted data comes back
+    /// Corrupt and repair small stores; exit 7 if a loss is not reported or deleted data reappears
     Repair(CampaignArgs),
-    /// Write from many threads to a disk that is slow and fails; exit 7 if a promise is broken
+    /// Write from many threads to a slow, failing disk; exit 7 if a guarantee is violated
     #[command(
         mut_arg("cycles", |it| it.help("How many crowds of writers to run [default: 100 for ci, 5000 for full]")),
         mut_arg("seed", |it| it.help("The seed of what they write")),
         mut_arg("duration", |it| it.help("Start no new crowd after SECS seconds"))
     )]
     Crowd(ExtentArgs),
-    /// Run the campaigns against deliberate bugs in the engine; exit 7 if one goes unnoticed
+    /// Run the test campaigns against deliberate bugs in the engine; exit 7 if a bug goes
+    /// undetected
     Mutants(MutantsArgs),
     /// Reproduce a recorded failure; exit 7 if it still fails
     Replay(ArtifactArgs),
@@ -91,37 +101,38 @@ pub(crate) enum CrashVerb {
     Minimize(ArtifactArgs),
     /// Explain recorded failures
     List {
-        /// Artifacts, or directories that contain them
+        /// Failure artifacts, or directories that contain them
         #[arg(default_value = ".")]
         paths: Vec<PathBuf>,
     },
     /// Kill a process that transfers money between accounts; exit 7 if the total changes
     Bank(BankArgs),
-    /// Kill a server under load, restart it, and check all it had acknowledged; exit 7 if anything is gone
+    /// Kill a server under load and restart it; exit 7 if an acknowledged write is lost
     #[cfg(feature = "server")]
     Server(server::ServerKillArgs),
-    /// Kill, pause, stop and isolate servers of a cluster under load; exit 7 if what clients saw is not linearizable
+    /// Kill, pause, stop and isolate servers of a cluster under load; exit 7 if the clients'
+    /// history is not linearizable
     #[cfg(feature = "server")]
     Cluster(cluster::ClusterKillArgs),
-    /// A server of that cluster
+    /// Run one server for the `cluster` test
     #[cfg(feature = "server")]
     #[command(hide = true)]
     Member(cluster::MemberArgs),
-    /// The server that is killed
+    /// Run the server that the `server` test kills
     #[cfg(feature = "server")]
     #[command(hide = true)]
     Serve {
-        /// Its store
+        /// The directory of the server's store
         #[arg(long)]
         dir: PathBuf,
     },
-    /// The process that is killed
+    /// Run the worker process that `run` and `bank` kill
     #[command(hide = true)]
     Worker {
         /// The directory of the test
         #[arg(long)]
         dir: PathBuf,
-        /// The store is a bank
+        /// Run the bank workload, which transfers money between accounts
         #[arg(long)]
         bank: bool,
     },

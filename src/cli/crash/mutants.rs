@@ -30,14 +30,15 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// The name of the binary with the mutants, which is built next to `beach-crash`.
 const PROGRAM: &str = "beach-crash-mutants";
 
-/// The source directory. `None` in a normal release build.
+/// The directory of the crate's source code. `None` in a normal release build.
 const SOURCES: Option<&str> = if cfg!(any(feature = "mutants", debug_assertions)) {
     Some(env!("CARGO_MANIFEST_DIR"))
 } else {
     None
 };
 
-/// The code appended to `lib.rs` in the copy.
+/// The code that enables one bug at run time. It is appended to `lib.rs` in the copy of the
+/// sources.
 const SWITCH: &str = r#"
 /// Whether this deliberate bug is switched on.
 pub(crate) fn mutant(name: &str) -> bool {
@@ -49,22 +50,23 @@ pub(crate) fn mutant(name: &str) -> bool {
 /// How often to check whether a campaign has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// `mutants`.
+/// The arguments of `beach-crash mutants`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MutantsArgs {
-    /// Which mutants to run: ci for the few that are noticed quickly, full for all
+    /// Which mutants (deliberate bugs) to run: ci for the few that are detected quickly, full for
+    /// all
     #[arg(long, default_value = "full")]
     pub profile: Profile,
     /// Run only these mutants
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub only: Vec<String>,
-    /// Run every short campaign for each mutant, not only until one notices it
+    /// Run every short campaign for each mutant, instead of stopping at the first that detects it
     #[arg(long)]
     pub all: bool,
     /// Print the results as a Markdown table
     #[arg(long, conflicts_with = "json")]
     pub markdown: bool,
-    /// List the mutants, and run nothing
+    /// List the mutants without running them
     #[arg(long)]
     pub list: bool,
 }
@@ -93,7 +95,7 @@ struct CampaignFailure {
 }
 
 impl CampaignFailure {
-    /// `violation`, `panic` or `failure`.
+    /// Returns the kind of failure: `violation`, `panic` or `failure`.
     fn kind(&self) -> &'static str {
         match self.status {
             _ if self.message.contains("expected no panic") => "panic",
@@ -233,8 +235,8 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
     campaign::verdict((!survivors.is_empty()).then(unnoticed), out)
 }
 
-/// Builds this program with every mutant in it, and the crate's tests if a campaign needs them;
-/// returns the paths of both.
+/// Builds this program with all mutants inserted. Also builds the crate's tests if a campaign needs
+/// them. Returns the paths of both binaries.
 fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> {
     let target = std::env::var_os("CARGO_TARGET_DIR");
     let target = target.map_or_else(|| root.join("target"), |dir| root.join(dir));
@@ -395,7 +397,7 @@ fn exit_code(status: ExitStatus) -> u64 {
     status.code().or(signal).map_or(1, |code| u64::from(code.unsigned_abs()))
 }
 
-/// Returns the last error message in a file, without the replay hint.
+/// Returns the last error message in a file, without the advice on how to replay the failure.
 fn last_line(path: &Path) -> String {
     let text = fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -13,7 +13,8 @@ use crate::lab::sim::mixed::{self, MixedCounts};
 use crate::lab::sim::power::{self, CheckedImages, PowerCounts};
 use crate::runtime::limits::processors;
 
-/// The cause recorded for a panic, whose crash point is unknown.
+/// The placeholder scenario that is recorded for a panic, because the crash point of a panic is
+/// unknown.
 const NO_CRASH: FaultScenario = FaultScenario::Power { crashes: Vec::new() };
 
 /// The number of histories with up to `length` steps. Each is counted twice: with synced and with

@@ -34,20 +34,23 @@ const LISTED_MAX: usize = 10;
 
 const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
 
-/// The options of `run` for a program of the user's.
+/// The options of `run` for testing the user's own program.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Your own program")]
 pub(crate) struct ProgramArgs {
-    /// The store that the program writes to; it is only read, and the program gets it as BEACH_DB [default: $BEACH_DB]
+    /// The store that the program writes to. The test only reads it, and passes its path to the
+    /// program in BEACH_DB [default: $BEACH_DB]
     #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "dump"])]
     db: Option<PathBuf>,
-    /// For another database: a shell command that prints all keys and values in it, as `beach load` reads them
+    /// To test another database: a shell command that prints all its keys and values in the format
+    /// of `beach load`
     #[arg(long, value_name = "COMMAND", conflicts_with = "dir")]
     dump: Option<String>,
-    /// Always kill here, in 10 cycles by default: 12:fsync:2 is the second fsync after the 12th `ok`, 12:350us a time after it
+    /// Always kill at this point, for 10 cycles by default: 12:fsync:2 is the second fsync after
+    /// the 12th `ok`, and 12:350us is 350 microseconds after that `ok`
     #[arg(long, value_name = "POINT", conflicts_with = "dir")]
     kill_at: Option<KillPoint>,
-    /// Do not follow system calls (with ptrace); kill only at random moments
+    /// Do not trace system calls with ptrace; kill only at random moments
     #[arg(long, conflicts_with = "dir")]
     no_trace: bool,
     /// How long to wait for the next `ok`
@@ -92,7 +95,7 @@ struct ProgramTest<'a> {
     supervisor: Supervisor,
     shutdown: ShutdownGuard,
     counts: ProgramCounts,
-    /// The content after the previous execution.
+    /// The database's content after the previous execution of the program.
     contents: StoreContents,
 }
 
@@ -212,7 +215,8 @@ impl ProgramTest<'_> {
         Ok(execution)
     }
 
-    /// Checks the content that an execution left. Returns the failure that ends the run, if any.
+    /// Checks the database's content after an execution of the program. Returns the failure that
+    /// ends the run, if any.
     fn check(&mut self, execution: &ProgramExecution) -> CliResult<Option<ProgramFailure>> {
         let ProgramExecution { transcript, site, status, errors, point, .. } = execution;
         let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));

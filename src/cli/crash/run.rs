@@ -19,13 +19,13 @@ use crate::runtime::threads::ThreadRuntime;
 /// The number of threads that continuously check the bank's total.
 const READERS: u64 = 2;
 
-/// How much a campaign does by default.
+/// The default size of a test campaign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
-    /// As much as fits into a minute; for kills, 100
+    /// About one minute of testing, or 100 kills in a kill test
     #[default]
     Ci,
-    /// Everything; for kills 2,000, and each kind of event must have occurred
+    /// The complete test. A kill test makes 2,000 kills, and requires every kind of event to occur
     Full,
 }
 
@@ -39,36 +39,37 @@ impl Profile {
     }
 }
 
-/// `run`.
+/// The arguments of `beach-crash run`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// The directory for the test of the built-in writers: absent, empty, or left by an earlier test
+    /// The directory for testing the built-in writers. It must be absent, empty, or left over from
+    /// an earlier test
     #[arg(long, required_unless_present = "program")]
     pub dir: Option<PathBuf>,
     #[command(flatten)]
     pub kills: KillArgs,
-    /// Also kill at the engine's failpoints, one after the other (needs a build with failpoints)
+    /// Also kill at each of the engine's failpoints in turn (requires a build with failpoints)
     #[arg(long, conflicts_with = "program")]
     pub failpoints: bool,
     #[command(flatten)]
     pub own: ProgramArgs,
 }
 
-/// `bank`.
+/// The arguments of `beach-crash bank`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BankArgs {
-    /// The directory for the test: absent, empty, or left by an earlier test
+    /// The directory for the test. It must be absent, empty, or left over from an earlier test
     #[arg(long)]
     pub dir: PathBuf,
     #[command(flatten)]
     pub kills: KillArgs,
 }
 
-/// What `run` and `bank` take.
+/// The options that `run` and `bank` share.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// How many workers to run; most are killed [default: enough for the kills of the profile, or no
-    /// limit with --duration]
+    /// How many worker processes to run; most are killed [default: enough for the profile's number
+    /// of kills, or no limit with --duration]
     #[arg(long, value_name = "N")]
     pub cycles: Option<u64>,
     /// The seed of the workload [default: random]
@@ -77,7 +78,8 @@ pub(crate) struct KillArgs {
     /// Start no new cycle after SECS seconds
     #[arg(long, value_name = "SECS")]
     pub duration: Option<u64>,
-    /// ci: 100 kills; full: 2,000, and each kind of event must have occurred
+    /// The size of the test: ci makes 100 kills; full makes 2,000, and requires every kind of event
+    /// to occur
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
 }

@@ -21,19 +21,19 @@ use crate::lab::{SeededRng, tiny_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{RespClient, RespValue, Server, ServerOptions};
 
-/// `server`.
+/// The arguments of `beach-crash server`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServerKillArgs {
-    /// The directory of the store: absent or empty
+    /// The directory of the store. It must be absent or empty
     #[arg(long)]
     pub dir: PathBuf,
-    /// How many servers to kill
+    /// How many times to kill the server
     #[arg(long, value_name = "N", default_value = "50")]
     pub cycles: u64,
     /// Stop killing after SECS seconds
     #[arg(long, value_name = "SECS")]
     pub duration: Option<u64>,
-    /// The seed of the requests, and of when servers are killed [default: random]
+    /// The seed for the requests and the kill times [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
 }
@@ -62,14 +62,15 @@ struct ClientRecord {
     /// For each key, the numbers of the last acknowledged write and the last sent write. 0 means
     /// none.
     keys: Vec<(u64, u64)>,
-    /// The last acknowledged and last sent write of the two keys that are always written in one
-    /// `MULTI`.
+    /// The numbers of the last acknowledged write and the last sent write to the pair of keys that
+    /// is always written in one `MULTI`.
     pair: (u64, u64),
-    /// `counter` is the highest value that `INCR` returned to this client. `added` is the number of
-    /// `INCR` requests that it sent.
+    /// The highest value that `INCR` returned to this client.
     counter: i64,
+    /// The number of `INCR` requests that this client sent.
     added: i64,
-    /// The write number of this client's last `SET NX` that got a reply. It identifies the key.
+    /// The write number of this client's last `SET NX` that got a reply. The number is also part of
+    /// the name of that key.
     race: u64,
     number: u64,
     answered: u64,
@@ -97,7 +98,7 @@ fn key(client: u64, key: u64) -> String {
     format!("client{client}:key{key:03}")
 }
 
-/// A value that starts with its number, padded to fill memtables.
+/// Returns a value that starts with `number`. It is padded, so that memtables fill up quickly.
 fn value(number: u64) -> String {
     format!("{number} {}", "x".repeat((number % 7 * 60) as usize))
 }

@@ -29,8 +29,9 @@ fn engines(journal: &ForeignJournal) -> String {
 }
 
 impl Dump<'_> {
-    /// Dumps the foreign files of this kind at `path`, including obsolete files if `with_old` is
-    /// set. Returns false if the path is not foreign, so the caller must handle it.
+    /// Dumps the WALs or manifests of another engine at `path`, including obsolete files if
+    /// `with_old` is set. Returns false if the path does not belong to another engine; the caller
+    /// must then dump it.
     pub(super) fn dump_foreign_files(
         &mut self,
         path: &Path,

@@ -25,20 +25,23 @@ use crate::inspect::{FileKind, State, live_files};
 use crate::vfs::{Access, File, Vfs};
 use tree::StoreVersion;
 
-/// Show a manifest: every edit, and the version they add up to
+/// Show a manifest's edits and the resulting version
 ///
-/// For a directory, show its current manifest; the commands also read older manifests, if they still
-/// exist, since edits are numbered over the store's lifetime. DIR|FILE defaults to $BEACH_DB. Exit status
-/// 3 if anything is damaged; a torn tail, which a crash may leave, is shown but does not count as damage.
+/// For a store directory, the current manifest is shown. Edits are numbered over the store's whole
+/// lifetime, so the subcommands also read any older manifests that still exist. DIR|FILE defaults
+/// to $BEACH_DB. The exit status is 3 if anything is corrupt. A torn tail, which a crash may leave,
+/// is shown but does not count as corruption.
 ///
-/// Manifests and directories of LevelDB, RocksDB and Pebble are shown too, under any name; of the commands, only lsm takes them.
+/// Manifests and directories of LevelDB, RocksDB and Pebble are also supported, whatever their
+/// names. The only subcommand that accepts them is lsm.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
 pub(crate) struct ManifestArgs {
-    /// Manifests or store directories; write ./lsm for one that is named like a command
+    /// Manifests or store directories. If a path has the name of a subcommand, write it like ./lsm
     #[arg(value_name = "DIR|FILE")]
     pub paths: Vec<PathBuf>,
-    /// Show only the edits up to this one, older manifests included, and the version after it
+    /// Show only the edits up to edit N, including those in older manifests, and the resulting
+    /// version
     #[arg(long, value_name = "N")]
     pub at: Option<u64>,
     /// Show the older manifests too
@@ -50,18 +53,19 @@ pub(crate) struct ManifestArgs {
     pub common: Common,
 }
 
-/// What `beach-manifest` can do besides showing every edit.
+/// The subcommands of `beach-manifest`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ManifestVerb {
-    /// Show the tree level by level, after the last edit or an earlier one
+    /// Show the LSM tree level by level, as of the last or an earlier edit
     Lsm {
-        /// Show it as of this edit [default: the last]
+        /// Show the tree as of edit N [default: the last]
         #[arg(long, value_name = "N")]
         at: Option<u64>,
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Trace a file: when and from what it was made, when and why it was dropped; exit 1 if unknown
+    /// Show when and from which inputs a file was created, and when and why it was dropped; exit 1
+    /// if the file is unknown
     File {
         /// The number or name of the file
         #[arg(value_parser = file_number)]
@@ -69,7 +73,7 @@ pub(crate) enum ManifestVerb {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Show what changed in the tree between two edits; exit 1 if anything did
+    /// Show how the LSM tree changed between two edits; exit 1 if it changed
     Diff {
         /// The earlier edit
         from: u64,
@@ -78,17 +82,18 @@ pub(crate) enum ManifestVerb {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Sum up the bytes read and written, by reason and by time
+    /// Summarize the bytes read and written, by reason and by time
     Summarize {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Verify all manifests, and compare the directory with the current one; exit 3 on damage
+    /// Verify all manifests, and compare the directory with the current manifest; exit 3 on
+    /// corruption
     Check {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Write the tree's history as one self-contained page, to play in a browser
+    /// Write a self-contained HTML page that animates the LSM tree's history
     #[cfg_attr(not(unix), command(skip))]
     Html {
         /// The file to write [default: standard output]

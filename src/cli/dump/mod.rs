@@ -60,7 +60,7 @@ pub(crate) struct Dump<'o> {
     files: u64,
     /// Whether a file could not be read to its end.
     is_incomplete: bool,
-    /// Findings that are still to be printed, and that concern files which are not being dumped.
+    /// Findings about files that are not being dumped. They have yet to be printed.
     elsewhere: Vec<Finding>,
 }
 

@@ -24,12 +24,14 @@ use crate::inspect::wal::{LogItem, LogTotals, read_log};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 
-/// Show a write-ahead log record by record, including damage
+/// Show a write-ahead log (WAL) record by record, including corruption
 ///
-/// For a directory, show its live logs; those that were flushed are kept for a while, see --old and --since. Exit status 3 if anything is damaged; a torn tail, which a
-/// crash may leave, is shown but does not count as damage.
+/// For a store directory, its live WALs are shown. Flushed WALs are retained for a while; see --old
+/// and --since. The exit status is 3 if anything is corrupt. A torn tail, which a crash may leave,
+/// is shown but does not count as corruption.
 ///
-/// Logs and directories of LevelDB, RocksDB and Pebble are shown too, under any name; they have no times, and cannot be followed.
+/// WALs and directories of LevelDB, RocksDB and Pebble are also supported, whatever their names.
+/// They record no write times, and cannot be followed.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(
     name = "beach-walDump",
@@ -37,7 +39,7 @@ use crate::vfs::{Access, File, Vfs};
     subcommand_negates_reqs = true
 )]
 pub(crate) struct WalArgs {
-    /// Logs or store directories
+    /// WAL files or store directories
     #[arg(required = true, value_name = "FILE|DIR")]
     pub paths: Vec<PathBuf>,
     /// List the operations of each batch
@@ -45,16 +47,18 @@ pub(crate) struct WalArgs {
     pub ops: bool,
     #[command(flatten)]
     pub window: LogWindow,
-    /// For a directory, show its old logs too, whose writes are in tables; --since, --until, --from-seq and --to-seq do so by themselves
+    /// For a directory, also show retained WALs, whose writes are already in SSTables. Implied by
+    /// --since, --until, --from-seq and --to-seq
     #[arg(long)]
     pub old: bool,
-    /// Show only records that put or delete this key, in any keyspace; damage is always shown
+    /// Show only records that put or delete this key, in any keyspace; corruption is always shown
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub key: Option<OsString>,
-    /// Keep reading as the log grows, until interrupted
+    /// Keep reading as the WAL grows, until interrupted
     ///
-    /// For a directory, continue with each new log; for a single log, stop when the next one replaces
-    /// it. A record that is still being written is waited for, not reported as damage.
+    /// For a directory, continue with each new WAL. For a single WAL, stop when the next WAL
+    /// replaces it. If a record is still being written, wait for it instead of reporting
+    /// corruption.
     #[arg(long, conflicts_with_all = ["until", "to_seq"])]
     pub follow: bool,
     /// Follow from the end, like `tail -f`: show only what is written from now on
@@ -66,29 +70,31 @@ pub(crate) struct WalArgs {
     pub common: Common,
 }
 
-/// What `beach-walDump` does besides dumping.
+/// The subcommands of `beach-walDump`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum WalVerb {
-    /// Copy every intact record into a new log
+    /// Copy every intact record into a new WAL
     ///
-    /// What is left out is listed here and recorded in the new log, which reads as sound. Exit status 6
-    /// if anything is lost; dropping a torn tail is no loss.
+    /// The omitted regions are listed in the output and recorded in the new WAL, which then reads
+    /// as intact. The exit status is 6 if any data is lost. Dropping a torn tail does not count as
+    /// a loss.
     Salvage {
-        /// The damaged log; it is never changed
+        /// The corrupt WAL, which is never modified
         #[arg(value_name = "BAD")]
         bad: PathBuf,
-        /// The new log; must not exist yet
+        /// The new WAL, which must not exist yet
         #[arg(short, long, value_name = "GOOD", required_unless_present = "dry_run")]
         out: Option<PathBuf>,
-        /// Write nothing, only report what would be kept
+        /// Report what would be kept, without writing anything
         #[arg(long)]
         dry_run: bool,
     },
-    /// Explain one byte: part, field, value
+    /// Show the part, field and value that a byte belongs to
     ///
-    /// Exit status 3 if nothing explains the byte, 1 if it is past the end of the file.
+    /// The exit status is 3 if the byte cannot be explained, and 1 if the offset is past the end of
+    /// the file.
     At {
-        /// The log
+        /// The WAL file
         file: PathBuf,
         /// The offset of the byte, in decimal or hexadecimal (0x62)
         #[arg(value_parser = parse_offset)]

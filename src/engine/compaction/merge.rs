@@ -15,11 +15,13 @@ use crate::table::{Table, TableScan};
 pub(super) struct Source {
     /// The SSTables after the current one.
     tables: std::vec::IntoIter<Arc<Table>>,
-    /// Positioned on an entry; `None` at the end of the run.
+    /// The scan of the current SSTable, positioned on an entry. `None` at the end of the run.
     scan: Option<TableScan>,
     /// The complete user key of the current entry. Callers may take it with `mem::swap`, to avoid a
     /// copy.
     pub(super) user: Vec<u8>,
+    /// Eight bytes of the current key, taken after the shared prefix, as an integer for fast
+    /// comparisons.
     head: u64,
     /// Length of the prefix that all keys of the merge share.
     skip: usize,
@@ -63,7 +65,7 @@ impl Source {
         entry.map_or(&[], |(block, entry)| block.value(entry))
     }
 
-    /// Reloads the current block if its huge value was released.
+    /// Reloads the current block if it was released from memory because it holds a huge value.
     pub(super) fn reload_value(&mut self) -> Result<()> {
         self.scan.as_mut().map_or(Ok(()), TableScan::reload_value)
     }

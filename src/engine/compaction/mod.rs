@@ -8,8 +8,9 @@
 //! Invariants:
 //! - One job runs at a time. While it runs, flushes add SSTables to L0, all newer than the job's
 //!   inputs. Nothing else enters the job's key span at or above its output level.
-//! - A job's inputs from L0 are adjacent in age. If they leave L0, they include the oldest SSTable
-//!   for each key, so the data that stays above is newer than the data that moves down.
+//! - A job's inputs from L0 are adjacent in age. If the job moves them out of L0, they include the
+//!   oldest L0 SSTable for each of their keys. The data that stays in L0 is therefore newer than
+//!   the data that moves down.
 //! - A crash at any point leaves the tree as it was either before the edit or after it.
 
 pub(crate) mod picker;
@@ -138,9 +139,9 @@ impl fmt::Display for Cause {
 /// The compaction backlog, which determines how much writers are throttled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Debt {
-    /// The compaction debt: the bytes that compactions must still read before no more are due.
+    /// The compaction debt: the bytes that compactions must read to clear the backlog.
     pub(crate) bytes: u64,
-    /// The debt, in bytes, at which the write pressure reaches 1. Writers are not throttled up to
-    /// half of this limit.
+    /// The debt, in bytes, at which the write pressure (the measure that controls throttling)
+    /// reaches 1. Writers are not throttled up to half of this limit.
     pub(crate) limit: u64,
 }

@@ -2,8 +2,8 @@
 
 use crate::format::table::TableMeta;
 
-/// An output SSTable may overlap at most this many times its target size in bytes of the level
-/// below. This bounds the cost of compacting that SSTable later.
+/// Limits how many bytes of the level below an output SSTable may overlap, as a multiple of the
+/// target SSTable size. This bounds the cost of compacting that SSTable later.
 pub(super) const OVERLAP_MAX: u64 = 10;
 
 /// Decides at which user keys the output SSTables end.
@@ -15,7 +15,8 @@ pub(super) struct OutputSplitter<'a> {
     /// The SSTables in the level below the output. An SSTable is removed from this list once the
     /// output keys have passed its end.
     below: &'a [&'a TableMeta],
-    /// Total size of the SSTables in the level below whose ends the current output has passed.
+    /// Total size of the SSTables in the level below that end within the current output's key
+    /// range.
     overlap: u64,
     /// Target size of an output SSTable, in bytes.
     table_size: u64,
@@ -98,8 +99,9 @@ mod tests {
         assert_eq!(ends(&[(430, 1), (460, 1), (999, 1)], 300, 1), [431, 881]);
     }
 
-    /// The output stays below half its target size, so no SSTable boundary in the level below ends
-    /// it. It ends once it overlaps more than ten times the target size in that level.
+    /// Here the output stays below half its target size, so it is not split at SSTable boundaries
+    /// in the level below. It is split only when its overlap with that level exceeds ten times the
+    /// target size.
     #[test]
     fn overlap_with_the_level_below_is_limited() {
         let below: Vec<(u32, u64)> = (1..100).map(|i| (10 * i, 100)).collect();

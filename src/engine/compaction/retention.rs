@@ -13,10 +13,10 @@
 //!   is dropped too. This is correct for any set of snapshots: a read that would have reached the
 //!   tombstone finds nothing either way.
 //!
-//! Both rules rely on an invariant of the tree. Outside the compaction, versions in SSTables older
-//! than the inputs are older than every version in the inputs, and all other versions are newer. A
-//! snapshot taken after the snapshot list was read sees everything in the inputs, so it needs only
-//! the newest version of each key.
+//! Both rules rely on an invariant of the tree. A version outside the compaction is either older
+//! than every version of its key in the inputs, if its SSTable is older than the inputs, or else
+//! newer than all of them. A snapshot taken after the snapshot list was read sees everything in the
+//! inputs, so it needs only the newest version of each key.
 
 use crate::format::key::Trailer;
 use crate::format::table::TableMeta;
@@ -27,8 +27,8 @@ use crate::types::SeqNo;
 pub(super) struct RetentionPolicy<'a> {
     /// Live snapshots, ascending.
     snapshots: &'a [SeqNo],
-    /// The snapshot stripe of the last version kept, or `None` if no version of this key is kept
-    /// yet.
+    /// The snapshot stripe (interval between two snapshots) of the last version kept, or `None` if
+    /// no version of this key is kept yet.
     stripe: Option<usize>,
     /// A tombstone whose output is deferred until it is known whether an older version of its key
     /// remains.
@@ -38,7 +38,8 @@ pub(super) struct RetentionPolicy<'a> {
 /// What to do with a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VersionVerdict {
-    /// Write the version, after the held tombstone of the same key if there is one.
+    /// Write the version. If a tombstone of the same key was held back, it is given here and must
+    /// be written first.
     Keep(Option<Trailer>),
     /// Hold the version back. It is a tombstone, needed only if an older version follows.
     Hold,

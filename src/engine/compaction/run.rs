@@ -1,5 +1,8 @@
 //! Runs the merge of a compaction job: reads the input SSTables and writes the outputs.
 //!
+//! It contains the loop that RocksDB calls the compaction iterator, which keeps or drops each
+//! entry.
+//!
 //! This module does not depend on a store. The caller specifies the inputs, the versions to keep
 //! and how to create output files.
 //!
@@ -43,7 +46,8 @@ pub struct MergePlan<'a> {
     pub older: OlderTables<'a>,
     /// The store's range tombstones, including those in the input SSTables.
     pub ranges: Option<&'a RangeTombstones>,
-    /// All entries deleted by range tombstones up to this sequence number are dropped.
+    /// The merge drops every entry that is deleted by a range tombstone with at most this sequence
+    /// number.
     pub applied_upto: SeqNo,
     /// Whether a range tombstone has something left to delete, in the inputs or elsewhere.
     pub is_needed: &'a dyn Fn(&RangeTombstone) -> bool,

@@ -17,13 +17,15 @@ use crate::server::{RespClient, RespValue};
 /// The number of concurrent clients.
 pub(super) const CLIENTS: u64 = 8;
 
-/// Each round uses `KEYS` new keys, and each key gets about `ACTIONS` requests. Both are small,
-/// because long histories are slow to check.
+/// The number of new keys in each round. It is small, because long histories are slow to check.
 const KEYS: u64 = 16;
+/// The approximate number of requests per key. It is small, because long histories are slow to
+/// check.
 const ACTIONS: u64 = 100;
 
-/// `ACCOUNTS` is the number of accounts, and `MONEY` is the sum of their balances.
+/// The number of bank accounts.
 const ACCOUNTS: u64 = 6;
+/// The sum of all account balances.
 const MONEY: i64 = 600;
 
 /// How long a client waits for a reply.

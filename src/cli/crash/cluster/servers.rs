@@ -25,25 +25,25 @@ use crate::{Clock, Db, Error, Key, Keyspace};
 /// How long after the last write the servers may still differ.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Arguments of a server of the campaign.
+/// The arguments of one server in the cluster test.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct MemberArgs {
-    /// Its store
+    /// The directory of the server's store
     #[arg(long)]
     pub dir: PathBuf,
-    /// Its number
+    /// The server's node number
     #[arg(long)]
     pub node: u64,
-    /// Where clients find it
+    /// The address to listen on for clients
     #[arg(long)]
     pub listen: SocketAddr,
-    /// Where the others find it
+    /// The address to listen on for the other servers
     #[arg(long)]
     pub peer_listen: SocketAddr,
-    /// The address of a member, to join its cluster
+    /// Join the cluster through the member at this address
     #[arg(long)]
     pub join: Option<String>,
-    /// It is the first server: it starts the cluster
+    /// Start a new cluster, with this server as its first member
     #[arg(long)]
     pub bootstrap: bool,
 }
@@ -109,8 +109,8 @@ pub(crate) fn run_member(args: &MemberArgs) -> CliResult {
     let _shutdown = ShutdownGuard::begin();
     println!("{}", server.address());
     match server.run() {
-        // The campaign filled the disk on purpose, and restarts this server. An error message would
-        // look like a test failure.
+        // The test filled the disk on purpose and will restart this server. Print no error message,
+        // because it would look like a test failure.
         Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Failure),
         stopped => Ok(stopped.map(|()| Status::Done)?),
     }

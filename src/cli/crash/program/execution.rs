@@ -19,8 +19,9 @@ use crate::runtime::streams::{await_any, nonblocking_pipe};
 
 /// How often to check for signals and timeouts.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Each execution runs further than the previous ones until one lasts this long after its first
-/// `ok`. This is also the longest wait for a planned system call.
+/// An execution counts as long if it runs for this time after its first `ok`. Until there has been
+/// a long execution, each is killed later than the previous ones. This is also the longest wait for
+/// the system call of a planned kill.
 const LONG_EXECUTION: Duration = Duration::from_millis(500);
 /// If a program repeats the same writes in every execution, it is killed after its first `ok`, then
 /// after its second, and so on up to this number.
@@ -30,7 +31,8 @@ const PIPE_SIZE: usize = 1 << 20;
 /// The number of bytes kept from the end of standard error.
 const ERRORS_SIZE: usize = 2000;
 
-/// When to kill the program: at the `trigger` that follows `oks` lines of `ok`.
+/// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
+/// times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KillPoint {
     pub(super) oks: u64,
@@ -107,20 +109,22 @@ impl OkGap {
 #[derive(Debug, Default)]
 pub(super) struct KillPlanner {
     furthest: u64,
-    /// `was_long`: whether an execution has lasted longer than `LONG_EXECUTION`. `has_end`: whether
-    /// an execution has ended before its kill point.
+    /// Whether an execution has lasted longer than `LONG_EXECUTION`.
     was_long: bool,
+    /// Whether an execution has ended before its kill point.
     has_end: bool,
     /// Whether the program rewrites values that the store already holds.
     is_repeating: bool,
-    /// The largest gaps so far: before the first `ok`, and after it.
+    /// The largest gaps between `ok` lines so far. Index 0 is for the gap before the first `ok`,
+    /// and index 1 for all later gaps.
     gaps: [OkGap; 2],
 }
 
 impl KillPlanner {
     pub(super) fn plan(&self, cycle: u64, rng: &mut SeededRng, is_tracing: bool) -> KillPoint {
-        // A repeating program makes each write for the first time only once, so kill it after each
-        // of the first `ok` lines in turn.
+        // If the program repeats the same writes in every execution, a lost write is detectable
+        // only the first time it is made. So kill the program after the first `ok`, then after the
+        // second, and so on.
         if self.is_repeating && !self.has_end && self.furthest < STEPWISE_OKS_MAX {
             let at_once = KillTrigger::Delay(Duration::ZERO);
             let trigger =
@@ -169,7 +173,8 @@ impl KillSite {
         matches!(self.point.trigger, KillTrigger::Call(..))
     }
 
-    /// The file of the system call, relative to the current directory if it is inside it.
+    /// Returns the path of the system call's file. A path below the current directory is made
+    /// relative.
     pub(super) fn file(&self) -> Option<String> {
         let file = self.call.as_ref()?.file.as_ref()?;
         let inside = std::env::current_dir().ok().and_then(|here| file.strip_prefix(here).ok());
@@ -252,7 +257,7 @@ pub(super) struct ProgramExecution {
     /// Where the program was killed. `None` if it exited by itself.
     pub(super) site: Option<KillSite>,
     pub(super) status: ExitStatus,
-    /// See [`CommandPipes::errors`].
+    /// The end of the program's standard error: see [`CommandPipes::errors`].
     pub(super) errors: String,
     pub(super) point: KillPoint,
     /// Index 0 is how long to wait for the next `ok`. Index 1 is how long to wait for the kill
@@ -260,21 +265,21 @@ pub(super) struct ProgramExecution {
     timeouts: [Duration; 2],
     bad_line: Option<String>,
     first_ok: Option<Instant>,
-    /// `last_ok` is the time of the last `ok`, or of the start. `calls` counts the system calls
-    /// since then, by name.
+    /// The time of the last `ok`, or the start time if there has been no `ok`.
     last_ok: Instant,
+    /// The number of system calls since `last_ok`, by name.
     calls: BTreeMap<&'static str, u64>,
     last_call: Option<SystemCall>,
     gaps: [OkGap; 2],
-    /// When the kill point's number of `ok` lines was reached, and the number of matching system
-    /// calls since then.
+    /// Set once the program has printed as many `ok` lines as the kill point requires. Holds the
+    /// time of that moment, and the number of matching system calls since then.
     armed: Option<(Instant, u64)>,
 }
 
 impl ProgramExecution {
     /// Runs the command until the kill point, or until it has printed no `ok` for the duration
-    /// `wait`. A kill point that the user did not give (`is_given` is false) may never be reached,
-    /// so it gets a short timeout.
+    /// `wait`. `is_given` is whether the user chose the kill point. An automatically chosen point
+    /// may never be reached, so it gets a short timeout.
     pub(super) fn run(
         (supervisor, shutdown): (Supervisor, &ShutdownGuard),
         mut command: Command,

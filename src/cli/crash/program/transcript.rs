@@ -1,9 +1,10 @@
 //! Parses the output of one execution of the user's program, and checks the store against it.
 //!
-//! A key may hold the result of any operation that is not known to be superseded. A confirmed
-//! operation supersedes the earlier operations of its own writer, and any operation that was
-//! confirmed before it was printed. The store's previous content is treated as confirmed before the
-//! first line. An unconfirmed batch must be present entirely or not at all.
+//! An operation is confirmed once an `ok` line has acknowledged it. A key may hold the result of
+//! any operation that is not known to be superseded. A confirmed operation A supersedes an
+//! operation B if the same writer printed B earlier, or if B was confirmed before A was printed.
+//! The store's previous content is treated as confirmed before the first line. An unconfirmed batch
+//! must be present entirely or not at all.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -20,7 +21,7 @@ use crate::cli::{ByteString, Encoding, fields};
 const HEAD_SIZE: usize = 40;
 /// How many bytes of a line are kept if it cannot be an operation.
 const OTHER_LINE_SIZE: usize = 1024;
-/// The placeholder for the line number of an operation's `ok` while the operation is unconfirmed.
+/// The value of `PrintedOp::confirmed` until the operation's `ok` line arrives.
 const UNCONFIRMED: u64 = u64::MAX;
 
 /// A keyspace name, a zero byte, and a key. Keyspace names cannot contain a zero byte.
@@ -115,18 +116,20 @@ struct PrintedOp {
     to: NamedKey,
     value: Option<ValueDigest>,
     writer: usize,
-    /// Line numbers in the output: `line` is the operation's, `batch` is that of its `commit` (or
-    /// `line` if there is none), and `confirmed` is that of its `ok`.
+    /// The number of the output line that contains the operation.
     line: u64,
+    /// The line number of the operation's `commit`. Equal to `line` if there is no `commit`.
     batch: u64,
+    /// The line number of the `ok` that confirmed the operation, or `UNCONFIRMED`.
     confirmed: u64,
 }
 
-/// A writer's operations that await their `ok`, and how many of them a `commit` line has covered.
+/// One writer's operations that have not been confirmed by an `ok` yet.
 #[derive(Debug, Default)]
 struct UnconfirmedOps {
     writer: usize,
     indexes: Vec<usize>,
+    /// How many of these operations have been followed by a `commit` line.
     committed: usize,
 }
 
@@ -138,18 +141,19 @@ pub(super) struct Transcript {
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
-    /// `oks` counts the `ok` lines that confirmed an operation. `confirmed` counts the confirmed
-    /// operations.
+    /// The number of `ok` lines that confirmed an operation.
     pub(super) oks: u64,
+    /// The number of confirmed operations.
     pub(super) confirmed: u64,
-    /// Whether any operation has arrived in an earlier read than its `ok`.
+    /// Whether any operation was read from the pipe before its `ok`, in a separate read. If so, the
+    /// program flushes its output.
     has_announced: bool,
 }
 
 /// A key whose value the transcript does not allow.
 #[derive(Debug)]
 pub(super) struct WrongKey {
-    /// `lost`, `torn` or `unprinted`.
+    /// The kind of violation: `lost`, `torn` or `unprinted`.
     pub(super) kind: &'static str,
     key: NamedKey,
     /// The line that wrote the expected value. `None` if the value predates this execution.
@@ -182,10 +186,10 @@ impl fmt::Display for WrongKey {
 #[derive(Debug, Default)]
 pub(super) struct CheckResult {
     pub(super) wrong: Vec<WrongKey>,
-    /// Of the keys with a confirmed operation, `changed` counts those whose value changed, and
-    /// `unchanged` counts those that kept their value. A lost write is undetectable in an unchanged
-    /// key.
+    /// The number of keys that have a confirmed operation and whose value changed.
     pub(super) changed: u64,
+    /// The number of keys that have a confirmed operation but kept their value. A lost write to
+    /// such a key is undetectable.
     pub(super) unchanged: u64,
 }
 
@@ -330,9 +334,10 @@ impl Transcript {
 #[derive(Default)]
 struct KeyChecker {
     judgement: CheckResult,
-    /// `present` holds the unconfirmed batches that took effect on some key. `absent` holds the
-    /// keys on which a batch did not take effect. A batch that is in both is torn.
+    /// The unconfirmed batches that took effect on some key.
     present: BTreeSet<u64>,
+    /// The keys on which an unconfirmed batch did not take effect, each with that batch. If the
+    /// batch is also in `present`, it is torn.
     absent: Vec<(u64, WrongKey)>,
 }
 

@@ -91,8 +91,8 @@ fn changes(edit: &Edit) -> Vec<String> {
     lines
 }
 
-/// Returns the first and last sequence number whose write times the edit records, and the period
-/// that covers those writes.
+/// An edit may record the write times of a range of sequence numbers. Returns the first and last
+/// number of that range, and the period that covers those writes.
 fn written(edit: &Edit) -> Option<(SeqNo, SeqNo, Period)> {
     let stretches = edit.timeline.stretches();
     let (first, last) = (stretches.first()?.first, stretches.last()?.last);

@@ -24,8 +24,8 @@ pub(super) fn dump(
 ) -> CliResult<bool> {
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
-    // `last` and `end` are the number and end offset of the last applied edit. `is_partial` is set
-    // once an edit is lost, and no later edit is applied.
+    // `last` and `end` are the number and end offset of the last applied edit. `is_partial` becomes
+    // true when an edit is lost. No further edits are applied after that.
     let (mut last, mut end, mut is_partial) = (0, 0, false);
     let size = dump.journal_header(journal)?;
     journal.source.walk::<CommandError>(file, size, &mut |part| {

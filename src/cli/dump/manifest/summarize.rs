@@ -57,8 +57,8 @@ fn tables(dump: &mut Dump<'_>, summary: &Summary) -> CliResult<()> {
     ))
 }
 
-/// Formats a duration in the largest unit that divides it evenly, or that gives a count above
-/// 10,000.
+/// Formats a duration. Uses the largest unit that either divides the duration evenly or fits into
+/// it more than 10,000 times.
 fn length(ms: u64) -> String {
     const UNITS: [(u64, &str); 5] =
         [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s"), (1, "ms")];

@@ -230,8 +230,8 @@ fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> Cli
     report(dump, findings, level)
 }
 
-/// Prints an entry, using `line` as a buffer. A lookup passes the entry's index as `position`,
-/// which selects the output format of `get`.
+/// Prints an entry, using `line` as a buffer. If `position` (the entry's index) is given, uses the
+/// output format of the `get` subcommand.
 fn entry(
     dump: &mut Dump<'_>,
     line: &mut Vec<u8>,

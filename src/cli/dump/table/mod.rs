@@ -18,27 +18,27 @@ use crate::inspect::table::{PartName, TableItem, read_table};
 use crate::Keyspace;
 use print::Printer;
 
-/// Show a sorted table: footer, properties, filter, index, blocks, entries
+/// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries
 ///
-/// For a directory, show its live tables. Exit status 3 if anything is damaged; the dump continues
-/// after damaged blocks. Tables of LevelDB, RocksDB and Pebble are read too, under any name, but not
-/// with --layout, --block or `at`.
+/// For a store directory, its live SSTables are shown. The dump continues past corrupt blocks, and
+/// the exit status is 3 if anything is corrupt. SSTables of LevelDB, RocksDB and Pebble are also
+/// supported, whatever their names, except with --layout, --block or `at`.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
 pub(crate) struct TableArgs {
-    /// Tables or store directories
+    /// SSTables or store directories
     #[arg(required = true, value_name = "FILE|DIR")]
     pub paths: Vec<PathBuf>,
     /// List the entries of each block
     #[arg(long)]
     pub entries: bool,
-    /// List every field with its offset and size, down to the parts of each entry
+    /// List the offset and size of every field, including the fields of each entry
     #[arg(long, conflicts_with = "entries")]
     pub layout: bool,
-    /// Show one part: a data block by its number, or filter, properties, index, footer
+    /// Show only one part: a data block's number, or one of filter, properties, index, footer
     #[arg(long, value_name = "N|PART", conflicts_with_all = ["entries", "layout"])]
     pub block: Option<PartName>,
-    /// With --block, show the bytes in hexadecimal, and what they mean
+    /// With --block, show an annotated hex dump
     #[arg(long, requires = "block")]
     pub hex: bool,
     #[command(flatten)]
@@ -47,47 +47,48 @@ pub(crate) struct TableArgs {
     pub verb: Option<TableVerb>,
 }
 
-/// What `beach-sstDump` does besides dumping.
+/// The subcommands of `beach-sstDump`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum TableVerb {
-    /// Explain one byte: its part, its field, and in a data block the key of its entry
+    /// Show the part and field that a byte belongs to, and for a data block the entry's key
     At {
-        /// The table
+        /// The SSTable
         file: PathBuf,
         /// The offset of the byte, in decimal or hexadecimal (0x1271)
         #[arg(value_parser = parse_offset)]
         offset: u64,
     },
-    /// Look up a key: what the filter says, which block may hold it, and every version
+    /// Look up a key: show the Bloom filter's result, the candidate block, and every version
     Get {
-        /// The table, or a store's directory for all its tables that may hold the key
+        /// An SSTable, or a store directory to search all its SSTables that may contain the key
         #[arg(value_name = "FILE|DIR")]
         file: PathBuf,
         /// The key
         key: OsString,
-        /// The keyspace of the key, by number as in the dump: `#2`
+        /// The keyspace of the key, given by its number as the dump shows it, such as `#2`
         #[arg(long = "in", value_name = "KEYSPACE", default_value = "default")]
         keyspace: Keyspace,
     },
-    /// Show how key sizes, value sizes, entries per block and entries per prefix are distributed
+    /// Show histograms of key sizes, value sizes, entries per block and entries per prefix
     Histogram {
-        /// Tables or store directories; all are counted together
+        /// SSTables or store directories; all are counted together
         #[arg(required = true, value_name = "FILE|DIR")]
         paths: Vec<PathBuf>,
         /// Group keys by their first N bytes
         #[arg(long, value_name = "N", default_value_t = 1)]
         prefix: usize,
     },
-    /// Diagnose damaged parts, and fix them in a copy
+    /// Diagnose corruption, and fix it in a copy
     ///
-    /// Looks for a single flipped bit that explains a checksum, for sectors of zeros or ones, for blocks
-    /// from another place or from the other tables named, and for a lost end. Exit status 3 if a table is
-    /// damaged; with --write-fixed, 0 if the copy is sound, and 6 if some damage is left in it.
+    /// Looks for these causes: a single flipped bit that explains a checksum mismatch, sectors
+    /// filled with zeros or ones, blocks that belong at another offset or in another of the given
+    /// SSTables, and truncation. The exit status is 3 if an SSTable is corrupt. With --write-fixed,
+    /// it is 0 if the copy is intact, and 6 if some corruption remains in the copy.
     Doctor {
-        /// Tables or store directories
+        /// SSTables or store directories
         #[arg(required = true, value_name = "FILE|DIR")]
         paths: Vec<PathBuf>,
-        /// Write a fixed copy, which must not exist yet; takes only one table
+        /// Write a fixed copy to this path, which must not exist yet. Accepts only one SSTable
         #[arg(long, value_name = "COPY")]
         write_fixed: Option<PathBuf>,
     },

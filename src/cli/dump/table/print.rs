@@ -13,8 +13,8 @@ use crate::{Attributes, FileNumber, Level, ValueKind};
 #[derive(Debug, Default)]
 pub(super) struct Printer {
     level: Option<Level>,
-    /// The offset of the last reported corruption. If the next part has this same offset, the
-    /// reader corrected that part in memory.
+    /// The offset of the last reported corruption. If the next part starts at the same offset, it
+    /// is the corrupt part, which the reader has corrected in memory.
     last_damage_offset: Option<u64>,
     /// A reusable buffer for formatting entries.
     line: Vec<u8>,

@@ -44,8 +44,8 @@ struct Following<'a, 'o> {
     dump: Dump<'o>,
     filter: &'a mut RecordFilter,
     all: LogTotals,
-    /// Whether the next poll skips intact frames. This is set for the first poll of `--tail`, which
-    /// reads the existing content.
+    /// Whether the next poll skips intact frames. With `--tail`, this is true for the first poll,
+    /// so that the existing content is not printed.
     skips_existing: bool,
 }
 

@@ -27,7 +27,7 @@ pub(super) struct ForeignLogDump<'a> {
     totals: LogTotals,
     /// The size of the timestamp suffix of keys, in bytes, by column family.
     timestamp_sizes: BTreeMap<u32, usize>,
-    /// A corrupt region that is not printed yet, because its line includes the sequence number of
+    /// A corrupt region that has not been printed yet. Its output line needs the sequence number of
     /// the next batch.
     hole: Option<Box<Hole>>,
     has_warned: bool,

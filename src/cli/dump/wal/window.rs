@@ -10,18 +10,20 @@ use crate::inspect::{Period, utc};
 use crate::text::datetime;
 use crate::vfs::os::OsVfs;
 
-/// Bounds for what is shown; both ends belong to it.
+/// The ranges of times and sequence numbers to show. All bounds are inclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct LogWindow {
-    /// Show only what was written since then: 5m (ago), 14:30, '2026-03-01 14:30' (local time), 2026-03-01T13:30:00Z
+    /// Show only writes since this time: 5m (ago), 14:30, '2026-03-01 14:30' (local time),
+    /// 2026-03-01T13:30:00Z
     ///
-    /// Logs know the time to the second. If they do not go back that far, a warning says from when on they do.
+    /// WALs record write times to the second. If they do not go back far enough, a warning shows
+    /// where they begin.
     #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
     pub since: Option<u64>,
-    /// Show only what was written until then, with all of that second
+    /// Show only writes up to this time, including the whole of that second
     #[arg(long, value_name = "TIME", value_parser = |text: &str| datetime::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
     pub until: Option<u64>,
-    /// Show only records from this sequence number on; damage is always shown
+    /// Show only records from this sequence number on; corruption is always shown
     #[arg(long, value_name = "N")]
     pub from_seq: Option<u64>,
     /// Show only records up to and including this sequence number
@@ -115,8 +117,9 @@ impl LogWindow {
         }
     }
 
-    /// Returns the sequence number of the last flushed operation that may be in the window but is
-    /// in no WAL file. `in_tables` is the last flushed sequence number.
+    /// Some flushed operations are no longer in any WAL file. Returns the sequence number of the
+    /// last such operation that may be in the window. `in_tables` is the last flushed sequence
+    /// number.
     fn last_missing(&self, history: &LogHistory, in_tables: SeqNo) -> Option<SeqNo> {
         let since =
             self.since.map(|since| history.timeline.last_at(since.saturating_sub(1)).0.plus(1));

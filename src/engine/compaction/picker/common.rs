@@ -13,7 +13,8 @@ pub(super) const RUNS: usize = 4;
 /// byte moved down. Small stores therefore do not use the levels in between.
 const DIRECT_RATIO_MAX: f64 = 4.0;
 
-/// Size limit for a compaction that could also be split into steps, as a number of output SSTables.
+/// The maximum size of a compaction that runs as one job although it could be split into steps. The
+/// unit is the target SSTable size.
 pub(super) const JOB_TABLES: u64 = 16;
 
 /// A large compaction is split into jobs of about this size, as a number of output SSTables.
@@ -73,9 +74,11 @@ fn compression_ratio(shape: &TreeShape<'_>) -> Option<f64> {
     (raw > 0).then(|| shape.bytes(BOTTOM) as f64 / raw as f64)
 }
 
-/// Returns the slice that compacts the L0 SSTables at the indices `top`. Its output is the bottom
-/// level if that is cheap. Otherwise it is the empty level just above the first non-empty one, so
-/// that no other SSTables are rewritten, or L1 if L1 is not empty.
+/// Returns the slice (set of compaction inputs) for the L0 SSTables at the indices `top`.
+///
+/// The output goes to the bottom level if that is cheap. Otherwise it goes to the level just above
+/// the first non-empty level below L0, so that no other SSTables are rewritten. If L1 is not empty,
+/// there is no such level, and the output goes to L1.
 pub(super) fn l0_slice<'s, 'a>(
     shape: &'s TreeShape<'a>,
     limits: &PickerInputs,

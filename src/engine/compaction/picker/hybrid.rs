@@ -29,18 +29,18 @@ use super::tombstones;
 use crate::engine::compaction::{Action, Cause, Debt, Job, PickerInputs, TreeShape};
 use crate::types::Level;
 
-/// Maximum number of L0 SSTables in one job, if the others can be left out. The oldest are taken.
+/// Maximum number of L0 SSTables in one job. If there are more, the job takes the oldest.
 const RUNS_MAX: usize = 2 * RUNS;
 
-/// The number of slots (levels between L0 and the bottom level) that may be in use however small
-/// the store is.
+/// The number of slots (levels between L0 and the bottom level) that even the smallest store may
+/// use.
 const SLOTS: usize = 3;
 
 /// Target ratio of the bottom level's size to the total size of all levels above it.
 const SPACE_RATIO: u64 = 4;
 
-/// Replaces [`SPACE_RATIO`] while the store is idle and its slots hold more data than [`RUNS`]
-/// memtables.
+/// Replaces [`SPACE_RATIO`] while the store is idle and the levels between L0 and the bottom level
+/// hold more data than [`RUNS`] memtables.
 const IDLE_SPACE_RATIO: u64 = 10;
 
 pub(crate) fn pick(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
@@ -69,8 +69,8 @@ fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
         > shape.bytes(BOTTOM)
 }
 
-/// Moves a slot's run down into empty levels without a rewrite, so that the slots in use stay next
-/// to the bottom level.
+/// Moves the sorted run of a slot (a level between L0 and the bottom level) down into empty levels,
+/// without a rewrite. This keeps the slots in use next to the bottom level.
 fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     let is_empty = |level: usize| shape.levels[level].is_empty();
     let level = (1..BOTTOM).find(|&level| !is_empty(level) && is_empty(level + 1))?;
@@ -84,7 +84,7 @@ fn move_slot_down(shape: &TreeShape<'_>) -> Option<Job> {
     })
 }
 
-/// Merges L0 into a slot or into the bottom level.
+/// Merges L0 into a slot (an intermediate level) or into the bottom level.
 fn merge_l0(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     let tables = &shape.levels[0];
     let lags = limits.idle && exceeds_space_target(shape, limits) && bytes_above(shape).1 == 0;
@@ -113,7 +113,8 @@ fn slots_max(shape: &TreeShape<'_>, limits: &PickerInputs) -> usize {
     (2 + (slots.max(1).ilog2() / 2) as usize).clamp(SLOTS, BOTTOM - 2)
 }
 
-/// Merges a slice of one slot into a deeper slot if more slots are in use than needed.
+/// Merges one key range of a slot (an intermediate level) into a deeper slot, if more slots are in
+/// use than needed.
 ///
 /// Picks the two slots that are closest in size. Any slots between them count as part of the upper
 /// slot.
@@ -138,8 +139,8 @@ fn merge_slots(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     Some(slice.job(Cause::LevelFull(Level(level as u8))))
 }
 
-/// Merges a slice through all slots into the bottom level if there is too much data above that
-/// level.
+/// Merges one key range of all intermediate levels into the bottom level, if there is too much data
+/// above the bottom level.
 fn merge_to_bottom(shape: &TreeShape<'_>, limits: &PickerInputs) -> Option<Job> {
     if !exceeds_space_target(shape, limits) {
         return None;

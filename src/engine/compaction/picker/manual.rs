@@ -18,9 +18,9 @@ use crate::types::SeqNo;
 /// The key range and sequence numbers that a manual compaction covers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ManualTarget<'k> {
-    /// Inclusive; `None` for no lower bound.
+    /// The first key, inclusive; `None` for no lower bound.
     pub(crate) from: Option<&'k [u8]>,
-    /// Exclusive; `None` for no upper bound.
+    /// The end key, exclusive; `None` for no upper bound.
     pub(crate) to: Option<&'k [u8]>,
     pub(crate) upto: SeqNo,
 }
@@ -51,16 +51,16 @@ pub(crate) fn pick(
         })
 }
 
-/// Picks all L0 SSTables that the manual compaction covers in one job, since each usually spans all
-/// keys.
+/// Picks a single job for all L0 SSTables that the manual compaction covers, because each L0
+/// SSTable usually spans all keys.
 fn pick_l0(shape: &TreeShape<'_>, limits: &PickerInputs, target: ManualTarget<'_>) -> Option<Job> {
     let taken = shape.l0_with_older_overlaps(|table| target.includes(table));
     (!taken.is_empty()).then(|| l0_slice(shape, limits, taken).job(Cause::Manual))
 }
 
-/// Picks the first SSTables in `level` that the manual compaction covers, to be merged into the
-/// bottom level with everything that they overlap below. Takes as many SSTables as fit into the
-/// size limit of one job.
+/// Picks a job that merges SSTables of `level` into the bottom level, with everything that they
+/// overlap below. Starts at the first SSTable that the manual compaction covers, and takes as many
+/// as fit into the size limit of one job.
 fn pick_level(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,

@@ -19,8 +19,8 @@ pub(super) const GROWTH_MANUAL: u64 = 2;
 /// Maximum number of SSTables in one job. They are all open at the same time.
 const TABLES_MAX: usize = 64;
 
-/// Picks the first group of adjacent SSTables that can be merged into one of at most the target
-/// size.
+/// Picks the first group of adjacent SSTables that can be merged into a single SSTable without
+/// exceeding the target size.
 pub(crate) fn pick(
     shape: &TreeShape<'_>,
     limits: &PickerInputs,

@@ -46,7 +46,8 @@ impl Load {
     }
 }
 
-/// A simulated SSTable, with its share of each class's keys in each cell.
+/// A simulated SSTable. For each class of keys and each cell (part of the key space), it records
+/// the fraction of the keys that it contains.
 #[derive(Debug)]
 struct Run {
     meta: TableMeta,
