@@ -180,9 +180,8 @@ pub(crate) trait LockHolder: Send + Sync {
     fn describe(self: Arc<Self>, lock: &Path) -> Option<String>;
 }
 
-/// The objects that keep a closed store locked, for the message of [`Error::Locked`]. They are kept
-/// here instead of in a new field of the variant, which would break programs that match on its
-/// fields.
+/// The objects that keep a closed store locked, for the message of [`Error::Locked`]. This list is
+/// global because adding a field to that variant would break programs that match on its fields.
 static HOLDERS: Mutex<Vec<Weak<dyn LockHolder>>> = Mutex::new(Vec::new());
 
 /// Registers a holder, so that the message of [`Error::Locked`] mentions it for as long as it

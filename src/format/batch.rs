@@ -72,8 +72,9 @@ pub struct WriteBatch {
 /// A position between two operations of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchPosition {
-    /// The number of operations before this position; `size` is their size in bytes.
+    /// The number of operations before this position.
     pub(crate) count: u32,
+    /// The encoded size of the operations before this position, in bytes.
     size: usize,
 }
 
@@ -82,28 +83,29 @@ pub(crate) struct BatchPosition {
 pub enum Op<'a> {
     /// Sets the key's value.
     Put {
-        /// The stored key. The other variants also hold stored keys.
+        /// The key in its stored form, including any keyspace prefix.
         key: &'a [u8],
         /// The value.
         value: &'a [u8],
     },
     /// Sets the key's value, with attributes.
     PutWith {
-        /// The key.
+        /// The key in its stored form.
         key: &'a [u8],
         /// The attributes and the value; see [`Attributes::split`].
         value: &'a [u8],
     },
     /// Deletes the key, whether or not it exists.
     Delete {
-        /// The key.
+        /// The key in its stored form.
         key: &'a [u8],
     },
     /// Deletes all keys in a range.
     DeleteRange {
-        /// The first key of the range.
+        /// The first key of the range, in its stored form.
         from: &'a [u8],
-        /// The end of the range, exclusive; empty if the range is unbounded.
+        /// The exclusive end of the range, in its stored form. It is empty if the range is
+        /// unbounded.
         to: &'a [u8],
     },
 }
@@ -285,8 +287,8 @@ impl WriteBatch {
         Decoder { cursor, left: count - from.count }
     }
 
-    /// Keeps the first `count` operations. The search for their end starts at the position
-    /// `earlier`.
+    /// Keeps only the first `count` operations. `earlier` is a known position at or before the cut;
+    /// decoding starts there to find the cut's byte offset.
     pub(crate) fn truncate(&mut self, earlier: BatchPosition, count: u32) {
         let mut ops = self.between(earlier, count);
         ops.by_ref().take((count - earlier.count) as usize).for_each(drop);
@@ -343,8 +345,8 @@ impl WriteBatch {
         &self.bytes
     }
 
-    /// Moves the encoded bytes out if huge values make up nearly all of them. The batch then keeps
-    /// only its operation count and its time.
+    /// Takes the encoded bytes out of the batch if they consist almost entirely of huge values. The
+    /// batch then keeps only its operation count and its time.
     #[inline]
     pub(crate) fn take_if_huge(&mut self) -> Option<Vec<u8>> {
         let huge = || self.ops().map(|op| op.value().len()).filter(|size| *size >= HUGE_SIZE);

@@ -14,7 +14,8 @@ pub(super) const LINE_SIZE: usize = 64;
 const LINES_MAX: u64 = (CONTENT_SIZE_MAX as u64 - HEADER_SIZE as u64) / LINE_SIZE as u64;
 const PROBES_MAX: u8 = 16;
 
-/// Multiplier for the low half of a hash from probe to probe: 2^32 divided by the golden ratio.
+/// Between probes, the low half of the hash is multiplied by this constant: 2^32 divided by the
+/// golden ratio.
 const STEP: u32 = 0x9e37_79b9;
 
 /// The hash of a user key, computed once for all filters: XXH3, 64 bits, seed 0.
@@ -158,7 +159,7 @@ pub fn line_index(hash: u64, lines: u32) -> usize {
     (((hash >> 32) * u64::from(lines)) >> 32) as usize
 }
 
-/// One cache line: aligned, so that a lookup costs one miss.
+/// One cache line of the filter. It is aligned, so that a lookup costs only one cache miss.
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(align(64))]
 struct Line([u64; LINE_SIZE / 8]);
@@ -251,8 +252,8 @@ mod tests {
         insert(&mut [6, 0, 0, 0, 9, 0, 0, 0, 1], 5);
     }
 
-    /// A later writer may choose a different number of probes, so the reader must use the number in
-    /// the header.
+    /// A future version may build filters with a different number of probes, so the reader must use
+    /// the number in the header.
     #[test]
     fn the_probes_in_the_header_are_the_ones_used() {
         let present = hashes(0..50);

@@ -198,8 +198,9 @@ impl FlippedBit {
     }
 }
 
-/// Finds the single flipped bit that explains why the checksum of `size` bytes is `computed`
-/// instead of `stored`, if there is one. Either both checksums or neither must be XORed with `mix`.
+/// Finds the single flipped bit, if there is one, that explains why the checksum of `size` bytes is
+/// `computed` instead of `stored`. If one of the two checksums has been XORed with `mix`, the other
+/// must be too.
 ///
 /// CRC is linear: flipping one bit changes it by a constant that depends only on how many bits
 /// follow. So a single pass over the positions suffices, without recomputing the checksum for each

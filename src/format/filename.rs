@@ -15,8 +15,8 @@ pub const CURRENT_SIZE: u64 = 31;
 /// The temporary name under which a new `CURRENT` is written.
 pub const CURRENT_TEMP: &str = "CURRENT.tmp";
 
-/// Marks a directory in which a checkpoint is being made: without `CURRENT` next to it, the
-/// checkpoint is unfinished.
+/// The marker file in a directory where a checkpoint is being made. If the directory has this file
+/// but no `CURRENT`, the checkpoint is unfinished.
 pub const CHECKPOINT_TEMP: &str = "CHECKPOINT.tmp";
 
 /// The lock file. It names the process that holds the store's lock.

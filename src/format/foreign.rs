@@ -41,8 +41,8 @@ const OFFICE: &str = "an Office file; save its sheet as CSV";
 
 const ZIP: &[u8] = b"PK\x03\x04";
 
-/// Signatures of Office files. The name of the first member distinguishes them from other ZIP
-/// archives.
+/// Signatures of Office files, which are ZIP archives. The name of the first file in the archive
+/// distinguishes them from other ZIP archives.
 const ZIPPED: [(usize, &[u8], &str); 5] = [
     (30, b"[Content_Types].xml", OFFICE),
     (30, b"_rels/", OFFICE),

@@ -35,10 +35,10 @@ pub const MAGIC: [u8; 2] = [0xbe, 0xac];
 /// The padding byte. It follows the payload one to eight times, up to the next multiple of
 /// [`FRAME_ALIGN`].
 ///
-/// If a torn write leaves a zero in place of this byte, six bits differ, so the torn write never
-/// looks like one flipped bit. Because frames are aligned, every sector that a frame touches holds
-/// at least eight bytes of the frame. That is too many for garbage to match by chance with only one
-/// bit wrong.
+/// This byte has six bits set, so a torn write that leaves a zero in its place never looks like one
+/// flipped bit. A torn write may also leave garbage in a sector. Frames are aligned, so every
+/// sector that a frame touches holds at least eight bytes of the frame. Eight bytes of garbage are
+/// very unlikely to match the frame in all but one bit.
 pub const TERMINATOR: u8 = 0xb7;
 
 /// Largest payload that is searched for a flipped bit. In a larger payload, a torn write would too
@@ -96,7 +96,8 @@ pub enum Decoded<'a> {
     Damaged {
         /// What was found and what was expected.
         detail: String,
-        /// The single bit that makes the frame intact if flipped back: (byte of the frame, bit).
+        /// The position of a single flipped bit that explains the corruption, if there is one: the
+        /// byte index in the frame, and the bit index in that byte.
         flipped: Option<(usize, u8)>,
     },
 }

@@ -19,8 +19,8 @@ const LEAD: [u8; 2] = [0xff; 2];
 const WIDE_FROM: u32 = 0x80;
 const WIDE: u32 = 1 << 31;
 
-/// The comparator name in the manifest of a store that supports keyspaces. Stores that predate
-/// keyspaces record `bytewise` there, as SSTables always do.
+/// The comparator name in the manifest of a store that supports keyspaces. The manifest of an older
+/// store records `bytewise` instead. SSTables always record `bytewise`.
 pub const STORE_ORDER: &str = "bytewise in keyspaces";
 
 /// A named set of keys in a store, separate from all others.
@@ -81,7 +81,7 @@ impl Keyspace {
     }
 
     /// Checks that the key's keyspace exists, so that a value may be stored under the key. All
-    /// unknown keyspace names map to one placeholder number, which must stay empty.
+    /// unknown keyspace names map to one placeholder keyspace, which must stay empty.
     #[inline]
     pub(crate) fn check_exists(stored: &[u8]) -> Result<(), &'static str> {
         match Keyspace::split(stored).0 {
@@ -395,8 +395,8 @@ impl KeyBounds {
         }
     }
 
-    /// Returns a byte for a fast check during scans. If a key's first byte is less than this byte,
-    /// the key has no keyspace prefix and is not past the end of the range.
+    /// Returns a threshold for a fast check during scans. A key whose first byte is below the
+    /// threshold has no keyspace prefix, and is not past the end of the range.
     #[must_use]
     pub fn plain_below(&self) -> u8 {
         self.to().map_or(0xff, |(to, _)| to.first().copied().unwrap_or_default())

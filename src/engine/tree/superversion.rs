@@ -31,7 +31,8 @@ pub(crate) struct SuperVersion {
 }
 
 impl SuperVersion {
-    /// Returns a copy of this superversion with a newer memtable on top.
+    /// Returns a copy of this superversion in which `newer` is the active memtable. The previous
+    /// memtable becomes the newest immutable memtable.
     pub(crate) fn with_memtable(&self, newer: Arc<Memtable>) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
         let own = Immutable { memtable, logs: Vec::new(), last_seqno: SeqNo::MAX };
@@ -44,8 +45,8 @@ impl SuperVersion {
         }
     }
 
-    /// Finds the newest range tombstone that covers `key` and is visible at `seqno`, and maps it
-    /// with `make`.
+    /// Finds the newest range tombstone that covers `key` and is visible at `seqno`. Returns the
+    /// result of calling `make` on it.
     #[inline]
     pub(crate) fn covering_tombstone<T>(
         &self,

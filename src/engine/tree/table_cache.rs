@@ -103,7 +103,8 @@ impl Drop for TableOnDisk {
             return;
         }
         self.table_cache.garbage.lock().push(self.meta.number);
-        // Removing a large file is slow, so the last reader leaves it to the worker.
+        // Removing a large file is slow, so wake a background worker to do it instead of delaying
+        // the last reader.
         if let Some(collector) = self.table_cache.collector.get().and_then(Weak::upgrade) {
             collector.wake();
         }
@@ -256,7 +257,8 @@ impl TableFile {
         let pinned = match disk.table_cache.read_only {
             true => match PinnedFile::open(|| disk.open()) {
                 Err(error @ Error::Moved { .. }) => return Err(error),
-                // Too many files may be open. Try again when the SSTable is read.
+                // The open may have failed because too many files are open. The file is opened
+                // again when the SSTable is read.
                 pinned => pinned.unwrap_or_default(),
             },
             false => None,
@@ -264,8 +266,9 @@ impl TableFile {
         Ok(TableFile { meta, disk: Arc::new(disk), pinned, table: OnDemand::closed() })
     }
 
-    /// Opens the file and checks that it is the SSTable that the manifest describes. A pinned file
-    /// is usable even if its path was removed or now refers to another file.
+    /// Opens the file and checks that it is the SSTable that the manifest describes. A file that a
+    /// read-only handle keeps open (a pinned file) stays usable even if its path was removed or now
+    /// refers to another file.
     pub(crate) fn open_file(&self) -> Result<Arc<dyn File>> {
         let disk = &self.disk;
         let by_name = || disk.open().and_then(|file| disk.checked(file));

@@ -28,13 +28,13 @@ pub(crate) struct Version {
     pub(crate) levels: [Tables; Level::COUNT],
     /// The times at which the entries of the SSTables were written.
     pub(crate) timeline: Arc<Timeline>,
-    /// The SSTables grouped into sorted runs. Computed on first use, when the levels no longer
-    /// change.
+    /// The SSTables grouped into sorted runs. Computed on first use; the levels never change after
+    /// that.
     runs: OnceLock<Runs>,
     /// The range tombstones that still delete something, computed on first use.
     ranges: OnceLock<Option<Arc<RangeTombstones>>>,
-    /// Memory used by the range tombstones, here and in the SSTables' metadata. 0 until `ranges` is
-    /// computed.
+    /// Memory used by the range tombstones, both in `ranges` and in the SSTables' metadata. It is 0
+    /// until `ranges` is computed.
     pub(super) ranges_size: AtomicU64,
     /// The compaction debt, computed on first use.
     pub(crate) debt: OnceLock<Debt>,
@@ -125,7 +125,7 @@ impl Version {
         self.levels.iter().flat_map(|tables| tables.iter())
     }
 
-    /// The tree's shape, for the picker.
+    /// Returns the metadata of the SSTables in each level, as input for the compaction picker.
     pub(crate) fn shape(&self) -> TreeShape<'_> {
         TreeShape {
             levels: self
@@ -153,12 +153,13 @@ impl Version {
         (!ranges.is_empty()).then(|| Arc::new(ranges))
     }
 
-    /// Returns whether a range tombstone still deletes something. It does if it overlaps an older
-    /// SSTable from which its deleted entries have not been removed yet.
+    /// Returns whether a range tombstone still deletes something: whether it overlaps an older
+    /// SSTable that may still contain the deleted entries.
     ///
-    /// The compaction that removes those entries still writes the tombstone to its output. If the
-    /// tombstone disappeared with its SSTable, a crash could leave another input under its original
-    /// name. A repair without the manifest would then bring back that input's deleted data.
+    /// The compaction that removes those entries still writes the tombstone to its output, for the
+    /// sake of repair. A crash could remove the input that holds the tombstone, but leave an input
+    /// with deleted entries under its original name. If the output lacked the tombstone, a repair
+    /// without the manifest would bring those entries back.
     pub(crate) fn is_needed(&self, tombstone: &RangeTombstone) -> bool {
         let is_older = |table: &TableMeta| {
             table.min_seqno < tombstone.seqno && table.ranges.applied_upto < tombstone.seqno

@@ -5,12 +5,14 @@ use super::writer::StoreWriter;
 use crate::error::Result;
 use crate::runtime::Step;
 
-/// If opening the store replayed more than this many bytes of WAL, closing it flushes. Otherwise
-/// each of many short-lived processes would replay more than the previous process.
+/// If opening the store replayed more than this many bytes of WAL, the memtable is flushed at
+/// close. Otherwise, in a series of short-lived processes, each process would replay more than the
+/// previous one.
 const REPLAY_BYTES_MAX: u64 = 384 << 10;
 
-/// A handle that flushes at close also runs the pending compactions, if they read at most this many
-/// bytes. Otherwise it at least compacts the new SSTables with each other.
+/// A handle that flushes at close also runs the pending compactions, if their inputs total at most
+/// this many bytes. If the inputs are larger, the handle only compacts the new SSTables with each
+/// other.
 const CLOSING_COMPACTION_MAX: u64 = 16 << 20;
 
 impl StoreWriter {
@@ -123,6 +125,6 @@ impl StoreWriter {
     }
 }
 
-/// With this many live WALs, a writing handle flushes, so that the replay time does not keep
+/// A writable handle flushes once there are this many live WALs. This keeps the replay time from
 /// growing over a series of short-lived processes.
 pub(crate) const LIVE_LOGS_MAX: usize = 4;

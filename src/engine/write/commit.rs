@@ -30,8 +30,7 @@ use crate::format::frame::TimePayload;
 use crate::runtime::Step;
 use crate::types::{FileNumber, SeqNo};
 
-/// The maximum number of times that a sync writes dirty pages back to disk before it takes the
-/// write lock.
+/// The maximum number of rounds of writing dirty pages to disk before a sync takes the write lock.
 const WRITE_BACK_ROUNDS: u32 = 3;
 
 /// A batch of at least this size is written to the WAL from its own buffer, without a copy.
@@ -68,7 +67,8 @@ impl StoreWriter {
         self.commit(leader, request)
     }
 
-    /// One step of the commit worker: leads one group on behalf of a non-blocking caller.
+    /// One step of the commit worker: commits one group as its leader, on behalf of a caller that
+    /// must not block.
     pub(crate) fn commit_step(&self) -> Step {
         let Some(queued) = self.queue.take_worker_leader() else { return Step::Idle };
         let mut leader = LeaderGuard::with_followers(self);
@@ -156,8 +156,8 @@ impl StoreWriter {
         self.poison.check()?;
         self.report_background_error()?;
         if write_state.memtable.memtable().size_bytes() >= self.options.memtable_size {
-            // Growing a WAL syncs it, including buffered writes. To avoid that, the new WAL starts
-            // with the size that the previous WAL needed.
+            // Growing a WAL forces a sync, even if all writes are buffered. To avoid growing the
+            // new WAL, preallocate the size that the previous WAL needed.
             let expected = write_state.wal.size_bytes() / 8 * 9;
             self.rotate(&mut write_state, expected)?;
         }
@@ -179,7 +179,7 @@ impl StoreWriter {
         if self.options.events.wants_writes() {
             self.report_logged(write_state.wal.number(), offset, first, group);
         }
-        // Rule 11: a write that must be durable is not visible before it is.
+        // Rule 11: a write with `Durability::Sync` becomes visible only after the WAL is synced.
         let is_durable = group.iter().any(|request| request.durability == Durability::Sync);
         if is_durable && write_state.wal.is_dirty() {
             self.poison_on_error(write_state.wal.sync())?;
@@ -261,8 +261,8 @@ impl StoreWriter {
     /// becomes immutable. Waits while the maximum number of immutable memtables is reached.
     pub(crate) fn rotate(&self, write_state: &mut WriteState, expected: u64) -> Result<()> {
         self.wait_for_memory()?;
-        // Close the WALs of flushed memtables, which no longer need a sync. The flush worker cannot
-        // do that while this thread holds the write lock.
+        // Close the WALs of flushed memtables; those WALs no longer need a sync. The flush worker
+        // cannot close them while this thread holds the write lock.
         let superversion = self.superversion.load_full();
         let logs = superversion
             .immutables
@@ -327,14 +327,15 @@ fn append(
     Ok(offset)
 }
 
-/// The last sequence number of a request, or the one before `first` if it wrote nothing.
+/// Returns the last sequence number of a request whose operations start at `first`. Returns
+/// `first - 1` if the request wrote nothing.
 fn last_seqno_of(first: SeqNo, request: &Request) -> SeqNo {
     SeqNo(first.0 + request.batch.len() as u64 - 1)
 }
 
-/// Leadership of the commit queue. Only a panic drops the guard without [`LeaderGuard::finish`].
-/// The drop then poisons the store, because the outcome of the commit is unknown, and fails the
-/// waiting followers.
+/// Represents leadership of the commit queue. The leader normally calls [`LeaderGuard::finish`]. If
+/// a panic drops the guard instead, the outcome of the commit is unknown, so the guard poisons the
+/// store and fails the waiting followers.
 struct LeaderGuard<'c> {
     writer: &'c StoreWriter,
     followers: Vec<Arc<QueuedWriter>>,

@@ -49,11 +49,12 @@ use builder::KeyOrderChecker;
 
 pub use builder::TableBuilder;
 
-/// The SSTable size, in bytes, for strategies in which each SSTable is a sorted run of its own.
+/// The target size of an ingested SSTable, in bytes, under compaction strategies that treat each
+/// SSTable as a separate sorted run.
 const RUN_SIZE: u64 = 1 << 30;
 
-/// The minimum number of sequence numbers that an ingest skips after other writes have overtaken
-/// its number.
+/// If other writes have used the sequence number that an ingest chose, the ingest skips ahead by at
+/// least this many numbers.
 const MARGIN_MIN: u64 = 1000;
 
 /// Writes ascending keys directly to SSTables, and adds them to the store atomically.
@@ -83,12 +84,12 @@ pub struct IngestWriter<'a> {
     /// The sequence number of every entry.
     seqno: SeqNo,
     order: KeyOrderChecker,
-    /// The outstanding write delay. An ingest is throttled like any writer, since its data must be
-    /// compacted too.
+    /// The write delay that this ingest has accumulated but not yet slept. An ingest is throttled
+    /// like any writer, since its data must be compacted too.
     pending_delay: PendingDelay,
     open: Option<(FileNumber, TableWriter)>,
-    /// The finished and synced SSTables. Dropping the writer removes them and the SSTable in
-    /// `open`, unless an edit may refer to them.
+    /// The finished and synced SSTables. Dropping the writer removes these files and the unfinished
+    /// SSTable, unless a manifest edit may refer to them.
     finished: Vec<TableMeta>,
     /// The first I/O error. The entry that caused it is missing from the SSTables.
     failed: Option<Error>,
@@ -223,11 +224,11 @@ impl<'a> IngestWriter<'a> {
         Ok(())
     }
 
-    /// Rewrites the SSTables with a sequence number that concurrent writes should not reach in the
-    /// meantime.
+    /// Rewrites the SSTables with a higher sequence number. The number is far enough ahead that
+    /// concurrent writes are unlikely to reach it during the rewrite.
     fn renumber(&mut self, last: SeqNo) -> Result<()> {
-        // Skip twice as many numbers as were used since the last guess, so that the retries
-        // terminate.
+        // Skip twice as many sequence numbers as other writes have used since the last attempt. The
+        // margin thus grows until an attempt succeeds.
         let passed = last.0.saturating_sub(self.seqno.0).saturating_add(1);
         self.seqno = next_seqno_with_margin(last, passed.saturating_mul(2).max(MARGIN_MIN))?;
         for index in 0..self.finished.len() {
@@ -266,7 +267,8 @@ impl<'a> IngestWriter<'a> {
         let store = self.store;
         let (tables, bytes) =
             (self.finished.len() as u64, self.finished.iter().map(|it| it.size).sum());
-        // Reserve space now: the sync mark must not fail on a full disk once the edit is durable.
+        // Reserve WAL space now. A sync mark is written after the edit is durable, and must not
+        // fail because the disk is full.
         store.retry_on_full_disk(|| write_state.wal.reserve(0, &store.manifest))?;
         store.handle_failure(self.publish(write_state))?;
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
@@ -294,9 +296,9 @@ impl<'a> IngestWriter<'a> {
         let _installing = store.installing.lock();
         let mut manifest = store.manifest.lock();
         manifest.roll_over_after_failure()?;
-        // Pause compactions. Before the superversion is published, a job would be picked without
-        // the new SSTables. Before the sequence number is visible, a job that compacts them would
-        // drop versions that are still being read.
+        // Pause compactions. A job picked before the superversion is published would not see the
+        // new SSTables. A job that compacts them before their sequence number is visible would drop
+        // versions that readers still need.
         let _held = store.compactions.pause();
         let edit = self.edit(&manifest);
         let edit = match manifest.append(edit) {
@@ -343,8 +345,8 @@ impl<'a> IngestWriter<'a> {
         }
     }
 
-    /// Resolves the unknown outcome of a failed manifest append. If that fails, the SSTables are
-    /// kept, since the edit may be durable.
+    /// Handles a failed manifest append, whose outcome is unknown, by starting a new manifest
+    /// without the edit. If that fails too, the SSTables are kept, since the edit may be durable.
     fn resolve_append(&mut self, manifest: &mut Manifest, failure: WriteFailure) -> WriteFailure {
         match failure {
             WriteFailure::Refused(error) if manifest.roll_over_after_failure().is_ok() => {

@@ -33,7 +33,7 @@ pub(crate) struct Manifest {
     writer: Writer,
     synced_upto: u64,
     size_max: u64,
-    /// The file size at which to check again whether the manifest is mostly obsolete.
+    /// When the file exceeds this size, check again whether most of the manifest is obsolete.
     roll_over_from: u64,
     /// Whether an append has failed, so that the contents after `synced_upto` are unknown.
     broken: bool,
@@ -56,7 +56,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Continues a manifest that was read to its end, `valid_end`.
+    /// Resumes appending to an existing manifest whose valid edits end at the offset `valid_end`.
     pub(crate) fn resume(
         files: &Arc<FileManager>,
         file: Arc<dyn File>,
@@ -156,8 +156,9 @@ impl Manifest {
         Ok(())
     }
 
-    /// Starts a new manifest and removes all older manifests. `hints` holds the encoded facts from
-    /// the older manifests that readers still need.
+    /// Starts a new manifest and removes all older manifests. `hints` holds encoded fields for the
+    /// new manifest's first edit. They preserve the information that readers still need from the
+    /// older manifests.
     pub(crate) fn start_without_history(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         self.roll_over_after_failure()?;
         self.start_next(hints)?;
@@ -167,8 +168,8 @@ impl Manifest {
         older.into_iter().try_for_each(remove).map_err(WriteFailure::Refused)
     }
 
-    /// Switches to a new manifest. Its first edit holds the whole state, followed by the encoded
-    /// `hints`.
+    /// Switches to a new manifest. Its first edit holds the whole state, followed by `hints`:
+    /// encoded fields that preserve information from older manifests.
     fn start_next(&mut self, hints: &[u8]) -> Result<(), WriteFailure> {
         // If another process has replaced the manifest, this handle must not change CURRENT either.
         check_not_replaced(&*self.file, None).map_err(WriteFailure::Poison)?;
@@ -268,8 +269,9 @@ fn stamp_edit(files: &FileManager, edit: Edit) -> Edit {
     Edit {
         time_ms: files.runtime.now_ms(),
         next_file: Some(files.next_number()),
-        // Record how far the live WAL is synced. If it has not been synced yet, keep the edit's own
-        // value: the first edit of a new manifest repeats the value of the previous manifest.
+        // Record how far the live WAL is synced. If the WAL has not been synced yet, keep the value
+        // already in the edit. That value matters for the first edit of a new manifest, which
+        // carries it over from the previous manifest.
         log_synced: files.promises.log.lock().or(edit.log_synced),
         ..edit
     }

@@ -24,12 +24,12 @@ use crate::vfs::open_if_exists;
 /// `rewind` needs them to recognise the backups that were made from those trees.
 const TREES_MAX: usize = 10_000;
 
-/// The successive trees that a sequence of edits produces.
+/// The history of the store's sets of SSTables, rebuilt by replaying manifest edits.
 #[derive(Default)]
 struct TreeHistory {
     past: Vec<PastTree>,
-    /// The current state and its [`PastTree::tables`]. `None` after an edit that cannot be applied,
-    /// until the next manifest begins.
+    /// The current state, and the XOR of its SSTable ids ([`PastTree::tables`]). It is `None` from
+    /// an edit that cannot be applied until the start of the next manifest.
     state: Option<(State, u64)>,
 }
 
@@ -58,8 +58,8 @@ impl TreeHistory {
 
 impl StoreWriter {
     /// Removes the old manifests if any manifest contains a deleted key. `flushed` is the last
-    /// sequence number in SSTables when the compaction began. Change feed positions from there on
-    /// stay valid.
+    /// sequence number that had been flushed when the full compaction began. Change feed positions
+    /// at or after `flushed` stay valid.
     pub(super) fn purge_manifests(&self, flushed: SeqNo) -> Result<()> {
         // First look for a deleted key. That needs reads from the store, which take time, so this
         // pass does not hold the manifest lock.

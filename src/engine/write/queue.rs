@@ -29,7 +29,8 @@ pub enum Durability {
     Buffered,
 }
 
-/// Maximum size of a group, in encoded bytes: with more, the first writer would wait too long.
+/// Maximum size of a commit group, in encoded bytes. A larger group would make the first writer
+/// wait too long.
 const GROUP_SIZE_MAX: usize = 4 << 20;
 
 /// Maximum number of followers in a group. The byte limit alone is not enough, because the size of
@@ -70,10 +71,11 @@ pub(crate) fn is_in_callback() -> bool {
 /// A writer that waits until a leader commits its batch, or until it becomes the leader itself.
 pub(crate) struct QueuedWriter {
     state: Mutex<QueuedState>,
-    /// Set for a non-blocking request. The callback gets the result, and the commit worker leads on
-    /// the request's behalf.
+    /// The callback that receives the result of a non-blocking request. If such a request becomes
+    /// the leader, the commit worker commits the group on its behalf.
     callback: Mutex<Option<Callback>>,
-    /// Whether the state is `Leading` or `Done`. A hint that can be read without the lock.
+    /// Whether the state is `Leading` or `Done`. A spinning writer can read this flag without
+    /// taking the lock.
     is_notified: AtomicBool,
     changed: Condvar,
 }
@@ -89,7 +91,7 @@ enum QueuedState {
 #[derive(Default)]
 pub(crate) struct CommitQueue {
     state: Mutex<QueueState>,
-    /// The worker that leads on behalf of non-blocking requests.
+    /// The worker that commits a group when the group's leader is a non-blocking request.
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
 }
 
@@ -159,7 +161,8 @@ impl CommitQueue {
         self.state.lock().is_closed
     }
 
-    /// Takes the request for which the commit worker must lead, if there is one.
+    /// Takes the non-blocking request that has become the leader, if any. The commit worker must
+    /// then commit its group.
     pub(super) fn take_worker_leader(&self) -> Option<Arc<QueuedWriter>> {
         self.state.lock().worker_leader.take()
     }

@@ -18,8 +18,8 @@ use crate::runtime::Runtime;
 /// The fixed-point representation of a pressure of one.
 const ONE: u64 = 1000;
 
-/// Beyond the limit the delay keeps rising, up to a pressure of four, which allows one megabyte per
-/// second.
+/// The maximum pressure. The delay keeps rising when the debt exceeds its limit, until the pressure
+/// is four. That pressure allows one megabyte of writes per second.
 const PRESSURE_MAX: u64 = 4 * ONE;
 
 /// The delay per byte at a pressure of one, in picoseconds. This allows sixteen megabytes per
@@ -27,27 +27,30 @@ const PRESSURE_MAX: u64 = 4 * ONE;
 /// debt by a tenth of the limit.
 const PS_PER_BYTE: u64 = 60_000;
 
-/// The shortest sleep. Shorter delays accumulate until they reach it. Delays above `SLEEP_US_MAX`
-/// are split into several sleeps.
+/// The shortest sleep, in microseconds. Shorter delays accumulate until they reach this length.
 const SLEEP_US_MIN: u64 = 200;
+/// The longest sleep, in microseconds. A longer delay is split into several sleeps.
 const SLEEP_US_MAX: u64 = 900;
 
 /// The current pressure on writers.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
-    /// The pressure from compaction debt, in units of 1/[`ONE`]. `memory` is the pressure from
-    /// immutable memtables, in the same units.
+    /// The pressure from compaction debt, in units of 1/[`ONE`].
     debt: AtomicU64,
+    /// The pressure from immutable memtables, in units of 1/[`ONE`].
     memory: AtomicU64,
-    /// The outstanding delay that all writers share. Only one writer is active at a time.
+    /// The delay that has accumulated but has not been slept yet. All writers share it, since only
+    /// one writer is active at a time.
     pub(super) writers: PendingDelay,
     debt_stalls: Stalls,
     memory_stalls: Stalls,
-    /// Waits for a flush because the maximum number of memtables was reached.
+    /// The stalls in which a writer waited for a flush, because the maximum number of memtables was
+    /// reached.
     pub(super) stops: Stalls,
 }
 
-/// Outstanding delay in nanoseconds, not yet worth a sleep; negative after a sleep that was too long.
+/// Accumulated write delay, in nanoseconds, that is still too short for a sleep. It is negative
+/// after a sleep that lasted longer than requested.
 #[derive(Debug, Default)]
 pub(crate) struct PendingDelay(AtomicI64);
 
@@ -164,8 +167,9 @@ mod tests {
         assert_eq!(pressure(u64::MAX, 1), PRESSURE_MAX);
     }
 
-    /// Makes ten thousand writes at a pressure of one half. The delays add up to the per-byte delay
-    /// times the bytes written, each is counted under its cause, and none reaches a millisecond.
+    /// Makes ten thousand writes at a pressure of one half. The total delay must be the per-byte
+    /// delay times the bytes written. Each delay must be counted under its cause, and must be
+    /// shorter than a millisecond.
     #[test]
     fn delays_are_short_and_proportional_to_the_bytes_written() {
         let runtime = InlineRuntime::new(1);

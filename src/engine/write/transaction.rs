@@ -39,8 +39,8 @@ use crate::format::range_tombstone;
 use crate::table::{self, MissingPart, NoObserver};
 use crate::types::{SeqNo, ValueKind};
 
-/// After this many attempts, a transaction that still misses blocks reads from disk while other
-/// writers wait.
+/// The maximum number of attempts for a transaction that needs uncached blocks. The last attempt
+/// reads from disk while other writers wait.
 const ATTEMPTS_MAX: u32 = 16;
 
 /// The handle through which a transaction reads and writes; see [`crate::Db::transact`].
@@ -55,14 +55,16 @@ pub struct Transaction {
     before: SeqNo,
     now_ms: u64,
     batch: WriteBatch,
-    /// The position in the batch of the last savepoint. `settled` is the value that `marked` had at
-    /// the last undo.
+    /// The position of the last savepoint in the batch.
     marked: BatchPosition,
+    /// The value that `marked` had at the last undo.
     settled: BatchPosition,
-    /// `older` holds the writes before `settled`, and `newer` holds the later writes. Both
-    /// memtables are filled only when a read needs them. An undo drops only `newer`, so a write is
-    /// inserted at most twice.
+    /// A memtable with the writes before `settled`, filled only when a read needs it. An undo to
+    /// the last savepoint normally keeps this memtable, so a write is inserted at most twice: into
+    /// `newer`, and then here.
     older: Option<OwnWrites>,
+    /// A memtable with the writes from `settled` on, filled only when a read needs it. An undo
+    /// drops this memtable.
     newer: Option<OwnWrites>,
     /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
     /// committed.
@@ -84,7 +86,7 @@ struct OwnWrites {
 }
 
 impl OwnWrites {
-    /// Creates an empty part that starts at the batch position `end`.
+    /// Creates an empty memtable on top of `base`, for the writes from the batch position `end` on.
     fn over(base: &Arc<SuperVersion>, end: BatchPosition) -> OwnWrites {
         let mut superversion = Arc::clone(base);
         OwnWrites { writer: push_memtable(&mut superversion), superversion, end }
@@ -271,8 +273,8 @@ impl Transaction {
         Attributes::expiring_after(self.now_ms, lifetime.as_millis())
     }
 
-    /// The sequence number of the transaction's last write so far. If it has no writes, that of the
-    /// last write before the transaction.
+    /// Returns the sequence number of the transaction's last write so far. If the transaction has
+    /// written nothing, returns the sequence number of the last write before it.
     #[must_use]
     pub fn last_seqno(&self) -> SeqNo {
         self.before.plus(self.batch.len() as u64)
@@ -311,9 +313,9 @@ fn push_memtable(superversion: &mut Arc<SuperVersion>) -> MemtableWriter {
     writer
 }
 
-/// Inserts a batch that is known to be valid into a memtable. Only iterators and future reads use
-/// this memtable, and iterators are registered in `snapshots`, so that list shows which range
-/// tombstones are still needed.
+/// Inserts a valid batch into a memtable. Only iterators and future reads use this memtable. Every
+/// iterator is registered in `snapshots`, so that list is enough to decide which range tombstones
+/// are still needed.
 fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
     let inserted = writer.insert_batch(first, batch.as_bytes());
     writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
@@ -383,8 +385,8 @@ impl StoreWriter {
                     return done.unwrap_or_else(|panic| resume_unwind(panic));
                 }
                 Some((AttemptOutcome::Missing(missing), again)) => {
-                    // A get needs one block. A transaction that keeps missing is scanning a range,
-                    // so double the readahead with each attempt.
+                    // A get needs only one block, so a transaction that keeps finding blocks
+                    // missing must be scanning a range. Double the readahead with each attempt.
                     self.fetch(&missing, 1 << (attempt - 1))?;
                     work = again;
                 }
@@ -463,8 +465,9 @@ impl StoreWriter {
             let writes = matches!(done, Ok(Ok(_)));
             let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
             if let now_ms @ 1.. = TransactionScope::relied_on_ms() {
-                // The transaction found a value expired, so write the time at which it did. Do so
-                // even if the transaction failed: its error may reveal the expiry to the caller.
+                // The transaction found an expired value, so persist the time of that read. Do so
+                // even if the transaction failed, because its error may reveal the expiry to the
+                // caller.
                 transaction.reader.add_time_to_batch(&mut batch, now_ms);
             }
             *end.lock() = Some((AttemptOutcome::Done(done, batch.size_bytes() as u64), work));

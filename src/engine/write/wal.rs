@@ -31,11 +31,12 @@ use crate::vfs::{self, File, Fill};
 /// Syncs count as frequent if there is at least one per this many bytes of WAL.
 const BYTES_PER_SYNC: u64 = 64 << 10;
 
-/// After this many bytes of unsynced records, check that the WAL file has not been removed or
-/// replaced.
+/// Each time this many bytes of unsynced records have been written, the writer checks that the WAL
+/// file has not been removed or replaced.
 const IN_PLACE_CHECK_BYTES: u64 = 64 << 10;
 
-/// With more dirty bytes than this, write back before a sync that blocks writers.
+/// If at least this many bytes are unsynced, they are first written to disk without the write lock.
+/// This shortens the sync that blocks writers.
 const WRITE_BACK_SIZE: u64 = 1 << 20;
 
 /// The maximum growth step of a zero-filled WAL. A larger step would make a writer wait for the
@@ -57,8 +58,8 @@ pub(crate) struct Wal {
     writer: Writer,
     synced_upto: u64,
     /// The WAL's end offset when the file was last checked for removal or replacement.
-    /// `checked_frame` is the frame that was last at that time.
     checked_upto: u64,
+    /// The WAL's last frame when the file was last checked for removal or replacement.
     checked_frame: Option<WrittenFrame>,
     /// The number of syncs of this WAL, which decides whether zero-filling pays off.
     syncs: u64,
@@ -67,8 +68,8 @@ pub(crate) struct Wal {
     last_sync: Option<(u64, u64)>,
     /// Older WALs whose bytes may not be on stable storage, oldest first.
     unsynced: Vec<(FileNumber, Arc<dyn File>)>,
-    /// The next WAL, if it is already in the manifest but there was no space to end the current
-    /// WAL.
+    /// The next WAL, left over from a rotation that failed. The manifest already lists it, but
+    /// there was no space to write the current WAL's end frame.
     next: Option<(LogMeta, Arc<dyn File>)>,
     /// The timestamp that this WAL's last time mark records.
     last_time_mark_ms: Option<u64>,
@@ -123,8 +124,9 @@ impl Wal {
             synced_upto: at.synced_upto,
             checked_upto: at.end,
             checked_frame: None,
-            // If the WAL was synced before, start with a count that makes syncs look frequent. Most
-            // likely a series of short-lived processes is using the store.
+            // If the WAL was synced before, a series of short-lived processes is most likely using
+            // the store. Start with a count that makes syncs look frequent, so that new space is
+            // filled with zeros.
             syncs: if at.synced_upto > 0 { at.end / BYTES_PER_SYNC + 1 } else { 0 },
             last_sync: None,
             unsynced: at.unsynced,
@@ -194,7 +196,8 @@ impl Wal {
             logs_grown: vec![(self.meta.number, grown)],
             ..Edit::default()
         };
-        // Rule 3: the manifest records each growth before the new space holds anything acknowledged.
+        // Rule 3: the manifest records the new size before any acknowledged write is stored in the
+        // new space.
         manifest.lock().append(edit)?;
         self.meta.size = grown;
         Ok(())
@@ -242,7 +245,8 @@ impl Wal {
         frame::frame_size(8 + size as usize) as u64
     }
 
-    /// The files with so much unsynced data that it should be written back before a sync.
+    /// Returns the WAL files that have a lot of unsynced data. The caller should write their dirty
+    /// pages to disk before it syncs.
     pub(crate) fn files_to_write_back(&self) -> Vec<Arc<dyn File>> {
         let size = self.writer.end() - self.synced_upto;
         if !self.dirty || size < WRITE_BACK_SIZE && self.unsynced.is_empty() {
@@ -255,7 +259,8 @@ impl Wal {
     /// Passes all buffered frames to the kernel in one write, with a sync mark if one is due.
     /// `uncopied` holds the batches that `push_batch` did not copy.
     pub(crate) fn write(&mut self, uncopied: &[&[u8]]) -> Result<()> {
-        // Load first: a swap on every write would cost more.
+        // Check the flag with a load before swapping it, because a swap on every write would cost
+        // more.
         let due = &self.files.promises.mark_due;
         if due.load(Ordering::Relaxed) && due.swap(false, Ordering::AcqRel) {
             self.push_mark();
@@ -309,10 +314,10 @@ impl Wal {
         self.mark()
     }
 
-    /// Keeps the WAL from counting as cleanly closed after a failed sync, because the next open
+    /// After a failed sync, ensures that the WAL does not count as cleanly closed. The next open
     /// must not rely on data that the kernel may have dropped. If the WAL still ends with the
-    /// previous handle's close frames, appends a sync mark with the unchanged synced offset. Best
-    /// effort.
+    /// previous handle's close frames, this appends a sync mark with the unchanged synced offset.
+    /// Errors are ignored.
     fn revoke_close(&mut self) {
         if !self.touched {
             let _ = self.mark();
@@ -358,7 +363,8 @@ impl Wal {
         }
     }
 
-    /// Whether a sync mark still leaves enough room for the end or close frames.
+    /// Whether the WAL has room for a sync mark, as well as for the end frame or close frames that
+    /// must follow later.
     pub(super) fn has_room_to_mark(&self) -> bool {
         self.writer.end() + TAIL_ROOM / 2 <= self.meta.size
     }

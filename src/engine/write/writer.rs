@@ -37,7 +37,7 @@ pub(crate) struct StoreWriter {
     pub(crate) queue: CommitQueue,
     /// The write lock, held by the current writer.
     pub(crate) write_state: Mutex<WriteState>,
-    /// Held while the next version is built, until it is published.
+    /// Held from the start of building the next version until that version is published.
     pub(super) installing: Mutex<()>,
     pub(crate) manifest: Mutex<Manifest>,
     pub(super) poison: Poison,
@@ -112,8 +112,9 @@ impl Poison {
         self.check_failure().and(Err(Error::Closed))
     }
 
-    /// Whether writing has stopped because of a failure. If it has stopped only because the store
-    /// is being closed, a worker that finishes its step still writes its sync mark.
+    /// Whether writing has stopped because of a failure, rather than because the store is being
+    /// closed. During a normal close, a worker that finishes its step must still write its sync
+    /// mark.
     pub(super) fn has_failed(&self) -> bool {
         self.is_set() && self.check_failure().is_err()
     }
@@ -123,8 +124,8 @@ impl Poison {
     }
 }
 
-/// Poisons the store when dropped, which happens only if a worker's step panics: that worker is
-/// gone, and threads waiting for it would wait forever.
+/// A guard that poisons the store when dropped. It is dropped only if a worker's step panics. The
+/// worker is then gone, and without the poisoning, threads that wait for it would wait forever.
 pub(crate) struct PoisonOnPanic<'a>(pub(super) &'a StoreWriter);
 
 impl Drop for PoisonOnPanic<'_> {
@@ -171,7 +172,8 @@ impl StoreWriter {
         }
     }
 
-    /// Waits until a worker's step makes `done` true; runs an inline worker in the meantime.
+    /// Waits until `done` returns true. If the worker is inline (has no thread of its own), runs
+    /// its steps on this thread in the meantime.
     pub(super) fn wait_for(&self, worker: &OnceLock<Arc<dyn Worker>>, done: impl Fn() -> bool) {
         while !done() {
             let Some(worker) = worker.get() else { return };
@@ -250,9 +252,9 @@ impl StoreWriter {
         Err(WriteFailure::Poison(contradiction(&self.files, &reason)))
     }
 
-    /// Writes a sync mark for the last edit to the WAL. If a writer is active, or the WAL has no
-    /// room left for marks, leaves the mark to the next write: a full disk must not make a cleanup
-    /// fail.
+    /// Appends a sync mark to the WAL, to record that the last manifest edit is durable. If a
+    /// writer is active, or the WAL has no room for the mark, the next write appends it instead.
+    /// The WAL is not grown here, because a full disk must not make a cleanup fail.
     pub(super) fn try_write_mark(&self) -> Result<(), WriteFailure> {
         match self.write_state.try_lock() {
             Some(mut write_state)

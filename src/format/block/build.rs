@@ -173,7 +173,7 @@ impl Builder {
         prefix.iter().zip(user).take_while(|(a, b)| a == b).count()
     }
 
-    /// Size of the common prefix, counted once for each key.
+    /// The length of the common prefix times the number of keys.
     fn prefix_bytes(&self) -> u64 {
         (self.prefix_size * self.key_ends.len()) as u64
     }

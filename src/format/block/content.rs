@@ -15,9 +15,10 @@ pub struct Block {
     // Kept small, so that a cached block takes one cache line besides its content.
     content: Box<[u8]>,
     count: u32,
-    /// The offset of the key suffixes in `content`. `values` is the offset of the values. The
-    /// offsets of the earlier regions are computed from the count.
+    /// The offset of the key suffixes in `content`. The offsets of the regions before the suffixes
+    /// are not stored; they are computed from the entry count.
     suffixes: u32,
+    /// The offset of the values in `content`.
     values: u32,
     prefix_size: u16,
     wide: bool,
@@ -85,8 +86,9 @@ impl Block {
         (size <= contents.len()).then_some(size)
     }
 
-    /// Checks that the end offsets stored at `ends` ascend, that no item exceeds `size_max`, and
-    /// that the region at `data` fits into the content. Returns the last end offset.
+    /// Validates the array of end offsets that starts at offset `ends`. The end offsets must
+    /// ascend, no item may exceed `size_max` bytes, and the items, which start at offset `data`,
+    /// must fit into the content. Returns the last end offset.
     fn check_ends(
         &self,
         what: &str,

@@ -28,7 +28,7 @@ const LZ4_RATIO_MAX: u64 = 256;
 pub enum BlockKind {
     /// The SSTable's entries.
     Data = 1,
-    /// A separator and the handle for each data block.
+    /// A separator key and a block handle for each data block.
     Index = 2,
     /// The Bloom filter, which rules out most absent user keys.
     Filter = 3,
@@ -56,9 +56,9 @@ pub enum Compression {
 /// rearranged before compression.
 const LZ4_OF_COLUMNS: u8 = 2;
 
-/// The number and size of the samples that are compressed to test whether a huge value is
-/// compressible.
+/// The number of samples that are compressed to test whether a huge value is compressible.
 const SAMPLES: usize = 16;
+/// The maximum size of each sample of a huge value, in bytes.
 const SAMPLE_SIZE: usize = 128 << 10;
 
 /// Converts the blocks of one file to their stored form.
@@ -190,8 +190,8 @@ fn compress_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     samples.map(|part| &part[..part.len().min(SAMPLE_SIZE)]).find_map(pack)?;
     let mut rest = pack(value)?;
     // An LZ4 block begins with a run of literal bytes, and `head` is prepended to that run. The
-    // run's length is in the upper four bits of the first byte. If they are 15, the following bytes
-    // are added to the length, up to and including the first byte that is not 255.
+    // run's length is in the upper four bits of the first byte. If those bits are 15, each
+    // following byte is added to the length, up to and including the first byte that is not 255.
     let (literals, matched) = (usize::from(rest[0] >> 4), rest[0] & 15);
     let more = if literals == 15 { rest[1..].iter().position(|byte| *byte < 255)? + 1 } else { 0 };
     let literals = literals + rest.drain(..=more).skip(1).map(usize::from).sum::<usize>();
@@ -258,8 +258,8 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
     Ok(Sealed { kind, compression, is_arranged, content_size, stored })
 }
 
-/// Returns the value that was XORed into the checksum at the end of `bytes` to bind it to a file
-/// and an offset (see `coding::mix`). Assumes that the bytes are intact.
+/// A block's checksum is XORed with a value that binds it to a file and an offset (see
+/// `coding::mix`). Recovers that value from `bytes`, an intact block that ends with its checksum.
 pub(crate) fn mix_of(bytes: &[u8]) -> Option<u32> {
     let (checked, stored) = bytes.split_last_chunk()?;
     Some(coding::crc32(&[checked]) ^ u32::from_le_bytes(*stored))

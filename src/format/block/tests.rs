@@ -96,7 +96,8 @@ fn wide_offsets_begin_where_narrow_ones_end() {
 #[test]
 fn every_structural_error_has_a_reason() {
     type Change = fn(&mut Vec<u8>);
-    // Prefix "ap" ends at 10, trailers at 42, key ends at 50, value ends at 58, suffixes at 68.
+    // The regions end at these offsets: the prefix "ap" at 10, the trailers at 42, the keys' end
+    // offsets at 50, the values' end offsets at 58, and the key suffixes at 68.
     let cases: [(Change, &str); 12] = [
         (|bytes| bytes.truncate(7), "less than its header"),
         (|bytes| bytes[0] = 0, "no entries"),

@@ -119,7 +119,8 @@ pub(super) fn decode(edit: &mut Edit, tag: u8, bytes: &[u8]) -> Result<(), Strin
     }
 }
 
-/// Decodes a hint: a field that the state does not depend on. A malformed hint is ignored.
+/// Decodes a hint: an optional field that does not affect the store's state. A malformed hint is
+/// ignored.
 pub(super) fn decode_hint(edit: &mut Edit, tag: u8, bytes: &[u8]) {
     if tag == TIMELINE {
         edit.timeline = Timeline::decode(bytes).unwrap_or_default();

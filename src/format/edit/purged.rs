@@ -1,5 +1,6 @@
-//! Hints stored in a manifest whose predecessors were removed. They preserve the facts that readers
-//! still need from the removed manifests, and contain no user keys.
+//! Hints (optional fields of an edit) that are written to a new manifest when the older manifests
+//! are removed. They preserve the information that readers still need from the removed manifests,
+//! and contain no user keys.
 
 use crate::format::coding::{ByteReader, put_filled, put_numbers, put_varint};
 use crate::types::{FileId, FileNumber, SeqNo};
@@ -8,20 +9,20 @@ const DROPPED_LOGS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 
-/// The facts about a dropped WAL that the removed manifests recorded. They are kept because a
+/// What the removed manifests recorded about a dropped WAL. This information is kept because a
 /// change feed position may still refer to that WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedLog {
     pub(crate) number: FileNumber,
     pub(crate) id: FileId,
-    /// The offset at which recovery ended the WAL.
+    /// The offset at which the WAL's valid frames end, if recovery recorded it.
     pub(crate) end: Option<u64>,
     /// The last sequence number in SSTables when the WAL was dropped.
     pub(crate) dropped_at: SeqNo,
 }
 
 impl DroppedLog {
-    /// Appends the hint to an encoded edit.
+    /// Appends the list of dropped WALs to an encoded edit, as an optional field.
     pub(crate) fn encode_all(logs: &[DroppedLog], edit: &mut Vec<u8>) {
         put_filled(edit, DROPPED_LOGS, |out| {
             for log in logs {
@@ -33,7 +34,8 @@ impl DroppedLog {
         });
     }
 
-    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    /// Returns the dropped WALs listed in an encoded edit, or `None` if the list is missing or
+    /// malformed.
     pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<DroppedLog>> {
         let (mut content, mut logs) = (field(edit, DROPPED_LOGS)?, Vec::new());
         while !content.is_empty() {
@@ -57,12 +59,12 @@ pub(crate) struct IngestId {
 }
 
 impl IngestId {
-    /// Appends the hint to an encoded edit.
+    /// Appends this ingest id to an encoded edit, as an optional field.
     pub(crate) fn encode(self, edit: &mut Vec<u8>) {
         put_numbers(edit, LAST_INGEST, &[self.log.0, self.seqno.0, self.checksum.into()]);
     }
 
-    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    /// Returns the ingest id in an encoded edit, or `None` if the id is missing or malformed.
     pub(crate) fn decode(edit: &[u8]) -> Option<IngestId> {
         let mut content = field(edit, LAST_INGEST)?;
         let (log, seqno) = (FileNumber(content.varint()?), SeqNo(content.varint()?));
@@ -74,8 +76,9 @@ impl IngestId {
 /// such set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PastTree {
-    /// The number of the edit. `time_ms` is the edit's time in milliseconds since 1970.
+    /// The number of the edit that produced this set of SSTables.
     pub(crate) edit: u64,
+    /// The time of the edit, in milliseconds since 1970.
     pub(crate) time_ms: u64,
     /// The XOR of the SSTables' ids.
     pub(crate) tables: u64,
@@ -84,7 +87,7 @@ pub(crate) struct PastTree {
 }
 
 impl PastTree {
-    /// Appends the hint to an encoded edit.
+    /// Appends the list of past SSTable sets to an encoded edit, as an optional field.
     pub(crate) fn encode_all(trees: &[PastTree], edit: &mut Vec<u8>) {
         put_filled(edit, PAST_TREES, |out| {
             for tree in trees {
@@ -95,7 +98,8 @@ impl PastTree {
         });
     }
 
-    /// Reads the hint from an encoded edit; `None` if it has none, or a malformed one.
+    /// Returns the past SSTable sets listed in an encoded edit, or `None` if the list is missing or
+    /// malformed.
     pub(crate) fn decode_all(edit: &[u8]) -> Option<Vec<PastTree>> {
         let (mut content, mut trees) = (field(edit, PAST_TREES)?, Vec::new());
         while !content.is_empty() {

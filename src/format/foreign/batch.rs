@@ -95,8 +95,8 @@ impl<'a> ForeignBatch<'a> {
         first
     }
 
-    /// Returns only the operations. This skips the calls of `commit`, so operations that follow a
-    /// commit marker get sequence numbers that are too low.
+    /// Returns only the operations. The iterator does not call `commit` for commit markers, so
+    /// operations after such a marker get sequence numbers that are too low.
     pub fn ops(self) -> impl Iterator<Item = ForeignOp<'a>> {
         self.filter_map(|item| if let BatchItem::Op(op) = item { Some(op) } else { None })
     }

@@ -35,8 +35,8 @@ pub struct NamedTable {
     pub path: u64,
     /// The oldest blob file that the SSTable refers to.
     pub oldest_blob: Option<u64>,
-    /// Whether the SSTable has Pebble range keys. If so, `keys` bounds its point keys, if it has
-    /// any.
+    /// Whether the SSTable has Pebble range keys. If so, `keys` bounds only the SSTable's point
+    /// keys, if there are any.
     pub has_range_keys: bool,
     /// Whether the SSTable's keys omit the user-defined timestamps that the comparator and the WALs
     /// use.

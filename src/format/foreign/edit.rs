@@ -8,9 +8,9 @@ use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
 use crate::format::coding::ByteReader;
 
-/// A RocksDB tag with this bit may be skipped by a reader that does not recognize it.
-/// `NEEDED_FIELD` is the opposite for custom fields: a field with that bit must not be skipped.
+/// If a RocksDB tag has this bit set, a reader that does not recognize the tag may skip it.
 const SKIPPABLE_TAG: u64 = 1 << 13;
+/// If the tag of a custom field has this bit set, a reader must not skip the field.
 const NEEDED_FIELD: u64 = 1 << 6;
 
 const VIRTUAL: &str = "Pebble virtual SSTables";
@@ -240,8 +240,8 @@ pub struct ForeignFamily {
 }
 
 impl ForeignFamily {
-    /// Returns the number, total content and garbage of each live blob file. RocksDB removes blob
-    /// files that are older than every blob file that an SSTable refers to.
+    /// Returns the file number, total content and garbage of each live blob file. Blob files older
+    /// than the oldest one that an SSTable refers to are not live, because RocksDB removes them.
     pub fn blobs(&self) -> impl Iterator<Item = (u64, BlobAmount, BlobAmount)> {
         let oldest = self.tables.values().filter_map(|table| table.oldest_blob).min();
         let kept = oldest.into_iter().flat_map(|oldest| self.blobs.range(oldest..));

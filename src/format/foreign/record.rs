@@ -1,8 +1,9 @@
 //! The record format of foreign WALs and manifests. A record is split into fragments ("pieces" in
 //! the type names) that never cross a 32 KiB block.
 //!
-//! RocksDB and Pebble give some fragment types different meanings, but use headers of different
-//! sizes for them. The checksum therefore shows which engine wrote a fragment.
+//! Some fragment types have different meanings in RocksDB and Pebble. The two engines use different
+//! header sizes for those types, so the header size at which the checksum matches shows which
+//! engine wrote a fragment.
 
 use super::content::ForeignDecodeError;
 use super::table::ForeignFormat;
@@ -11,7 +12,8 @@ use crate::format::coding::ByteReader;
 /// Size of a block in bytes.
 pub const BLOCK_SIZE: usize = 32 << 10;
 
-/// Size of LevelDB's header: checksum, size and type. Fewer bytes at the end of a block are padding.
+/// Size of LevelDB's fragment header: checksum, size and type. If fewer bytes than this remain in a
+/// block, they are padding.
 pub const HEADER_SIZE: usize = 7;
 
 /// Size of the header of a recyclable WAL, which adds the WAL's number.
@@ -74,7 +76,7 @@ pub(super) fn unmasked(stored: u32) -> u32 {
     stored.wrapping_sub(MASK).rotate_left(15)
 }
 
-/// The sizes that the header of a known type may have.
+/// Returns the possible header sizes for this fragment type. The list is empty for an unknown type.
 fn headers(kind: u8) -> &'static [usize] {
     match kind {
         1..=4 | 130 => &[HEADER_SIZE],

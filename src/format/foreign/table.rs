@@ -11,8 +11,9 @@ use super::dialect::Dialect;
 use crate::format::coding::ByteReader;
 use checksum::{BlockChecksum, ChecksumKind};
 
-/// Size of the footer of RocksDB and Pebble. `FOOTER_SIZE_MIN` is the size of LevelDB's footer.
+/// Size of the footer of RocksDB and Pebble, in bytes.
 pub const FOOTER_SIZE_MAX: u64 = 53;
+/// Size of LevelDB's footer, in bytes.
 const FOOTER_SIZE_MIN: u64 = 48;
 
 /// Size of the trailer after each block: compression type and checksum.

@@ -70,8 +70,8 @@ impl<'a> LogRecord<'a> {
         }
     }
 
-    /// For a mark or close frame, returns the manifest's number and the offset up to which it was
-    /// synced.
+    /// For a sync mark or a close frame, returns the manifest's number and the offset up to which
+    /// the manifest was synced.
     pub(crate) fn manifest_promise(&self) -> Option<(FileNumber, u64)> {
         match self {
             LogRecord::Mark(mark) => Some((mark.manifest, mark.manifest_synced)),

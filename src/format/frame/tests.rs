@@ -186,8 +186,8 @@ fn misplaced_and_foreign_frames_are_damage() {
     }
 }
 
-/// Each header with a valid checksum but invalid content is rejected with its own message. A size
-/// above the limit is never trusted.
+/// The decoder rejects a header that has a valid checksum but invalid content, and gives the
+/// reason. A size above the limit is never trusted.
 #[test]
 fn hostile_headers_are_refused() {
     let cases = [

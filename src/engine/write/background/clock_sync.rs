@@ -13,8 +13,8 @@ use crate::runtime::Step;
 use crate::vfs;
 
 impl StoreWriter {
-    /// Writes the store's time if reads have found values expired since it was last written. A
-    /// group's leader calls this before it commits the group.
+    /// Writes the store's time if a read has found an expired value since the time was last
+    /// written. The leader of a commit group calls this before it commits the group.
     pub(crate) fn write_due_time(&self) {
         if let Err(error) = self.write_time() {
             // The group is committed next, and reports this error.
@@ -58,8 +58,8 @@ impl StoreWriter {
         if self.check_may_wait().is_err() {
             return Step::Idle;
         }
-        // Do not report a full disk. Expired values are then only guaranteed to stay expired for
-        // this handle. The next write tries again, when there may be room.
+        // Do not report a full disk. Until the time is written, expired values are guaranteed to
+        // stay expired only for this handle. The next write tries again, when there may be room.
         if let Err(error) = self.persist_time()
             && !self.poison.is_set()
             && !vfs::is_refusal(&error)
@@ -69,8 +69,8 @@ impl StoreWriter {
         Step::Idle
     }
 
-    /// Makes the latest time at which a read found a value expired durable, if it is not durable
-    /// yet.
+    /// Persists the latest time at which a read found an expired value. Does nothing if that time
+    /// is already durable.
     fn persist_time(&self) -> Result<()> {
         let durable_ms = self.clock.durable_ms.load(Ordering::Acquire);
         let is_durable = self.clock.relied_ms.load(Ordering::SeqCst) <= durable_ms;

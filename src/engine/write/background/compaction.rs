@@ -28,8 +28,8 @@ use crate::runtime::Step;
 use crate::table::{Table, WriterOptions};
 use crate::types::{FileNumber, Level, SeqNo};
 
-/// An output SSTable is synced after every this many bytes. One large sync at the end would delay
-/// WAL syncs.
+/// A compaction syncs its output SSTable each time it has written this many bytes. One large sync
+/// at the end would delay WAL syncs.
 const SYNC_BYTES: u64 = 8 << 20;
 
 /// With this many SSTables in L0, ingests stall.
@@ -68,8 +68,8 @@ impl StoreWriter {
     }
 
     /// Picks the next job, and returns it with the version that it applies to. If no job is due,
-    /// returns the worker's next step as the error. The compaction state stays locked meanwhile, so
-    /// no change of the tree is missed.
+    /// returns `Err` with the worker's next step. The compaction state is locked during the pick,
+    /// so that no change to the tree is missed.
     fn next_job(&self) -> Result<(Pick, Arc<Version>), Step> {
         let mut state = self.compactions.state.lock();
         if state.pauses > 0 || state.stopped {
@@ -140,9 +140,10 @@ impl StoreWriter {
         if let Some(job) = picker::pick(strategy, shape, limits) {
             return Some(Pick::Job(job));
         }
-        // Run optional compactions when none was due at the last check, the store is idle, or a
-        // caller waits for all compactions. A handle that is being closed still waits for one
-        // optional job. Otherwise a series of short-lived handles would never run any.
+        // Optional compactions may run if no compaction was due at the last check, if the store is
+        // idle, or if a caller is waiting for all compactions. Even if none of these holds, one
+        // optional job may run, and closing the handle waits for it. Otherwise a series of
+        // short-lived handles would never run an optional job.
         let may_run_optional = state.up_to_date || limits.idle;
         if !may_run_optional && state.ran_optional_job {
             return None;
@@ -153,9 +154,10 @@ impl StoreWriter {
             .inspect(|_| state.ran_optional_job |= !may_run_optional)
     }
 
-    /// Returns the microseconds until the next time at which half of an SSTable's data has expired.
-    /// Ignores times up to `horizon_ms`, which compactions already take into account. Values that
-    /// expired after `horizon_ms` can be removed only once a snapshot is released.
+    /// Returns how many microseconds to wait until half of the data in some SSTable has expired.
+    /// Ignores expiry times up to `horizon_ms`, because compactions already take those into
+    /// account. A later expiry time may already have passed; such values can be removed only after
+    /// a snapshot is released.
     fn until_expiry(&self, version: &Version, horizon_ms: u64) -> Option<u64> {
         let deadlines = version.tables().map(|it| it.meta.expiry.half_ms);
         match deadlines.filter(|it| *it > horizon_ms && *it < u64::MAX).min() {
@@ -328,7 +330,8 @@ impl StoreWriter {
             }
         };
         let table_size = if is_single_output { u64::MAX } else { self.options.table_size };
-        // Compute `applied_upto` from the range tombstones of all SSTables, including the
+        // `applied_upto` is the sequence number up to which range tombstones have been applied to
+        // the output. Compute it from the range tombstones of all SSTables, including the
         // tombstones that have nothing left to delete.
         let applied = version.tables().flat_map(|table| &*table.meta.ranges.tombstones);
         let applied = applied.map(|tombstone| tombstone.seqno);
@@ -347,8 +350,8 @@ impl StoreWriter {
         run::run(plan, &mut create, &mut on_progress)
     }
 
-    /// Compacts all data in the range that was written before the call into one sorted run,
-    /// dropping unneeded tombstones and versions.
+    /// Compacts the key range into one sorted run, and drops unneeded tombstones and versions. This
+    /// covers all data that was written before the call.
     pub(crate) fn compact(&self, from: Option<Vec<u8>>, to: Option<Vec<u8>>) -> Result<()> {
         self.flush()?;
         let (is_full, flushed) =
@@ -394,8 +397,9 @@ impl StoreWriter {
         waited
     }
 
-    /// Waits while L0 has too many SSTables and compactions are reducing their number. The per-byte
-    /// write delay does not slow down a caller that ingests tiny SSTables.
+    /// Waits while L0 has too many SSTables and compactions are reducing their number. This is
+    /// needed because the normal write delay is proportional to the bytes written, so it does not
+    /// slow down a caller that ingests tiny SSTables.
     pub(crate) fn stall_on_l0(&self) {
         let count = || self.superversion.load().version.levels[0].len();
         if count() < L0_STALL_TABLES {
@@ -472,9 +476,10 @@ fn runs_of(job: &Job, version: &Version) -> Result<Vec<Vec<Arc<Table>>>> {
 /// Returns the SSTables outside the job that may hold older versions of its keys: first those in
 /// L0, which may overlap each other, then the others by level.
 ///
-/// An SSTable that a read searches before all inputs holds nothing older, so it is left out. If
-/// only sequence numbers were compared, newer entries in higher levels could make a bottom SSTable
-/// keep a tombstone, and that SSTable would be rewritten again and again in vain.
+/// An SSTable that reads search before all of the job's inputs cannot hold older versions, so it is
+/// left out. Comparing only sequence numbers would not be enough. Newer entries in higher levels
+/// could then force a bottom SSTable to keep a tombstone, and that SSTable would be rewritten again
+/// and again in vain.
 fn older_tables<'a>(
     job: &Job,
     version: &'a Version,

@@ -26,7 +26,8 @@ use crate::types::{FileNumber, Level, SeqNo};
 /// Maximum number of immutable memtables.
 const IMMUTABLES_MAX: usize = 2;
 
-/// From this average value size on, compression saves more disk time than it costs CPU time.
+/// If values average at least this many bytes, compression saves more disk time than it costs CPU
+/// time.
 const LARGE_VALUE_SIZE: u64 = 1 << 10;
 
 /// A store counts as idle this many microseconds after its last flush.
@@ -35,7 +36,7 @@ const IDLE_AFTER_US: u64 = 60_000_000;
 /// The delay between two attempts to write the sync mark after a flush.
 const MARK_RETRY_US: u64 = 2000;
 
-/// The maximum number of distinct write times in the timeline of a flush's edit.
+/// The maximum number of distinct write times that a flush records in its manifest edit.
 const STRETCHES_MAX: usize = 128;
 
 impl StoreWriter {
@@ -142,8 +143,9 @@ impl StoreWriter {
     }
 
     /// Chooses the compression for a flush. An L0 SSTable is compacted soon, so it is usually not
-    /// worth compressing. The exceptions are an SSTable that overlaps nothing and will move down
-    /// without a rewrite, and one with large values, whose blocks compactions copy unchanged.
+    /// worth compressing. There are two exceptions. An SSTable that overlaps nothing moves down
+    /// without a rewrite. An SSTable with large values has its blocks copied unchanged by
+    /// compactions.
     fn flush_compression(&self, immutable: &Immutable) -> Compression {
         let memtable = &immutable.memtable;
         if memtable.raw_value_bytes() >= memtable.entries() * LARGE_VALUE_SIZE {
@@ -164,7 +166,8 @@ impl StoreWriter {
         }
     }
 
-    /// Counts a flush, and writes the sync mark that records the flush's edit in the WAL.
+    /// Counts a flush, and appends a sync mark to the WAL. The mark records that the flush's
+    /// manifest edit is durable.
     fn after_flush(&self, immutable: &Immutable) -> Result<(), WriteFailure> {
         self.counters.flushes.add(1);
         // Do not block: a writer that holds the write lock may be waiting for this very flush.
@@ -226,9 +229,9 @@ impl StoreWriter {
         self.stall_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
     }
 
-    /// Makes room for a huge write, which takes a memtable far beyond its size limit. Waits until
-    /// the write fits into the total memtable budget, or until no immutable memtable is left. Then
-    /// shrinks the block cache accordingly.
+    /// Makes room for a huge write, which would take the memtable far beyond its size limit. Waits
+    /// until the write fits into the total memtable budget, or until no immutable memtable is left.
+    /// Then shrinks the block cache accordingly.
     #[inline]
     pub(crate) fn make_room(&self, size: usize) -> Result<()> {
         if size < HUGE_SIZE {
@@ -293,9 +296,9 @@ impl FileManager {
     /// Writes a memtable to an L0 SSTable and gives the file its final name. Returns `None` if the
     /// memtable is empty.
     ///
-    /// `readers` are sequence numbers in ascending order. Old versions, and entries that the
-    /// memtable's range tombstones delete, are left out unless one of the readers sees them.
-    /// Entries newer than the last reader are left out too.
+    /// `readers` holds the sequence numbers of the readers, in ascending order. An entry that is
+    /// overwritten, or deleted by one of the memtable's range tombstones, is written only if a
+    /// reader still sees it. Entries newer than the last reader are left out.
     pub(crate) fn write_memtable(
         &self,
         memtable: &Arc<Memtable>,
@@ -320,8 +323,8 @@ impl FileManager {
                     self.create_table(origin, Level(0), logs, options.clone())?;
                 writer.timeline = Arc::new(memtable.timeline(upto));
                 if ranges.is_some() {
-                    // Record up to which sequence number the entries that range tombstones delete
-                    // are left out. This does not include the tombstones of later memtables.
+                    // Record the sequence number up to which range tombstones have been applied to
+                    // this SSTable. The tombstones of later memtables have not been applied.
                     let oldest = readers.first().copied().unwrap_or_default();
                     writer.applied_upto = oldest.min(memtable.max_seqno());
                 }
@@ -332,7 +335,8 @@ impl FileManager {
         let written = (|| {
             let mut entries = memtable.iter();
             entries.first();
-            // The previous entry in the memtable, which is a newer version if it has the same key.
+            // The key and sequence number of the previous entry. If the current entry has the same
+            // key, the previous entry is a newer version of it.
             let (mut newer_user, mut newer) = (Vec::new(), None::<SeqNo>);
             while entries.valid() || tombstones.peek().is_some() {
                 let entry = entries.valid().then(|| entries.key());

@@ -15,7 +15,8 @@ use crate::runtime::Step;
 use crate::table::read_block;
 use crate::types::{FileNumber, SeqNo};
 
-/// Garbage scans use at most 1/N of the time, unless a caller is waiting.
+/// After a garbage scan, the worker pauses this many times as long as the scan took, unless a
+/// caller is waiting. This limits the share of time spent on scans.
 const TIME_SHARE: u64 = 10;
 
 impl StoreWriter {
@@ -67,8 +68,8 @@ fn older_versions(file: &TableFile) -> Result<u64> {
     Ok(versions.saturating_sub(properties.distinct_keys))
 }
 
-/// Returns the size of the data blocks whose whole key range is covered by range tombstones, which
-/// delete all older entries there.
+/// Estimates how many bytes of this SSTable are deleted by range tombstones. Adds up the sizes of
+/// the data blocks whose whole key range the tombstones cover.
 pub(super) fn deleted_bytes(
     file: &Arc<TableFile>,
     ranges: &RangeTombstones,

@@ -23,7 +23,8 @@ const FREED_MIN: u64 = 1 << 20;
 pub(crate) struct RangeDeleteCheck {
     /// When the check is due, by the monotonic clock; 0 if there are no unchecked range deletes.
     due_us: AtomicU64,
-    /// Whether this handle has written a range delete itself, as opposed to only replaying some.
+    /// Whether this handle has written a range delete. Range deletes replayed from the WAL do not
+    /// count.
     written_here: AtomicBool,
 }
 

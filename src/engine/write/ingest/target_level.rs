@@ -5,13 +5,13 @@ use crate::format::state::Tree;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// Returns the deepest level such that neither that level nor any level above it overlaps the
-/// SSTable's key range, or L0 if there is none. Overlapping data is older, so it must stay below
-/// the ingested SSTable.
+/// Returns the level for an ingested SSTable: the deepest level that the SSTable can reach from L0
+/// without meeting data in its key range. Returns L0 if L0 itself overlaps. Overlapping data is
+/// older, so it must stay below the ingested SSTable.
 ///
 /// A running compaction may write SSTables anywhere in its key range at its output level, and
-/// assumes that its inputs include everything above that level. So within its key range, only L0
-/// and the levels below its output are allowed.
+/// assumes that its inputs include everything above that level. So an SSTable that overlaps this
+/// key range may go only to L0, or to a level below the compaction's output level.
 pub(super) fn level_for(tree: &Tree, table: &TableMeta, running: Option<&JobRange>) -> Level {
     let touches = |smallest: &[u8], largest: &[u8]| {
         smallest <= table.largest.user.as_slice() && table.smallest.user.as_slice() <= largest

@@ -58,9 +58,10 @@ fn an_overtaken_ingest_skips_ahead_to_a_higher_seqno() -> Result<()> {
 }
 
 /// An ingest becomes visible in two steps: first the superversion, then the sequence number. A
-/// compaction that starts in between would assume that a concurrent reader sees the ingest, and
-/// drop the versions that the reader needs. Here the worker runs as soon as it can, and compacts
-/// the ingest with the versions that it hides. A snapshot taken afterwards must find the key.
+/// compaction that started in between would assume that a concurrent reader sees the ingest, and
+/// would drop the versions that the reader needs. In this test the compaction worker runs as early
+/// as it can, and merges the ingested entries with the older versions of their keys. A snapshot
+/// taken afterwards must find the key.
 #[test]
 fn no_compaction_starts_before_the_seqno_of_an_ingest_is_visible() -> Result<()> {
     let runtime = InlineRuntime::new(1);

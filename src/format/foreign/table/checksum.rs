@@ -59,8 +59,8 @@ impl BlockChecksum {
         if self.context == 0 { 0 } else { self.context ^ folded(offset) }
     }
 
-    /// Infers the checksum's context from a single block. Returns the checksum of this kind under
-    /// which `sealed`, a block with its trailer, verifies at `offset`.
+    /// Infers the `context` field from a single block. `sealed` is the block with its trailer.
+    /// Returns a `BlockChecksum` of this kind that accepts the block at `offset`.
     #[must_use]
     pub fn fitted(kind: ChecksumKind, sealed: &[u8], offset: u64) -> Option<BlockChecksum> {
         let (block, stored) = sealed.split_last_chunk()?;
@@ -93,8 +93,8 @@ impl BlockChecksum {
             return Some(in_sum?.position(block.len()));
         }
         if self.kind == ChecksumKind::Crc32c {
-            // A flip in the checksum is visible only in the masked form, and a flip in the block
-            // only in the unmasked form.
+            // The check above compared the masked CRCs, which reveals only a flip in the stored
+            // checksum. To find a flip in the block, compare the unmasked CRCs.
             let stored = unmasked(stored.wrapping_sub(self.context_modifier(offset)));
             let syndrome = Some(stored ^ crc32c::crc32c(block)).filter(|it| it.count_ones() > 1)?;
             return Some(flipped_bit_by(CRC32C_POLYNOMIAL, syndrome, block.len())?.position(0));
@@ -109,8 +109,8 @@ impl BlockChecksum {
         })
     }
 
-    /// Returns every size at which `bytes` begins with an intact block. The sizes are found from
-    /// the checksums alone, in one pass.
+    /// Returns each possible size of an intact block at the start of `bytes`. A size is possible if
+    /// a matching checksum follows that many bytes. Takes one pass over `bytes`.
     pub fn block_sizes(self, bytes: &[u8], offset: u64) -> impl Iterator<Item = usize> {
         let (mut crc, mut summed) = (0, 0);
         let mut hashes = (Xxh32::new(0), Xxh64::new(0), Xxh3Default::new());

@@ -5,10 +5,12 @@ use std::ops::Range;
 use super::ForeignHandle;
 use crate::format::coding::ByteReader;
 
-/// Flags in the high bits of a block's restart count. Bit 29 has no constant, because it is only a
-/// search hint.
+/// A flag in a block's restart count: the block has a hash index.
 const HAS_HASH: u32 = 1 << 31;
+/// A reserved flag in a block's restart count; a block that sets it is rejected. Bit 29 has no
+/// constant, because it is only a search hint.
 const RESERVED: u32 = 1 << 30;
+/// A flag in a block's restart count: the values are stored separately from their keys.
 const VALUES_APART: u32 = 1 << 28;
 
 /// The encoding of index entries.
@@ -56,7 +58,8 @@ impl ForeignEntries {
         })
     }
 
-    /// A constant-time check of whether `bytes` ends like a non-empty block.
+    /// Whether `bytes` could be a non-empty block, judging only by the restart array at its end.
+    /// Takes constant time.
     #[must_use]
     pub fn may_be(bytes: &[u8]) -> bool {
         // The first restart point must be 0. Pebble uses its highest bit as a flag, so check only
