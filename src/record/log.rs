@@ -26,13 +26,14 @@ pub struct LogScan {
     pub valid_end: u64,
     /// Number of frames in the gapless prefix.
     pub records: u64,
-    /// The largest promise (synced offset) about this file in any of its intact frames, including
-    /// those after a bad region.
+    /// The largest synced offset of this file that any of its intact frames records. Frames after a
+    /// bad region count too.
     pub promised: u64,
-    /// The newest manifest that any sync mark or close frame names, and the largest synced offset
-    /// recorded for it.
+    /// The newest manifest that any sync mark frame or close frame names, and the largest synced
+    /// offset that these frames record for that manifest.
     pub manifest_promise: Option<(FileNumber, u64)>,
-    /// Set if the gapless prefix ends with an intact pair of close frames and only zeros follow.
+    /// The payload of the close frames, if the file was closed cleanly: its valid frames end with
+    /// an intact pair of close frames, and only zeros follow.
     pub closed: Option<ClosePayload>,
     /// Whether the gapless prefix ends with an end frame.
     pub ended: bool,
@@ -57,7 +58,7 @@ pub struct BadRegion {
 }
 
 impl LogScan {
-    /// Whether any frame verifies, even after a bad one.
+    /// Whether the file has any intact frame, even after a bad region.
     pub(crate) fn has_frames(&self) -> bool {
         self.valid_end > HEADER_SIZE as u64
             || self.first_bad.as_ref().is_some_and(|bad| bad.frames_after > 0)
@@ -193,7 +194,7 @@ pub(crate) fn read_first_frame<T>(
     })
 }
 
-/// Whether any frame of the file with this id verifies, even after a bad one.
+/// Whether the file with this id has any intact frame, even after a bad region.
 pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
     let mut scanner = Scanner::new(file, id, HEADER_SIZE as u64, None)?;
     while let Some(item) = scanner.next()? {
@@ -204,7 +205,7 @@ pub(crate) fn has_frame(file: &dyn File, id: FileId) -> Result<bool> {
     Ok(false)
 }
 
-/// Whether a WAL has no frames: it has only a header, or not even that.
+/// Whether a WAL has no frames. Its header may be missing too.
 pub(crate) fn is_blank(log: &dyn File) -> Result<bool> {
     if let Some(header) = none_if_damaged(read_header(log, FileKind::Wal))? {
         return Ok(!has_frame(log, header.id)?);

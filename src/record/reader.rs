@@ -45,8 +45,10 @@ pub enum ScanItem<'a> {
         detail: String,
         /// The single flipped bit that explains the whole region: (offset in the file, bit). Either
         /// undoing the flip gives an intact frame, or this is the only set bit from the region's
-        /// start to the end of the file. `None` if a crash could also explain the region, by losing
-        /// one sector or by persisting only one.
+        /// start to the end of the file.
+        ///
+        /// `None` if a crash could also explain the region, because a single sector may have been
+        /// lost or may have been the only sector to reach the disk.
         flipped: Option<(u64, u8)>,
     },
     /// Zeros up to the end of the file: unused space.
@@ -195,8 +197,8 @@ impl<'f> Scanner<'f> {
         Ok(ScanItem::Bad { offset, end, data_end: content.data_end, detail, flipped })
     }
 
-    /// Whether the sector that contains `at` is all zeros. Within a frame, this is treated as a
-    /// sector lost in a crash, even if the sector should have had only one set bit.
+    /// Whether the sector that contains `at` is all zeros. Such a sector inside a frame is treated
+    /// as lost in a crash, even if one flipped bit could also explain the zeros.
     fn is_lost_sector(&mut self, at: u64) -> Result<bool> {
         let start = at / SECTOR_SIZE * SECTOR_SIZE;
         let end = start + SECTOR_SIZE;

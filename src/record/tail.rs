@@ -66,8 +66,8 @@ impl Tail {
         checksum
     }
 
-    /// After [`Tail::head`] has found no frame: whether it found the end of the file or unused
-    /// space, as opposed to a header that is partly written or corrupt.
+    /// Whether the reader is at the end of the file or at unused space, rather than at a partly
+    /// written or corrupt frame header. Call this after [`Tail::head`] has found no frame.
     pub(crate) fn is_at_end(&self) -> bool {
         self.rest().iter().take(FRAME_HEADER_SIZE).all(|&byte| byte == 0)
     }

@@ -40,7 +40,7 @@ impl MemoryFile {
         self.failing.store(failing, Ordering::Relaxed);
     }
 
-    /// Sets whether writes fail with a full disk from now on.
+    /// Sets whether writes fail with a "disk full" error from now on.
     pub(super) fn set_disk_full(&self, full: bool) {
         self.full.store(full, Ordering::Relaxed);
     }

@@ -7,7 +7,8 @@ use crate::vfs::File;
 /// time on page faults. Scanning a long WAL takes one system call per window.
 pub(super) const WINDOW_SIZE: usize = 32 << 10;
 
-/// A window that moves over a file and grows only when more than its usual size is requested.
+/// A read buffer that slides over a file. It grows only when a caller requests more bytes than its
+/// usual size.
 #[derive(Debug)]
 pub(super) struct FileWindow<'f> {
     file: &'f dyn File,

@@ -21,7 +21,8 @@ pub struct Writer {
     /// The buffer's offset in the file.
     written: u64,
     buffer: Vec<u8>,
-    /// The buffer offset and size of each payload part that was not copied into the buffer.
+    /// The payload parts that were not copied into the buffer, each as (position in the buffer,
+    /// size).
     gaps: Vec<(usize, usize)>,
     /// The last frame pushed.
     last: Option<WrittenFrame>,
@@ -181,8 +182,8 @@ impl Writer {
         parts
     }
 
-    /// Drops the frames that are not written yet. None of them is in the file, unless an attempt to
-    /// write them failed.
+    /// Drops the frames that are not written yet. They are not in the file, unless a failed write
+    /// has left some of their bytes there.
     pub fn discard_pending(&mut self) {
         self.gaps.clear();
         self.buffer.clear();

@@ -19,7 +19,8 @@ unsafe extern "C" {
     fn write(stream: u32, bytes: *const u8, size: usize) -> bool;
 }
 
-/// The browser's clocks and randomness. A worker runs only when a caller waits for it or steps it.
+/// A runtime that uses the browser's clocks and randomness. A background worker runs only when a
+/// caller waits for it or explicitly runs one of its steps.
 #[derive(Clone, Debug)]
 pub struct HostRuntime {
     /// The spawned workers.

@@ -43,8 +43,8 @@ impl InlineRuntime {
         InlineRuntime { inner: Arc::new(inner) }
     }
 
-    /// Number of woken workers that are not inside a step: [`InlineRuntime::step_one`] chooses from
-    /// these.
+    /// The number of workers that have been woken and are not running a step.
+    /// [`InlineRuntime::step_one`] chooses among these workers.
     #[must_use]
     pub fn woken_count(&self) -> usize {
         self.woken().len()
@@ -163,7 +163,7 @@ impl InlineWorkerCore {
             return None;
         }
         let step = state.step.take()?;
-        // Reset before the step runs, so that a later wake causes another step.
+        // Clear `due` before the step runs, so that a later `wake` call causes another step.
         state.due = None;
         state.running = Some(thread::current().id());
         Some(step)
@@ -215,8 +215,8 @@ impl Drop for Running<'_> {
             }
             Some(Step::Idle) | None => None,
         };
-        // A wake during the step has set `due`. Take the earlier time, so that the wake is not
-        // lost.
+        // If `wake` was called during the step, it has set `due`. Keep the earlier of the two
+        // times, so that the wake-up is not lost.
         state.due = state.due.into_iter().chain(again).min();
         state.step = self.step.take();
         state.running = None;
@@ -225,8 +225,8 @@ impl Drop for Running<'_> {
     }
 }
 
-/// A worker's handle. The runtime's list refers only to the core, so dropping the handle stops the
-/// worker.
+/// A worker's handle. The runtime's list refers only to the shared `InlineWorkerCore`, not to the
+/// handle, so dropping the handle stops the worker.
 #[derive(Debug)]
 struct InlineWorker {
     core: Arc<InlineWorkerCore>,

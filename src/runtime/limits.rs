@@ -18,7 +18,8 @@ pub fn open_files_max() -> u64 {
 /// so that a writer cannot remove any of them mid-read, and the usual limit of 1024 may be too low
 /// for that.
 ///
-/// If the system refuses, the limit stays, and opening a store that is too large for it fails.
+/// If the system refuses, the limit is unchanged. Opening a store that has too many files then
+/// fails.
 pub fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current < limit.maximum || (limit.current.is_some() && limit.maximum.is_none()) {

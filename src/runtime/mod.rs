@@ -85,8 +85,8 @@ pub trait Worker: Send + Sync + fmt::Debug {
 pub enum Priority {
     /// The same priority as the threads that call the engine.
     Normal,
-    /// The normal share of processor time, but preempted by every thread that wakes up. Use this
-    /// for long computations.
+    /// The worker gets its normal share of processor time, but any thread that wakes up preempts
+    /// it. Use this for long computations.
     Patient,
 }
 
@@ -116,7 +116,8 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// 64 random bits.
     fn random_u64(&self) -> u64;
 
-    /// Starts a background worker, with a name for debuggers. Its first step runs when it is woken.
+    /// Starts a background worker. `name` is shown in debuggers. The worker runs its first step
+    /// when it is woken.
     fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker>;
 
     /// Sleeps for `us` microseconds.

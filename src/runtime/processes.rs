@@ -147,8 +147,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Creates a supervisor. Tracing is enabled only if it works on `probe`, a command that writes
-    /// something.
+    /// Creates a supervisor. `probe` must be a command that writes something. Tracing is enabled
+    /// only if a trial run can trace that command.
     #[must_use]
     pub fn new(probe: Option<Command>) -> Supervisor {
         let adopts = cfg_select! {
@@ -171,16 +171,18 @@ impl Supervisor {
         Supervisor { is_tracing: has_seen, adopts }
     }
 
-    /// Returns this supervisor with tracing turned off. If it is not a subreaper, tracing stays on,
-    /// because that is then the only way to find all descendants.
+    /// Returns this supervisor with tracing turned off. If this process is not a subreaper (it does
+    /// not adopt orphans), tracing stays on, because there is then no other way to find all
+    /// descendants.
     #[must_use]
     pub fn untraced(self) -> Supervisor {
         Supervisor { is_tracing: self.is_tracing && !self.adopts, ..self }
     }
 
-    /// Runs a command until its process exits or either callback returns false. All processes that
-    /// it started then get SIGKILL, and have exited when this returns. If the supervisor is neither
-    /// tracing nor a subreaper (Linux only), it kills only the command's process group.
+    /// Runs a command until its process exits or either callback returns false. Then sends SIGKILL
+    /// to every process that the command started, and waits for them to exit. Finding those
+    /// processes requires tracing or being a subreaper (Linux only). Without either, only the
+    /// command's process group is killed.
     ///
     /// `at_call` is called before each [`SystemCall`], and returning false prevents the call. It is
     /// also called with `None` after every system call of any kind. The traced thread is stopped

@@ -244,7 +244,7 @@ impl WorkerShared {
                 break;
             }
         }
-        // Reset before the steps run, so that a later wake causes another round.
+        // Clear `woken` before the steps run, so that a later `wake` call makes them run again.
         state.woken = false;
         !state.stopping
     }
@@ -335,8 +335,8 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// After each wake, the worker runs three working steps and one idle step, then nothing until
-    /// the next wake.
+    /// Each time the worker is woken, it runs three steps that do work and one that reports idle.
+    /// It then runs no step until it is woken again.
     #[test]
     fn a_woken_worker_steps_until_idle() {
         let (send, receive) = mpsc::channel();
@@ -389,8 +389,8 @@ mod tests {
         worker.stop();
     }
 
-    /// `stop` is called during a step. When it returns, the step has finished and the closure is
-    /// dropped, as the count of its captured `Arc` shows.
+    /// `stop` is called during a step. When `stop` returns, the step has finished and its closure
+    /// has been dropped. The reference count of an `Arc` that the closure captured proves the drop.
     #[test]
     fn stop_lets_the_step_finish_and_drops_the_closure() {
         let count = Arc::new(AtomicU64::new(0));
@@ -415,7 +415,7 @@ mod tests {
         assert_eq!(count.load(Ordering::SeqCst), finished);
     }
 
-    /// Without a second wake, the worker steps again by itself, but not immediately.
+    /// The worker runs another step after the delay that it requested, without being woken again.
     #[test]
     fn a_step_comes_again_after_the_time_it_asked_for() {
         let (send, receive) = mpsc::channel();

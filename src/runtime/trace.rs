@@ -36,9 +36,9 @@ enum FileArgument {
     Nothing,
 }
 
-/// The system calls that change a file or a directory, or send output. Only these are worth killing
-/// a process at: other calls have no visible effect. Writes to a mapped file are an exception, as
-/// they need no call.
+/// The system calls that change a file or a directory, or send output. Crash tests kill a process
+/// only at these calls, because other calls have no visible effect. Writes to a memory-mapped file
+/// are visible too, but involve no system call.
 const CALLS: &[(c_long, &str, FileArgument)] = &[
     (libc::SYS_write, "write", FileArgument::Descriptor(0)),
     (libc::SYS_writev, "writev", FileArgument::Descriptor(0)),
@@ -127,8 +127,8 @@ pub(super) fn follow(
                 CallStop::After => is_over = is_over || !should_continue(None),
             },
             Some(_) if status.as_raw() >> 16 == libc::PTRACE_EVENT_EXEC => {
-                // A thread that calls `exec` takes over its process's id, and its own id disappears
-                // without an exit event.
+                // A thread that calls `exec` takes over the process id. Its old thread id
+                // disappears without an exit event.
                 threads.retain(|other| {
                     *other == id || fs::exists(format!("/proc/{other}")).unwrap_or(true)
                 });

@@ -24,7 +24,7 @@ use crate::runtime::threads::ThreadRuntime;
 use crate::text::{Encoding, charset, glob};
 use crate::{Error, Result};
 
-/// What users may do; each may what those before it may.
+/// A user's permissions. Each role includes the permissions of the roles before it.
 #[derive(
     Clone,
     Copy,
@@ -43,7 +43,7 @@ pub enum Role {
     Read,
     /// Read and write keys
     Write,
-    /// Everything, including parameters, backups, other clients and shutdown
+    /// Do everything, including configuration, backups, client management and shutdown
     Admin,
 }
 
@@ -172,8 +172,9 @@ impl User {
             DEL_RANGE => self.allows_range((arg(2), arg(3).to_vec())),
             "keys" => self.allows_pattern(arg(1)),
             "scan" => {
-                // `SCAN` uses the last `MATCH`, but all of them must be allowed, so a request with
-                // several may be rejected.
+                // `SCAN` uses only its last `MATCH` pattern, but this check requires every pattern
+                // to be allowed. It may therefore reject a harmless request that has several
+                // patterns.
                 let patterns = (2..args.count()).step_by(2).filter(|at| args.is(*at, "MATCH"));
                 let mut patterns = patterns.map(|at| self.allows_pattern(arg(at + 1))).peekable();
                 patterns.peek().is_some() && patterns.all(|is_own| is_own)
@@ -227,9 +228,9 @@ fn parse(text: &str) -> std::result::Result<Users, String> {
 pub(crate) struct UserFile {
     path: Option<PathBuf>,
     users: RwLock<Users>,
-    /// The users who have already logged in, each with a fast hash of the verified password. This
-    /// avoids repeating the Argon2 hash, which takes as long as thousands of commands, when all
-    /// connections of a client's pool log in at once after a restart.
+    /// The users who have already logged in, each with a fast hash of the verified password. An
+    /// Argon2 hash takes as long as thousands of commands. This cache avoids repeating it for every
+    /// connection when a client's whole connection pool logs in after a restart.
     login_cache: RwLock<BTreeMap<String, (Arc<User>, FastHash)>>,
     /// Mixed into every fast hash, so that the hash is useless outside this process.
     secret: [u64; 4],
@@ -254,7 +255,8 @@ impl UserFile {
     /// Reads the users file again.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::InvalidArgument`] when it is malformed. The users then stay as they are.
+    /// [`Error::Io`], or [`Error::InvalidArgument`] if the file is malformed. The previous users
+    /// then remain in effect.
     pub(crate) fn reload(&self) -> Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let text = File::open(path)

@@ -5,8 +5,8 @@ use super::dataset::NAME_SIZE_MAX;
 use super::resp::client::{RespValue, write_request};
 use crate::text::operation::{BatchEnd, OperationResult, PendingBatch};
 
-/// A chunk ends when it reaches this many bytes. Its replies are read before the next chunk is
-/// sent.
+/// A batch is sent in chunks of about this many bytes. The replies to one chunk are read before the
+/// next chunk is sent.
 const CHUNK_SIZE: usize = 32 << 10;
 
 /// The commands of a batch between `MULTI` and `EXEC`.

@@ -16,9 +16,9 @@ use super::state::{ClientInfo, ServerState};
 use super::watches::{DatabaseKey, WatchedKey};
 use crate::runtime::Runtime;
 
-/// The maximum total size of the buffers kept for reuse. `SPARE_BUFFER_SIZE_MAX` limits each
-/// buffer.
+/// The maximum total size of the buffers kept for reuse.
 const SPARE_SIZE_MAX: usize = 8 << 20;
+/// The maximum size of one buffer that is kept for reuse.
 const SPARE_BUFFER_SIZE_MAX: usize = 1 << 20;
 
 /// The smallest size of an input buffer and of a client's read quota, in bytes.
@@ -66,8 +66,8 @@ pub(crate) struct InputBuffer {
     /// Memory reserved for a large request. It is held from when the request's size is known until
     /// its reply is final.
     pub(crate) claim: MemoryClaim,
-    /// Whether the request that `claim` was reserved for has been answered. If so, the next large
-    /// request needs a new claim.
+    /// Whether `claim` belongs to a request that has already been answered. If so, the next large
+    /// request must reserve memory again.
     is_claim_spent: bool,
 }
 
@@ -118,7 +118,7 @@ impl InputBuffer {
             && parser.announced_size() > LARGE_SIZE
     }
 
-    /// Whether the rest of an incomplete request may be read now. Claims memory if the request is
+    /// Whether the rest of an incomplete request may be read now. Reserves memory if the request is
     /// large.
     pub(crate) fn is_admitted(&mut self, large: &LargeValues) -> bool {
         let size = self.parser.announced_size();
@@ -256,13 +256,14 @@ pub(crate) struct ClientSession {
     /// Whether the client has sent `EVENTS` or `CHANGES`, and so observes the store until it
     /// disconnects.
     pub(crate) is_observer: bool,
-    /// Memory claimed for large values in the client's pending replies.
+    /// Memory reserved for large values in the client's pending replies.
     pub(crate) claim: MemoryClaim,
     /// Whether `CLIENT NO-EVICT` is on, so that the client is never disconnected for its memory
     /// use.
     pub(crate) no_evict: bool,
-    /// Whether `SCRIPT KILL` stopped the script of the client's pending request. If it stopped only
-    /// a dry run, this flag stops the real run too.
+    /// Whether `SCRIPT KILL` stopped the script of the client's pending request. The script may
+    /// have been in a dry run, which only loads data into memory. This flag then prevents the real
+    /// run too.
     pub(crate) is_script_killed: bool,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) info: Arc<Mutex<ClientInfo>>,
@@ -342,16 +343,17 @@ pub(crate) struct Client {
     pub(crate) term: u64,
     /// The size of the requests answered since the output buffer was last empty, in bytes.
     pub(crate) answered_size: usize,
-    /// How many dry runs the pending request has had to load its data from disk.
+    /// The number of dry runs of the pending request so far. A dry run loads the request's data
+    /// from disk and discards its writes.
     pub(crate) cold_tries: u32,
     /// Whether the last command looked up a key. If so, the next ones probably will too.
     pub(crate) reads: bool,
     /// Whether the pending request was too large or too slow for a transaction on the event loop's
     /// thread.
     pub(crate) needs_background_commit: bool,
-    /// When the client began to wait for a reply. `answered` lists the commands answered since
-    /// then, run-length encoded.
+    /// When the client began to wait for a reply.
     pub(crate) since_us: Option<u64>,
+    /// The commands answered since `since_us`, in order, as (name, number of consecutive calls).
     pub(crate) answered: Vec<(&'static str, u64)>,
     /// How the time since `since_us` was spent.
     pub(crate) waits: Waits,
@@ -435,8 +437,8 @@ impl Client {
     /// large values.
     pub(crate) fn unclaimed_size(&self) -> usize {
         let input = self.input.claim.held().min(self.input.bytes.len());
-        // Count twice the reserved size as covered: a buffer that has grown has a capacity of up to
-        // twice its length, and never touches the unused part.
+        // Treat twice the reserved size as covered. A buffer that has grown can have a capacity of
+        // twice its length, but the unused part is never touched.
         let output = (2 * self.session.claim.held()).min(self.output.capacity());
         self.memory_size() - input - output
     }
@@ -451,7 +453,7 @@ impl Client {
         self.session.claim.shrink_to(next.max(self.output.len()));
     }
 
-    /// Tries to claim the memory that the client is waiting for. Returns whether there was room.
+    /// Tries to reserve the memory that the client is waiting for. Returns whether there was room.
     pub(crate) fn claim_memory(&mut self, large: &LargeValues) -> bool {
         match self.session.claim.needed {
             0 => self.input.is_admitted(large),

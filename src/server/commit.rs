@@ -60,8 +60,8 @@ pub(crate) fn run_group(
             data.is_inline = is_inline;
             let mut is_late = false;
             for (_, client, reason) in group.iter_mut() {
-                // If dry runs have repeatedly failed to keep the request's blocks in the cache, let
-                // the request block on the disk.
+                // Dry runs load a request's blocks into the cache in advance. If the blocks were
+                // still missing after several dry runs, let the request wait for the disk.
                 data.may_block = client.cold_tries >= COLD_TRIES_MAX;
                 data.had_dry_run = client.cold_tries > 0;
                 *reason =

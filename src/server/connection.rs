@@ -36,8 +36,8 @@ pub(crate) struct Connection {
     pub(crate) block_reason: BlockReason,
     /// Whether the connection is scheduled for the next iteration of the event loop.
     pub(crate) is_scheduled: bool,
-    /// Whether a disk prefetch was started for the client's request, and no worker has waited for
-    /// it yet.
+    /// Whether a disk prefetch was started for the client's request, and the request has not yet
+    /// moved to a worker thread to wait for the data.
     pub(crate) has_prefetched: bool,
     /// When the client stopped reading its output.
     pub(crate) stalled_ms: Option<u64>,

@@ -32,10 +32,11 @@ const WRITTEN_SIZE_MAX: usize = VALUE_SIZE_MAX + (64 << 20);
 /// replication. It leaves room for one value of 16 MiB after the other clients' writes.
 const REPLICATED_SIZE_MAX: usize = 21 << 20;
 
-/// The budget of one round, in which each client gets one turn, in bytes of requests and replies. A
-/// round is a few thousand small commands, or a few milliseconds. The clients share the budget, and
-/// each gets at least `TURN_SIZE_MIN`.
+/// The budget of one round, in bytes of requests and replies. In a round, each client gets one
+/// turn, and the clients share this budget. It amounts to a few thousand small commands, or a few
+/// milliseconds.
 const TURN_SIZE: usize = 4 << 20;
+/// The minimum budget of one client's turn, in bytes of requests and replies.
 const TURN_SIZE_MIN: usize = 4 << 10;
 
 /// The size in bytes above which a value counts as large. Writing such a value takes longer than
@@ -55,8 +56,8 @@ pub(crate) enum RequestError {
     Error(Cow<'static, str>),
     /// The command needs data that is not in memory. Nothing has changed.
     NotInMemory,
-    /// The command writes too much or takes too long for a thread that other clients wait for.
-    /// Nothing has changed.
+    /// The command writes too much or takes too long to run on this thread, because other clients
+    /// are waiting for the thread. Nothing has changed.
     TooExpensive,
     /// The command must hash a password, which is too slow for this thread. Nothing has changed.
     NeedsPasswordCheck,
@@ -119,9 +120,9 @@ pub(crate) struct Dataset<'a> {
     pub(crate) may_block: bool,
     /// Whether slow commands may run on this thread, because no other client waits for it.
     pub(crate) allows_slow: bool,
-    /// The client's memory claim for large values. `large_size` is the total size of the large
-    /// values that the current command has read.
+    /// The memory reserved for the client's large values.
     pub(crate) claim: MemoryClaim,
+    /// The total size of the large values that the current command has read.
     pub(crate) large_size: usize,
     /// Whether the values read may become part of the command's reply.
     pub(crate) returns_values: bool,
@@ -142,13 +143,14 @@ pub(crate) struct Dataset<'a> {
     pub(crate) frozen_ms: Option<u64>,
     effects: Effects,
     pub(crate) databases: Databases,
-    /// One client's budget before it yields to other clients, in bytes of requests and replies.
+    /// How many bytes of requests and replies one client may process before it yields to other
+    /// clients.
     pub(crate) turn_size: usize,
     /// Bytes written in this transaction.
     pub(crate) written_size: usize,
     /// Bytes that commands have processed since the clock was last read.
     pub(crate) handled_size: usize,
-    /// Whether a key was looked up since this was last reset.
+    /// Whether a key has been looked up since this flag was last cleared.
     pub(crate) has_read: bool,
 }
 
@@ -201,7 +203,8 @@ impl<'a> Dataset<'a> {
         self.transaction.is_some()
     }
 
-    /// Whether other clients depend on this thread to read their requests or their data.
+    /// Whether slow work on this thread would keep the server from reading other clients' requests
+    /// or data.
     pub(crate) fn blocks_other_clients(&self) -> bool {
         if self.is_writable() && !self.is_dry_run { self.is_inline } else { !self.allows_slow }
     }
@@ -278,7 +281,7 @@ impl<'a> Dataset<'a> {
         self.keyspace(database).map(|keyspace| self.server.db.get_in_memory(keyspace.key_ref(key)));
     }
 
-    /// Claims memory for a value that the command has read, if the value is large and the command
+    /// Reserves memory for a value that the command has read, if the value is large and the command
     /// can still be retried.
     ///
     /// # Errors
@@ -329,8 +332,8 @@ impl<'a> Dataset<'a> {
         Ok(())
     }
 
-    /// Stores a pair without notifying the key's watchers. As in Redis, this is for a string that
-    /// was only padded with zeros.
+    /// Stores a key-value pair without notifying the clients that watch the key. This is used when
+    /// a string was only padded with zeros, which Redis does not report as a change either.
     ///
     /// # Errors
     /// If this transaction has already written too much. Otherwise as [`Transaction::keyspace`].

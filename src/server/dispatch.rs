@@ -54,17 +54,21 @@ const COMMIT_SIZE: usize = 4 << 20;
 /// The fixed cost of a command, in bytes charged to the client's turn.
 const COMMAND_SIZE: usize = 512;
 
-/// Commands that have handled at most this many bytes are assumed to have taken at most `SMALL_US`
-/// microseconds, so they need not be timed.
+/// Commands that have together handled at most this many bytes are assumed to be fast, so they are
+/// not timed.
 const SMALL: usize = 64 << 10;
+/// The longest time, in microseconds, that commands are assumed to take if they handle at most
+/// `SMALL` bytes.
 const SMALL_US: i64 = 1000;
 
 /// A client's turn ends after this many microseconds.
 const TURN_US: u64 = 5000;
 
-/// After this many dry runs, or one that took longer than `DRY_RUN_US_MAX`, a request gets no
-/// further dry run and blocks on the disk inside its transaction.
+/// The maximum number of dry runs that try to load a request's data into memory. After that, the
+/// request waits for the disk inside its transaction.
 pub(crate) const COLD_TRIES_MAX: u32 = 3;
+/// If a dry run takes longer than this many microseconds, the request gets no further dry run and
+/// waits for the disk inside its transaction.
 const DRY_RUN_US_MAX: u64 = 1_000_000;
 
 /// Runs a client's requests in order until one is blocked, and returns the reason.
@@ -130,7 +134,8 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         (client.cold_tries, client.needs_background_commit, client.session.claim.needed) =
             (0, false, 0);
         if std::mem::take(&mut data.had_dry_run) {
-            // The next request gets its own dry run.
+            // The next request must not wait for the disk here. If its data is not in memory, it
+            // gets its own dry run.
             data.may_block = false;
         }
         answered += 1;
@@ -234,8 +239,8 @@ fn run_now(
     if (command.is(WRITE | ORDERED) || runs_queue) && !data.is_writable() {
         return Err(BlockReason::Transaction);
     }
-    // Slow commands do not run in a transaction: it would block all writers, and a checkpoint would
-    // deadlock.
+    // Slow commands do not run in a transaction. The transaction would block all writers, and
+    // creating a checkpoint inside it would deadlock.
     if command.is(SLOW) && !data.allows_slow {
         return Err(BlockReason::Slow);
     }
@@ -363,9 +368,9 @@ fn dry_run(client: &mut Client, server: &ServerState, allows_slow: bool) -> Bloc
     BlockReason::Transaction
 }
 
-/// The maximum number of arguments that the slow log records per command. `SLOW_ARGUMENT_SIZE_MAX`
-/// limits the bytes kept of each.
+/// The maximum number of arguments that the slow log records per command.
 const SLOW_ARGUMENTS_MAX: usize = 32;
+/// The maximum number of bytes that the slow log records per argument.
 const SLOW_ARGUMENT_SIZE_MAX: usize = 128;
 
 fn add_to_slowlog(client: &Client, server: &ServerState, took_us: i64) {

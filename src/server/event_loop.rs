@@ -92,33 +92,34 @@ pub(crate) struct EventLoop {
     clients_on_workers: usize,
     last_id: u64,
     spare: SpareMemory,
-    /// The bytes in all clients' buffers, excluding the memory claimed from the pools for large
-    /// values.
+    /// The total size of all clients' buffers, in bytes. It excludes the memory for large values,
+    /// which is reserved from separate pools.
     clients_memory: usize,
     /// The bytes of the store's memory budget that were last reserved for clients.
     reserved_memory: usize,
     ticked_ms: u64,
     /// The total command count at the last tick.
     commands_at_tick: u64,
-    /// Whether a commit is in progress. Below, `committing` is the number of clients in the latest
-    /// commit, and `waiting` holds the clients for the next commit.
+    /// Whether a commit is in progress.
     is_committing: bool,
+    /// The number of clients in the latest commit.
     committing: usize,
+    /// The clients that wait for the next commit.
     waiting: CommitGroup,
-    /// In a cluster, `reading` holds the clients whose read replies wait until this server has
-    /// confirmed that it is still the leader. `is_confirming` is whether such a confirmation is
-    /// already in progress for earlier clients.
+    /// In a cluster: the clients whose read replies are held back until this server has confirmed
+    /// that it is still the leader.
     reading: CommitGroup,
+    /// Whether this server is already confirming its leadership for an earlier group of reads.
     is_confirming: bool,
-    /// The number of clients that were in the last commit, or waiting for the next, when that
-    /// commit finished.
+    /// The number of writing clients when the last commit finished: the clients in that commit plus
+    /// those waiting for the next.
     writers: usize,
     began_us: u64,
     /// A moving average of the time to run one client's requests in a commit, in nanoseconds.
     run_ns: u64,
-    /// `is_dirty` is whether there are writes that still need an fsync. `has_buffered_commits` is
-    /// whether replies may depend on such writes.
+    /// Whether there are writes that still need an fsync.
     is_dirty: bool,
+    /// Whether replies may depend on writes that were committed without an fsync.
     has_buffered_commits: bool,
     /// Bytes of requests since the last check for free disk space.
     written_size: usize,
@@ -406,8 +407,8 @@ impl EventLoop {
         count(&self.state.stats.commits, 1);
         let mut group = std::mem::take(&mut *group.lock());
         self.writers = group.len() + self.waiting.len();
-        // Handle first the clients that did not run because the commit was full, so that they come
-        // first in the next commit.
+        // Some clients did not run because the commit was full. Move them to the front, so that
+        // they run first in the next commit.
         group.sort_by_key(|(_, client, reason)| {
             *reason != BlockReason::Yield || !client.unconfirmed.is_empty()
         });
@@ -476,8 +477,8 @@ impl EventLoop {
             return;
         }
         if self.has_buffered_commits && self.state.durability() == Durability::Sync {
-            // `CONFIG SET` has just enabled synced writes. From now on, replies may depend only on
-            // durable data.
+            // `CONFIG SET` has just enabled an fsync for every write. From now on, a reply must not
+            // depend on data that is not durable.
             self.has_buffered_commits = false;
             self.state.db.sync().err().into_iter().for_each(|error| self.reopen_or_stop(error));
         }

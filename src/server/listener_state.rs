@@ -17,13 +17,13 @@ use super::worker_pool::{LoopEvent, LoopNotifier};
 /// A client that is silent for this long has to reconnect.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// File descriptors budgeted per client: three for its socket and its socket pair to the event
-/// loop, and three more for other uses.
+/// The number of file descriptors budgeted per client: one for its socket, two for its socket pair
+/// to the event loop, and three for other uses.
 const FDS_PER_CLIENT: usize = 6;
 
-/// Size classes for values and bodies, as (maximum size, divisor of the memory limit). Each class
-/// has its own share of the memory, so that large values that wait for slow clients leave room for
-/// small ones.
+/// Size classes for values and request bodies, as (maximum size, divisor). Each class has its own
+/// share of memory: the memory limit divided by the divisor. Large values that wait for slow
+/// clients therefore cannot use up the memory for small values.
 pub(super) const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
 
 /// The maximum number of clients on the HTTP and TLS listeners.

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A memory quota shared by clients. A single claim may exceed the quota if no other claim holds
-/// any of it.
+/// A memory quota shared by clients. One client may reserve more than the whole quota, provided
+/// that no other client has reserved any.
 #[derive(Debug)]
 pub(crate) struct MemoryPool {
     taken: AtomicUsize,
@@ -28,8 +28,8 @@ impl MemoryPool {
 pub(crate) struct MemoryClaim {
     pool: Option<Arc<MemoryPool>>,
     held: usize,
-    /// The size that the client's next request is known to need. It is granted all at once, so that
-    /// two clients with partial claims cannot deadlock.
+    /// The bytes that the client's next request is known to need. They are granted all at once, so
+    /// that two clients cannot deadlock by each holding a part of what they need.
     pub(crate) needed: usize,
 }
 
@@ -109,7 +109,8 @@ impl LargeValues {
         LargeValues { replies, lookups, requests, overflow }
     }
 
-    /// Whether a request of this size may be received. If so, `claim` covers it afterwards.
+    /// Tries to reserve memory in `claim` for receiving a request of this size. Returns whether
+    /// that succeeded.
     pub(crate) fn admit(&self, claim: &mut MemoryClaim, size: usize) -> bool {
         if size <= self.requests.size && claim.grow(&self.requests, size) {
             return true;

@@ -9,12 +9,12 @@ use crate::cluster::{ClusterStatus, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 
-/// Upper bounds of the histogram buckets. `TIMES_US` is for durations in microseconds, and `SIZES`
-/// is for the number of requests per commit.
+/// Upper bounds of the histogram buckets for durations, in microseconds.
 const TIMES_US: &[u64] = &[
     100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000,
 ];
+/// Upper bounds of the histogram buckets for the number of requests per commit.
 const SIZES: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
 
 /// A histogram.

@@ -109,9 +109,9 @@ pub struct ServerOptions {
     pub users: Option<PathBuf>,
     /// Address for HTTP.
     pub http: Option<SocketAddr>,
-    /// Whether the web UI offers to put and delete keys.
+    /// Whether the web UI lets users put and delete keys.
     pub page_writes: bool,
-    /// Certificate and key; with them, all addresses speak TLS.
+    /// The TLS certificate and private key. If they are set, all addresses use TLS.
     pub tls: Option<TlsFiles>,
     /// The store's [listener](crate::Options::listener), whose events are served at `/v1/events`.
     pub feed: Arc<EventFeed>,
@@ -166,7 +166,8 @@ impl Server {
     /// # Errors
     /// [`Error::Io`] if the address is in use. Otherwise the same errors as [`Db::get`].
     pub fn bind(db: Db, dir: &Path, options: &ServerOptions) -> Result<Server> {
-        // Canonicalize the path: it may later resolve differently, or end with a slash.
+        // Canonicalize the path, because the given path may end with a slash or may later resolve
+        // to another directory.
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
         let listen = |at: SocketAddr| {
             let listener = TcpListener::bind(at).and_then(|it| {

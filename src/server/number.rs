@@ -63,7 +63,7 @@ impl LongDouble {
         Some(LongDouble(if is_negative { -number } else { number }))
     }
 
-    /// Whether it is finite.
+    /// Whether the number is neither infinite nor NaN.
     pub(crate) fn is_finite(self) -> bool {
         self.0.is_finite()
     }

@@ -15,16 +15,18 @@ use super::state::{Databases, ServerState, count};
 use crate::runtime::Runtime;
 use crate::{Error, Event, Listener, Options, Result};
 
-/// The backoff before the second attempt. It doubles with each further attempt, up to the maximum.
+/// The backoff delay before the second attempt to reopen the store. It doubles with each further
+/// attempt.
 const PAUSE_MS_MIN: u64 = 250;
+/// The maximum backoff delay between attempts to reopen the store.
 const PAUSE_MS_MAX: u64 = 30_000;
 
 /// How long to wait for worker threads that still use the old store. All clients are blocked
 /// meanwhile.
 const BUSY_MS_MAX: u64 = 5000;
 
-/// How long to retry opening the store after the disk check has passed, before the server stops. No
-/// client is served meanwhile.
+/// How long to keep trying to open the store once a test write to the disk has succeeded. After
+/// this time the server stops. No client is served meanwhile.
 const OPENING_MS_MAX: u64 = 10_000;
 
 /// An upper bound on the bytes that opening a store writes.
@@ -65,9 +67,10 @@ impl StateSlot {
 pub(crate) struct Reopening {
     /// The options to reopen the store with. With `None`, the server stops instead.
     pub(crate) options: Option<Options>,
-    /// `due_ms` is the time of the next attempt on the monotonic clock, or `None` if no reopen is
-    /// needed. `pause_ms` is the last backoff delay.
+    /// The time of the next attempt on the monotonic clock, or `None` if the store need not be
+    /// reopened.
     due_ms: Option<u64>,
+    /// The latest backoff delay.
     pause_ms: u64,
 }
 
@@ -111,8 +114,8 @@ impl Reopening {
         tracing::warn!(why, again_ms, "cannot reopen the store yet: keys can only be read");
     }
 
-    /// How long to wait for busy worker threads. The timeout grows with each attempt, so that one
-    /// eventually succeeds.
+    /// How long to wait for busy worker threads. The timeout grows with each attempt to reopen the
+    /// store, so that an attempt eventually succeeds.
     pub(crate) fn lock_timeout_ms(&self) -> u64 {
         self.pause_ms.clamp(PAUSE_MS_MIN, BUSY_MS_MAX)
     }

@@ -64,7 +64,7 @@ impl Log {
     }
 }
 
-/// A WAL with batches, a mark, a gap and a clean close.
+/// A WAL with batches, a sync mark frame, a gap frame and a clean close.
 fn mixed() -> Log {
     let mut log = Log::new();
     log.push(FrameKind::Batch, 0, b"first batch");
@@ -189,8 +189,9 @@ fn a_truncated_log_keeps_its_complete_frames() {
     }
 }
 
-/// Simulates a write that stopped at any byte in zero-filled space. Unlike with a truncation, zeros
-/// take the place of the frame's missing bytes. This is still never reported as a flipped bit.
+/// Simulates a write into zero-filled space that stops at each possible byte. The frame's missing
+/// bytes then read as zeros, which is not the case after a truncation. The scan must never report
+/// this as a flipped bit.
 #[test]
 fn a_tail_of_zeros_is_never_a_flipped_bit() {
     let bytes = mixed().allocated(700);
@@ -314,8 +315,8 @@ fn intact_frames_with_invalid_payloads_are_corruption() {
     }
 }
 
-/// Synced offsets (promises) are collected from frames before, between and after bad regions. The
-/// offset recorded for the newest manifest wins, even if an older manifest has a larger offset.
+/// The scan collects synced offsets from frames before, between and after bad regions. It keeps the
+/// offset of the newest manifest, even if an older manifest has a larger offset.
 #[test]
 fn promises_after_bad_regions_are_collected() {
     let mut log = Log::new();

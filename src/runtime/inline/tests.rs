@@ -171,8 +171,8 @@ fn a_panic_in_a_step_ends_the_worker() {
     worker.stop();
 }
 
-/// `stop` waits for a step that runs on another thread, so the step's flag is set when `stop`
-/// returns.
+/// `stop` waits for a step that runs on another thread. The step sets a flag just before it ends,
+/// and the flag must be set when `stop` returns.
 #[test]
 fn stop_waits_for_a_step_in_another_thread() {
     let runtime = InlineRuntime::new(0);

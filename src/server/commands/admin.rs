@@ -229,8 +229,8 @@ fn replication_section(server: &ServerState, _: &mut Dataset<'_>) -> Vec<(String
     all
 }
 
-/// The `Keyspace` section. Its key counts are estimates for large databases. `DBSIZE` counts
-/// exactly up to a higher limit.
+/// The `Keyspace` section of `INFO`. For large databases its key counts are estimates. `DBSIZE`
+/// counts more keys exactly before it resorts to an estimate.
 fn keyspace_section(_: &ServerState, data: &mut Dataset<'_>) -> Vec<(String, String)> {
     let counted =
         data.used_databases().map(|database| (database, count_keys(data, database, 10_000)));
@@ -411,8 +411,9 @@ fn set_parameters(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError>
     let pairs: Vec<_> = words.chunks(2).map(|pair| (pair[0], pair[1])).collect();
     let was_synced = call.server().parameters.is_synced();
     call.server().parameters.set(&pairs).map_err(RequestError::plain)?;
-    // If this command made writes synchronous, sync the earlier buffered writes, because replies
-    // may now depend only on durable data. Inside a transaction, the commit does the sync.
+    // If this command enabled an fsync for every write, fsync the earlier buffered writes too. From
+    // now on, a reply must not depend on data that is not durable. Inside a transaction, the commit
+    // does the fsync.
     if !was_synced && call.server().parameters.is_synced() && !call.data.is_writable() {
         call.server().db.sync()?;
     }

@@ -243,8 +243,9 @@ impl BitField {
 
     /// Returns the sum after overflow handling, or `None` if the operation must fail.
     ///
-    /// As in Redis, differences are computed in 64 bits. Far outside the field's range they wrap
-    /// around, so that a number that is too small is treated as too large.
+    /// As in Redis, the distance from `number` to each limit of the field is computed in 64 bits.
+    /// If `number` is far below the field's range, the distance wraps around, and the number is
+    /// treated as too large instead of too small.
     fn sum(self, number: i64, by: i64, overflow: Overflow) -> Option<i64> {
         let half = 1i128 << (self.width - 1);
         let (least, most) = if self.is_signed { (-half, half - 1) } else { (0, 2 * half - 1) };

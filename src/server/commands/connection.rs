@@ -136,8 +136,9 @@ fn check_password(
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     };
     call.session.info.lock().user = Some(Arc::clone(&found));
-    // A later reload of the users file will check this client, now that its user is in `info`. But
-    // a reload since the password check has missed it, so check the user again.
+    // Now that the user is recorded in `info`, every later reload of the users file checks this
+    // client. A reload between the password check and this point would have missed the client, so
+    // check the user again.
     if !server.users.is_current(&found) {
         return refuse("WRONGPASS invalid username-password pair or user is disabled.");
     }
@@ -155,8 +156,8 @@ fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError
     // Only users who can write may add a keyspace name. A read-only user would find nothing in a
     // new keyspace, and could exhaust the limit on unused keyspaces.
     let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
-    // Register the name globally, because the session keeps the database number even if this
-    // transaction fails.
+    // Register the name with the server as well as in this transaction, because the session keeps
+    // the database number even if the transaction fails.
     if call.data.is_writable() && !call.data.is_dry_run {
         let _ = call.server().databases.write().named(&name, may_add);
     }

@@ -121,8 +121,8 @@ fn move_key(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.flag(is_done).finish()
 }
 
-/// Copies the value of the first key to the key at argument `key` in `database`. Returns whether
-/// the value was copied.
+/// Copies the value of the command's first key to a target key in `database`. `key` is the index of
+/// the argument that names the target. Returns whether the value was copied.
 fn copy_to(
     call: &mut CommandContext<'_, '_>,
     database: usize,

@@ -87,7 +87,7 @@ pub(crate) type RunCommand = fn(&mut CommandContext<'_, '_>) -> Result<(), Reque
 /// A command, or a group of subcommands.
 #[derive(Debug)]
 pub(crate) struct Command {
-    /// In lower case; for subcommands with the group, as in `config|get`.
+    /// The name in lower case. A subcommand's name includes its parent command, as in `config|get`.
     pub(crate) name: &'static str,
     /// The arguments after the name, in the notation of the Redis manual.
     pub(crate) syntax: &'static str,
@@ -103,11 +103,15 @@ pub(crate) struct Command {
     pub(crate) subcommands: &'static [Command],
 }
 
-/// Common values of `Command::keys`: no keys, one key, two keys, only keys, and key-value pairs.
+/// The value of `Command::keys` for a command without keys.
 const NO_KEY: (i32, i32, i32) = (0, 0, 0);
+/// The first argument is a key.
 const ONE_KEY: (i32, i32, i32) = (1, 1, 1);
+/// The first two arguments are keys.
 const TWO_KEYS: (i32, i32, i32) = (1, 2, 1);
+/// All arguments are keys.
 const ALL_KEYS: (i32, i32, i32) = (1, -1, 1);
+/// The arguments are key-value pairs.
 const PAIRS: (i32, i32, i32) = (1, -1, 2);
 
 /// The properties shared by a family of similar commands.
@@ -183,7 +187,7 @@ impl Command {
     }
 }
 
-/// Commands by name; a group has one entry.
+/// Commands by name. A command with subcommands has a single entry.
 pub(crate) static COMMANDS: LazyLock<HashMap<&'static str, &'static Command>> =
     LazyLock::new(|| {
         let groups = [
@@ -351,8 +355,8 @@ impl<'a, 'd> CommandContext<'a, 'd> {
 /// Runs a command and writes its reply, which may be an error.
 ///
 /// # Errors
-/// Only the errors that ask for a retry later or on another thread. Nothing has changed then, and
-/// no reply is written.
+/// Fails only if the command must be retried later or on another thread. In that case nothing has
+/// changed, and no reply has been written.
 pub(crate) fn run(
     command: &'static Command,
     args: Arguments<'_>,

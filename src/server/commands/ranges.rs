@@ -165,7 +165,8 @@ fn range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             break;
         }
     }
-    // As Redis does for members and scores: pairs in RESP3, a flat list in RESP2.
+    // Reply with nested pairs in RESP3 and with a flat list in RESP2, as Redis does for the members
+    // and scores of a sorted set.
     let is_flat = only_keys || !call.reply.is_resp3;
     call.reply.array(if only_keys || !is_flat { found.len() } else { 2 * found.len() });
     for (key, value) in found {
@@ -223,7 +224,7 @@ fn delete_range(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 const COUNTED_MAX: usize = 1_000_000;
 
 fn count_all(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    // Count fewer keys inside a transaction, because it blocks all other writers.
+    // Inside a transaction, count fewer keys, because the transaction blocks all other writers.
     let counted_max = if call.data.is_writable() { COUNTED_MAX / 100 } else { COUNTED_MAX };
     let count = count_keys(call.data, call.session.database, counted_max)?;
     call.reply.count(count).finish()

@@ -22,8 +22,9 @@ pub(crate) const COMMANDS: &[Command] = &[
 /// The command that runs the queued commands.
 pub(crate) const EXEC: &str = "exec";
 
-/// The commands that can make a transaction roll back.
+/// The command that rolls a transaction back if a key is not as expected.
 const EXPECT: &str = "expect";
+/// The command that makes a transaction roll back if a later command fails.
 const ATOMIC: &str = "atomic";
 
 /// The error for a condition that does not hold.

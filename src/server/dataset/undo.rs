@@ -123,7 +123,8 @@ impl Dataset<'_> {
     /// retried, and it blocks on the disk if necessary.
     ///
     /// # Errors
-    /// If the request needs a dry run first, or must move off the event loop's thread.
+    /// Fails if the request must first load its data in a dry run, or must move off the event
+    /// loop's thread.
     pub(crate) fn make_irrevocable(&mut self) -> Result<(), RequestError> {
         if !self.may_block && !self.had_dry_run {
             return Err(RequestError::NotInMemory);

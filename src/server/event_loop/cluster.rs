@@ -84,8 +84,8 @@ impl EventLoop {
         unconfirmed.map(|client| self.reading.push((index, client, reason))).is_some()
     }
 
-    /// Starts to confirm that this server is still the leader, for the reads of all clients that
-    /// were held back.
+    /// Starts to confirm that this server is still the leader. One confirmation covers all read
+    /// replies that have been held back so far.
     pub(super) fn confirm_reads(&mut self) {
         if self.reading.is_empty() || self.is_confirming {
             return;
@@ -151,8 +151,8 @@ impl EventLoop {
         fail_stale_replies(&mut group.lock(), term);
         let state = Arc::clone(&self.state);
         let evaluate = move |tx: &mut Transaction| {
-            // Block on the disk if necessary. Otherwise a cache miss would restart the transaction,
-            // and a request may be evaluated only once.
+            // Wait for the disk if necessary. Otherwise a cache miss would restart the transaction,
+            // but a request must not be evaluated twice.
             let after = tx.without_giving_way(last_proposal)?;
             if state.proposal.swap(after, Ordering::AcqRel) != after {
                 // Another leader has written, or a commit succeeded after it was reported as

@@ -15,9 +15,9 @@ const STALL_MS_MAX: u64 = 60_000;
 const SILENCE_MS_MAX: u64 = 3000;
 
 impl EventLoop {
-    /// Disconnects the clients that use the most memory, while all clients together exceed the
-    /// memory limit. A client that accounts for most of the memory by itself is bound only by the
-    /// per-client limits.
+    /// Disconnects the clients that use the most memory, until the total is within the memory
+    /// limit. If a single client accounts for most of the memory, it stays connected, and only the
+    /// per-client limits apply to it.
     pub(super) fn evict_clients(&mut self) {
         let memory_max = self.state.memory_max;
         while self.clients_memory > memory_max {
@@ -115,8 +115,8 @@ impl EventLoop {
         self.time_out_leaderless(now_ms);
         self.state.check_disk_space();
         let wrote_ms = self.state.wrote_ms.load(Ordering::Acquire);
-        // Report recovery only after a write has succeeded more than a tick after the last refusal,
-        // because small writes may succeed while larger ones are still refused.
+        // Log that writes work again only if a write succeeded more than one tick after the last
+        // rejected write. Small writes may succeed while larger ones are still rejected.
         if self.refused_ms.take_if(|refused_ms| *refused_ms + TICK_MS < wrote_ms).is_some() {
             tracing::info!("writes are accepted again");
         }

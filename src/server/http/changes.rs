@@ -92,8 +92,8 @@ impl ChangeConsumer {
                 (!self.feed.changes.is_closed()).then_some(())?;
             }
             lines = loop {
-                // The stream ends below if `conn` is closed, which the event loop does when the
-                // user loses permission.
+                // If the user loses permission, the event loop closes `conn`, and the check below
+                // ends the stream.
                 let next = self.feed.changes.next_write()?;
                 (self.conn.is_connected() && !self.feed.changes.is_closed()).then_some(())?;
                 match self.read().await {
@@ -133,8 +133,8 @@ impl ChangeConsumer {
             if needed == 0 || !lines.is_empty() {
                 feed.add_position(&mut lines);
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
-                    // This chunk is large but has no permit yet: it was read from SSTables, so its
-                    // size was not known in advance.
+                    // This chunk is large, but no memory has been reserved for it. It was read from
+                    // SSTables, so its size was not known in advance.
                     held = Some(
                         self.state.acquire_memory(lines.len()).await.ok_or(Error::NotInMemory)?,
                     );
@@ -149,8 +149,8 @@ impl ChangeConsumer {
     }
 }
 
-/// Sends the last chunk and waits until it is consumed. The channel can lose it if the sender is
-/// dropped earlier.
+/// Sends the last chunk and waits until it is consumed. If the sender were dropped earlier, the
+/// channel could lose the chunk.
 async fn finish(last: Vec<u8>, mut out: Sender<Bytes, io::Error>) {
     let (held, taken) = oneshot::channel::<()>();
     if out.send_data(Bytes::from_owner(HeldValue { value: last, _held: held })).await.is_ok() {

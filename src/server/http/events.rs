@@ -58,7 +58,7 @@ async fn watch(
         with_state(server, |server| Ok(server.feed.watch()))?;
     let dir = with_state(server, |server| Ok(server.dir.clone()))?;
     let mut observer = ObserverState::new(ShownFiles::in_dir(dir));
-    // The store's reopen count when its full state was last sent.
+    // How many times the store had been reopened when its full state was last sent to the client.
     let mut reopened = None;
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

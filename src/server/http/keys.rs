@@ -25,7 +25,7 @@ use crate::text::operation::{
 };
 use crate::text::{ByteString, fields};
 
-/// The maximum size of a body without `Content-Length`, and of a batch.
+/// The maximum size of a batch, and of any request body that has no `Content-Length`.
 const BODY_SIZE_MAX: usize = 32 << 20;
 
 /// The header with a value's expiry time, in milliseconds since 1970.
@@ -82,7 +82,8 @@ async fn execute(conn: &mut AsyncRespClient) -> Result<(), HttpError> {
     }
 }
 
-/// Parses the body of a batch. Only its last operation may be a `commit`, as in one batch of the change feed.
+/// Parses the request body of a batch. A `commit` is allowed only as the last operation, which is
+/// where the change feed puts it.
 fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions), HttpError> {
     let (mut batch, mut conditions) = (PendingBatch::new(keyspace), Conditions::default());
     let mut is_committed = false;
@@ -342,9 +343,9 @@ impl HttpClient<'_> {
         }
     }
 
-    /// Reads a whole body, and returns it with the permit to hold it in memory. Only a little
-    /// memory is reserved until a significant part of the body has arrived, whatever
-    /// `Content-Length` announces.
+    /// Reads a whole request body, and returns it with the permit for the memory that it uses.
+    /// Whatever `Content-Length` announces, only a little memory is reserved until a significant
+    /// part of the body has arrived.
     async fn collect_body(
         &self,
         request: &mut Request<Incoming>,
@@ -360,8 +361,9 @@ impl HttpClient<'_> {
                 return Err(too_large(BODY_SIZE_MAX));
             }
             if all.len() > room {
-                // Take each permit from a larger size class. Holding part of a class while waiting
-                // for more of it could deadlock.
+                // Each new permit comes from the memory pool of a larger size class than the
+                // previous permit. Waiting for a pool while holding some of its memory could
+                // deadlock.
                 let [(small, _), (medium, _), _] = SHARES;
                 room = match announced {
                     _ if all.len() <= small => announced.unwrap_or(small).min(small),

@@ -34,8 +34,8 @@ use response::{HttpError, HttpResponse, object, text};
 /// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("../../../docs/openapi.json");
 
-/// While the body of a failed request is drained, a client that sends nothing for this long is
-/// assumed to be waiting for the response.
+/// The server reads and discards the body of a failed request. If the client sends nothing for this
+/// long, the server assumes that the client is waiting for the response.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A health check fails if the event loop does not reply within this time.
@@ -269,7 +269,8 @@ impl<'a> HttpClient<'a> {
             }
         };
         if let Some(keyspace) = keyspace.filter(|it| session.keyspace.as_deref() != Some(it)) {
-            // Select even the default keyspace: after `SWAPDB`, database 0 is a different one.
+            // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may refer
+            // to another keyspace.
             check_reply(session.conn.call(&[b"KEYSPACE", keyspace]).await?)?;
             session.keyspace = Some(keyspace.to_vec());
         }

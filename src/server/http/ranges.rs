@@ -27,16 +27,16 @@ use crate::text::json::line;
 use crate::text::{ByteString, fields};
 use crate::{Db, Error};
 
-/// `PAGE_LIMIT` is the default number of key-value pairs per page. A page also ends when it reaches
-/// `PAGE_SIZE` bytes.
+/// The default number of key-value pairs per page.
 const PAGE_LIMIT: &[u8] = b"1000";
+/// A page ends early when it reaches this many bytes.
 const PAGE_SIZE: usize = 4 << 20;
 
 /// A page's lines are sent in chunks of this many bytes.
 const LINES_SIZE: usize = 64 << 10;
 
-/// The maximum rate at which long-polling clients check for their keys, in checks per millisecond
-/// for all clients together. It applies however often writes wake them.
+/// The maximum number of times per millisecond that all long-polling clients together check for
+/// their keys. The limit applies no matter how often writes wake the clients.
 const CHECKS_PER_MS: usize = 32;
 
 /// The delay before a long poll retries, when this server's store has a key in the range but the
@@ -117,8 +117,8 @@ impl HttpClient<'_> {
         Ok(response)
     }
 
-    /// Waits until this server's store has a key in the range, or until the check fails. Returns
-    /// `false` on timeout or shutdown. The event loop is not involved.
+    /// Waits until this server's store has a key in the range, or until reading the store fails.
+    /// Returns `false` on timeout or shutdown. The event loop is not involved.
     async fn wait_for_key(
         &self,
         keyspace: &[u8],

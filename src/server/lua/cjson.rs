@@ -24,8 +24,9 @@ enum JsonChoice {
     Words(usize),
 }
 
-/// For each setting: the name of the Lua function that sets and returns it, its allowed values, and
-/// its default. A function that is listed three times takes three arguments, one for each setting.
+/// The settings, each as (function name, allowed values, default). Scripts call the named Lua
+/// function to get or set the setting. If three settings share a function, it takes one argument
+/// for each.
 const SETTINGS: [(&str, JsonChoice, usize); 9] = [
     ("encode_sparse_array", JsonChoice::Words(2), 0),
     ("encode_sparse_array", JsonChoice::Between(0, i32::MAX as usize), 2),

@@ -20,8 +20,8 @@ const HOLES_MOVED_MAX: i64 = 1000;
 pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
     let (within, globals) = ((lua, budget), lua.globals());
     let (string, table): (Table, Table) = (globals.get("string")?, globals.get("table")?);
-    // These functions can convert arbitrarily many strings to numbers. They need only the limit on
-    // total argument size, which `guard` always checks.
+    // These functions can be slow because they convert any number of strings to numbers. It is
+    // enough to limit the total size of their arguments, which `guard` always does.
     let math: Table = globals.get("math")?;
     for function in [(&math, "max"), (&math, "min"), (&string, "char"), (&string, "format")] {
         guard(within, function, usize::MAX, |_| Ok(MultiValue::new()))?;

@@ -65,7 +65,8 @@ impl LuaLibrary<'_> {
 
 /// Returns the number of keys in a table, and the highest key if all keys are positive integers.
 fn shape_of(call: &NativeCall<'_>, table: &Table) -> Result<(u64, Option<u64>), NativeError> {
-    // Traversing an emptied table takes as long as traversing a full one, so check the clock.
+    // Check the clock, because a table whose entries were all removed takes as long to traverse as
+    // when it was full.
     call.budget.check()?;
     let (mut count, mut last) = (0, Some(0));
     table.for_each(|key: Value, _: bool| {

@@ -12,8 +12,8 @@ use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi
 
 use super::budget::{Exhausted, LuaBuffer, ScriptBudget, VALUE_STEPS};
 
-/// The maximum total size of a guarded function's arguments. One long string, passed thousands of
-/// times, takes minutes to read.
+/// The maximum total size of the arguments to a built-in function that `guard` has wrapped. Without
+/// a limit, a script could pass one long string thousands of times, which takes minutes to read.
 const GUARDED_SIZE_MAX: usize = 32 << 20;
 
 /// An error of a native function.
@@ -146,8 +146,8 @@ pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result
     unsafe { lua.exec_raw((inner, state), |it| ffi::lua_pushcclosure(it, return_or_raise, 2)) }
 }
 
-/// Wraps a built-in function. If it is called with at least `count` arguments, `guard` first checks
-/// and rewrites them.
+/// Wraps a built-in function. If a script calls the function with at least `count` arguments, the
+/// `guard` closure first checks and rewrites them.
 pub(super) fn guard(
     (lua, budget): (&Lua, &Arc<ScriptBudget>),
     (library, name): (&Table, &str),
@@ -164,8 +164,8 @@ pub(super) fn guard(
     library.set(name, guarded)
 }
 
-/// Creates a function that returns its errors instead of raising them, for [`return_or_raise`]. Not
-/// generic, so that it is compiled once.
+/// Creates a Lua function that returns its errors instead of raising them, in the form that
+/// [`return_or_raise`] expects. `reporting` is not generic, so it is compiled only once.
 pub(super) fn reporting(
     lua: &Lua,
     budget: &Arc<ScriptBudget>,
@@ -219,8 +219,8 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
     }
 }
 
-/// Runs the guard, then the built-in function in this same frame, so that its errors report the
-/// script's line.
+/// Runs the argument check, and then runs the built-in function in the same stack frame. Errors
+/// from the built-in function therefore report the script's line number.
 unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: the upvalues are the ones set by `guard`, and the original function has no upvalues
     // of its own. A guard returns at most as many values as it received, or three.

@@ -34,9 +34,10 @@ struct MatchPoint {
 
 /// How a repetition is retried when backtracking.
 enum Repetition {
-    /// With fewer bytes, ending no earlier than this offset.
+    /// Retry with one byte fewer. The repetition must not end before this offset in the subject.
     Shorter(usize),
-    /// With one more byte of the class at this range of the pattern.
+    /// Retry with one more byte, which must belong to the character class. The range locates that
+    /// class in the pattern.
     Longer(Range<usize>),
 }
 

@@ -108,7 +108,7 @@ fn substitute(
     Ok((call.text(&result)?, count))
 }
 
-/// Writes `template` with the match for `%0`, and its captures for `%1` to `%9`.
+/// Writes `template`, replacing `%0` with the whole match and `%1` to `%9` with its captures.
 fn expand(
     mut template: &[u8],
     subject: &[u8],

@@ -87,8 +87,8 @@ impl RespClient {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 connect().map(RespClient::from_stream)
             }
-            // Any other error means that the server is dead: the kernel briefly accepts connections
-            // for a process that was just killed.
+            // Any other error means that the server is dead. The connection was still possible
+            // because the kernel briefly accepts connections for a process that was just killed.
             Err(_) => None,
         }
     }

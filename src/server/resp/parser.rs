@@ -166,8 +166,9 @@ impl RequestParser {
     }
 }
 
-/// Limits for clients that have not authenticated yet.
+/// The maximum number of arguments in a request from a client that has not authenticated yet.
 const UNAUTHENTICATED_ARGUMENTS_MAX: i64 = 10;
+/// The maximum size of one argument from a client that has not authenticated yet, in bytes.
 const UNAUTHENTICATED_ARGUMENT_SIZE_MAX: usize = 16 << 10;
 
 /// Splits a line into words, which may be quoted. Returns `None` if a quote is not closed.
@@ -233,7 +234,8 @@ fn split_quoted<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option
 }
 
 impl<'a> Arguments<'a> {
-    /// Creates arguments from the start and end offset of each in `bytes`.
+    /// Creates an argument list. `spans` holds the start and end offset of each argument in
+    /// `bytes`.
     pub(crate) fn new(bytes: &'a [u8], spans: &'a [(usize, usize)]) -> Arguments<'a> {
         Arguments { bytes, spans }
     }

@@ -106,17 +106,17 @@ impl<'a> Reply<'a> {
         self.raw(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" })
     }
 
-    /// The head of an array; this many replies must follow.
+    /// Writes an array header. `count` replies must follow.
     pub(crate) fn array(&mut self, count: usize) -> &mut Self {
         self.head(b'*', count)
     }
 
-    /// The head of a map; this many pairs must follow.
+    /// Writes a map header. `count` key-value pairs must follow.
     pub(crate) fn map(&mut self, count: usize) -> &mut Self {
         if self.is_resp3 { self.head(b'%', count) } else { self.array(2 * count) }
     }
 
-    /// The head of a set; this many distinct replies must follow.
+    /// Writes a set header. `count` distinct replies must follow.
     pub(crate) fn set(&mut self, count: usize) -> &mut Self {
         self.head(if self.is_resp3 { b'~' } else { b'*' }, count)
     }
