@@ -25,7 +25,8 @@ use crate::{Db, Durability, Key, KeyRef, Keyspace, Result, Transaction, Value};
 /// The number of databases for `SELECT`.
 pub(crate) const DATABASES: usize = 16;
 
-/// Disk space reserved for deletes, which have to write before they free space; at most a quarter of the disk.
+/// Disk space reserved for deletes, in bytes, because a delete must write before it frees space.
+/// The reserve is capped at a quarter of the disk.
 const DISK_RESERVE: u64 = 256 << 20;
 
 /// File descriptors reserved for uses other than clients, mostly SSTables.
@@ -50,7 +51,8 @@ const DATABASES_KEY: &str = "databases";
 /// Key for the last time that a test write succeeded.
 const PROBE_KEY: &str = "mark";
 
-/// The keyspace of each database. After the numbered databases come keyspaces that have only a name.
+/// Maps each database to its keyspace. The numbered databases come first, followed by the keyspaces
+/// that have a name but no database number.
 #[derive(Clone, Debug)]
 pub(crate) struct Databases {
     /// The name of each database's keyspace.
@@ -72,8 +74,8 @@ impl Databases {
             let swapped = swapped.lines().filter(|line| Keyspace::check_name(line).is_ok());
             names.iter_mut().zip(swapped).for_each(|(name, line)| *name = line.to_owned());
         }
-        // In a cluster, this call also makes the store load the keyspace numbers that earlier
-        // leaders assigned.
+        // In a cluster, `keyspace_names` also makes the store load the keyspace numbers that
+        // earlier leaders assigned.
         let mut known = vec![None; DATABASES];
         for (keyspace, name) in snapshot.keyspace_names()? {
             if name == OWN_KEYSPACE {
@@ -175,8 +177,9 @@ pub(crate) struct ServerStats {
     pub(crate) errors: AtomicU64,
     pub(crate) read_bytes: AtomicU64,
     pub(crate) written_bytes: AtomicU64,
-    /// `commits` counts the commits, and `committed_commands` counts the requests in them.
+    /// The number of commits.
     pub(crate) commits: AtomicU64,
+    /// The total number of requests in all commits.
     pub(crate) committed_commands: AtomicU64,
     /// Requests that had to wait for the disk.
     pub(crate) cold: AtomicU64,
@@ -230,7 +233,7 @@ pub(crate) struct SlowCommand {
     pub(crate) name: String,
 }
 
-/// A running server, except its connections.
+/// The state of a running server, apart from its connections.
 #[derive(Debug)]
 pub(crate) struct ServerState {
     /// The server's Raft node, if it belongs to a cluster.
@@ -240,7 +243,7 @@ pub(crate) struct ServerState {
     pub(crate) term: AtomicU64,
     /// The Raft log index of the last proposal known to this server.
     pub(crate) proposal: Arc<AtomicU64>,
-    /// In a cluster: the latest time at which a read found a value expired.
+    /// In a cluster: the latest time at which a read found that a value had expired.
     pub(crate) expiry_seen_ms: Arc<AtomicU64>,
     pub(crate) db: Arc<Db>,
     pub(crate) parameters: Parameters,
@@ -266,8 +269,9 @@ pub(crate) struct ServerState {
     pub(crate) service_manager: ServiceManager,
     /// Latency samples by event: the time in seconds since 1970, and the latency in milliseconds.
     pub(crate) latencies: Mutex<BTreeMap<&'static str, VecDeque<(i64, i64)>>>,
-    /// The number of `MONITOR` clients. `monitored` holds the output not yet sent to them.
+    /// The number of `MONITOR` clients.
     pub(crate) monitors: AtomicU64,
+    /// The output not yet sent to the `MONITOR` clients.
     pub(crate) monitored: Mutex<Vec<u8>>,
     /// When the last checkpoint was made, in seconds since 1970.
     pub(crate) saved_s: AtomicI64,
@@ -295,9 +299,9 @@ pub(crate) struct ServerState {
     /// stop.
     pub(crate) is_drained: Arc<AtomicBool>,
     pub(crate) runtime: ThreadRuntime,
-    /// When the server started. `started_ms` is on the clock of
-    /// [`ticks_ms`](ServerState::ticks_ms), and `started_at_ms` is in milliseconds since 1970.
+    /// When the server started, on the monotonic clock of [`ticks_ms`](ServerState::ticks_ms).
     pub(crate) started_ms: u64,
+    /// When the server started, in milliseconds since 1970.
     pub(crate) started_at_ms: u64,
     pub(crate) run_id: String,
     /// Whether any of the server's addresses is reachable from other machines.
@@ -485,8 +489,8 @@ mod tests {
     use crate::vfs::sim::SimVfs;
     use crate::{Options, StoredKey, WriteBatch};
 
-    /// The store has more keyspaces than the limit on unused ones. The server must find all of
-    /// them, and still accept new ones up to that limit.
+    /// Creates more keyspaces than `UNUSED_MAX`, the limit on never-written keyspaces. The server
+    /// must find all of them, and still accept new keyspaces up to that limit.
     #[test]
     fn existing_keyspaces_do_not_count_as_unused() -> Result<()> {
         let runtime = Arc::new(InlineRuntime::new(1));

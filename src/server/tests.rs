@@ -53,7 +53,8 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
 struct Acknowledged {
     keys: [u64; 3],
     counter: u64,
-    /// The last round in which the clients' race to `SET ... NX` the same key was acknowledged.
+    /// In each round, the clients race to `SET ... NX` the same key. This is the last round whose
+    /// race was acknowledged.
     race: u64,
 }
 
@@ -122,8 +123,8 @@ fn answers_survive_a_loss_of_power() {
                     process_blocking(&mut client, &state, reason);
                 }
                 if reason != BlockReason::Input {
-                    // The client has not finished. On a slow machine, its requests always take
-                    // several turns.
+                    // The client has not finished its requests. On a slow machine, they always need
+                    // several time slices.
                     next.push(waits((at, client)));
                     continue;
                 }
@@ -139,8 +140,8 @@ fn answers_survive_a_loss_of_power() {
                 (answered.counter, answered.race) = (answered.counter.max(counter), round);
             }
         }
-        // Restore the order of the clients, because a client that needed an extra turn was pushed
-        // last.
+        // Restore the order of the clients, because a client that needed an extra time slice was
+        // moved to the end.
         clients.sort_by_key(|client| client.session.id);
         counters.sort_unstable();
         races.sort_unstable();

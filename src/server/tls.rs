@@ -27,8 +27,8 @@ pub struct TlsFiles {
 pub(in crate::server) struct TlsConfig {
     files: TlsFiles,
     config: ArcSwap<ServerConfig>,
-    /// The TLS configuration between the servers of a cluster, and the file with the certificates
-    /// that they trust.
+    /// The TLS configuration for connections between the servers of a cluster, and the path of the
+    /// file with their trusted certificates.
     peers: Option<(PeerTls, PathBuf)>,
 }
 

@@ -23,8 +23,9 @@ pub(crate) struct SocketPath {
     _dir: File,
 }
 
-/// Returns the address recorded by the server that has the store in `dir` open, if it could not
-/// create a socket there. `pid` is the process that holds the store's lock.
+/// Returns the address of the server that has the store in `dir` open. A server records its address
+/// only if it could not create a Unix socket in `dir`. `pid` is the process that holds the store's
+/// lock.
 #[must_use]
 pub fn address_noted(dir: &Path, pid: u32) -> Option<String> {
     let path = dir.join(SOCKET);

@@ -26,10 +26,10 @@ pub(crate) enum BlockingTask {
     /// Run a client's next request, which needs the disk or is slow. Holds the connection's index,
     /// the client, and the reason why the client is blocked.
     Client(usize, Box<Client>, BlockReason),
-    /// Sync writes that were only buffered.
+    /// Fsync the buffered writes.
     Sync,
     Save,
-    /// Flush deletes from memory, so that they free disk space.
+    /// Flush the memtable, so that the deletes in it can free disk space.
     Flush,
 }
 
@@ -107,8 +107,7 @@ impl LoopNotifier {
     }
 }
 
-/// The number of threads for short tasks, chosen as the number of concurrent reads that a disk
-/// handles well.
+/// The number of threads for short tasks. A disk handles this many concurrent reads well.
 const THREADS: usize = 16;
 
 /// Separate threads for slow commands, so that no simple read waits for them.

@@ -41,11 +41,11 @@ const OVERHEAD: u64 = 144;
 /// Memory for a slot, in bytes.
 const SLOT_SIZE: u64 = 20;
 
-/// The queue of young blocks may use 1/N of the cache's capacity.
+/// The queue of young (newly inserted) blocks may use the cache's capacity divided by this number.
 const YOUNG_DIVISOR: u64 = 10;
 
-/// The cap on a block's use count. A block that is no longer used is evicted after at most this
-/// many more passes through the old queue.
+/// The cap on a block's use count. Each use lets a block pass through the queue of old blocks once
+/// more, so an unused block is evicted after at most this many passes.
 const USES_MAX: u8 = 3;
 
 /// A block that was read this often since it entered the cache is read without a lock from then on.
@@ -134,16 +134,18 @@ pub(super) type BlockGuard = CacheGuard<Block>;
 
 /// A cache of data blocks with a limited size in bytes.
 pub struct BlockCache {
-    /// The bytes available to the cache and to open SSTables together. `capacity_min` and
-    /// `capacity_max` bound the cache's own share.
+    /// The bytes available to the cache and to open SSTables together.
     total: AtomicU64,
+    /// The lower bound on the cache's own share of `total`.
     capacity_min: AtomicU64,
+    /// The upper bound on the cache's own share of `total`.
     capacity_max: AtomicU64,
-    /// `held`: the bytes that open SSTables pin outside the cache. `needed`: the part of `held`
-    /// that they cannot work without. `held_max`: the limit on `held` for optional memory, such as
-    /// a whole index.
+    /// The bytes that open SSTables pin outside the cache.
     held: AtomicU64,
+    /// The part of `held` that the SSTables cannot work without.
     needed: AtomicU64,
+    /// Optional memory, such as a whole index, is granted only while `held` stays within this
+    /// limit.
     held_max: AtomicU64,
     /// A copy of the size in `queues` that can be read without the lock.
     size: AtomicU64,
@@ -187,11 +189,11 @@ struct Slots<T> {
     blocks: Box<[Slot<T>]>,
     /// The number of occupied slots.
     occupied: AtomicU32,
-    /// Lock-free slots for hot blocks. Allocated only when the first block becomes hot, because
-    /// each of these slots is slow to drop.
+    /// Lock-free slots for hot (frequently read) blocks. They are allocated only when the first
+    /// block becomes hot, because each of these slots is slow to drop.
     hot: OnceLock<Box<[ArcSwapOption<Cached<T>>]>>,
-    /// For each block, the cache's insertion count when the block was last evicted from the young
-    /// queue, or 0 if it never was.
+    /// For each block, the time of its last eviction from the queue of young blocks, measured by
+    /// the cache's insertion count. 0 if there was no such eviction.
     evicted_at: Box<[AtomicU32]>,
 }
 
@@ -297,7 +299,8 @@ impl BlockCache {
     }
 
     /// Charges memory that an SSTable holds outside the cache, and returns whether the charge was
-    /// accepted. Unless `is_needed` is set, it is accepted only within `held_max`.
+    /// accepted. With `is_needed`, the charge is always accepted. Otherwise the total must stay
+    /// within `held_max`.
     pub(super) fn hold(&self, bytes: u64, is_needed: bool) -> bool {
         let held_max = self.held_max.load(Ordering::Relaxed);
         let more = |held: u64| {
@@ -309,8 +312,8 @@ impl BlockCache {
         accepted
     }
 
-    /// Releases `bytes` that an SSTable held outside the cache. `needed` is the part of them that
-    /// was charged with `is_needed` set.
+    /// Releases `bytes` that an SSTable held outside the cache. `needed` says how many of these
+    /// bytes were charged with `is_needed` set.
     pub(super) fn release(&self, bytes: u64, needed: u64) {
         self.held.fetch_sub(bytes, Ordering::Relaxed);
         self.needed.fetch_sub(needed, Ordering::Relaxed);
@@ -386,7 +389,8 @@ impl<T: CacheItem> Drop for TableBlocks<T> {
 }
 
 impl<T: CacheItem> Slots<T> {
-    /// Looks up a block under the lock of its slot, and makes it hot after enough reads.
+    /// Looks up a block under the lock of its slot. After enough reads, marks the block as hot, so
+    /// that later reads need no lock.
     #[inline(never)]
     fn get_locked(&self, position: usize) -> CacheGuard<T> {
         let slot = self.blocks[position].lock();
@@ -413,7 +417,8 @@ impl<T: CacheItem> AnySlots for Slots<T> {
         let mut slot = self.blocks[position].lock();
         let block = slot.take()?;
         self.occupied.fetch_sub(1, Ordering::Relaxed);
-        // Few blocks are hot, and a load is cheaper than a store.
+        // Check before clearing the lock-free slot. It is usually empty, and an atomic load is
+        // cheaper than a store.
         if let Some(hot) = self.hot.get().map(|hot| &hot[position])
             && hot.load().is_some()
         {

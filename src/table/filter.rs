@@ -14,7 +14,7 @@ use crate::format::block::BlockKind;
 use crate::format::bloom_filter::{Filter, line_index};
 use crate::format::table::{FilterPieces, PIECE_LINES};
 
-/// The loaded parts of an SSTable's Bloom filter, and the locations of the others.
+/// An SSTable's Bloom filter: the parts that are in memory, and the file locations of the rest.
 #[derive(Debug, Default)]
 pub(super) struct TableFilter {
     whole: OnceLock<Filter>,

@@ -6,22 +6,24 @@ use crate::format::block::{Block, Builder, PrefixPlace};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, leaves};
 
-/// Limits the memory needed to join index leaves into one block. Each leaf stores the common prefix
-/// of its keys only once, and joining expands it. The expanded prefixes may total `JOINED_RATIO`
-/// times the index size plus `JOINED_MAX` bytes. No writer comes near this limit.
+/// Limits the memory needed to join index leaves into one block, as a multiple of the index size.
+/// Each leaf stores the common prefix of its keys only once, and joining repeats the prefix for
+/// each key. No writer comes near this limit.
 const JOINED_RATIO: u64 = 64;
+/// The bytes allowed for the repeated key prefixes, in addition to `JOINED_RATIO` times the index
+/// size.
 const JOINED_MAX: u64 = 1 << 20;
 
 /// A block, with an optional search accelerator for blocks that are searched often: a dense array
-/// of the first eight bytes of each key (its "head").
+/// of key heads. A key's head is its first eight bytes after the block's common prefix.
 ///
-/// A search compares those eight bytes first, eight keys per cache line, and compares whole keys
-/// only on a tie.
+/// A search compares the heads first, eight per cache line, and compares whole keys only on a tie.
 #[derive(Debug)]
 pub(super) struct SearchableBlock {
     pub(super) block: Block,
-    /// The first eight bytes of each key suffix, big-endian and padded with zeros. Comparing them
-    /// never puts two keys in the wrong order, but different keys may compare equal.
+    /// The first eight bytes of each key after the block's common prefix, big-endian and padded
+    /// with zeros. Comparing them never puts two keys in the wrong order, but different keys may
+    /// compare equal.
     heads: Option<Heads>,
 }
 
@@ -31,7 +33,8 @@ impl SearchableBlock {
         SearchableBlock { block, heads: None }
     }
 
-    /// Builds the array of each key's first eight bytes (its "head"), which makes searches faster.
+    /// Speeds up searches by building an array of key heads (the first eight bytes after the
+    /// block's common prefix).
     pub(super) fn with_heads(mut self) -> SearchableBlock {
         let heads = (0..self.block.count()).map(|position| head(self.block.suffix(position)));
         self.heads = Some(Heads::new(heads.collect()));
@@ -49,8 +52,8 @@ impl SearchableBlock {
                     Some(heads) => heads.equal_range(head(suffix)),
                     None => 0..self.block.count(),
                 };
-                // Rule 15: compare whole keys among the ties, so that the result is exactly the
-                // block that can hold the key.
+                // Rule 15: if several keys share these eight bytes, compare the whole keys, so that
+                // the result is exactly the block that can hold the key.
                 self.block.search(ties, suffix, trailer)
             }
         }
@@ -130,7 +133,8 @@ impl Index {
         Ok(Index { keys: SearchableBlock::new(block), offsets })
     }
 
-    /// Builds the array of each key's first eight bytes (its "head"), which makes searches faster.
+    /// Speeds up searches by building an array of key heads (the first eight bytes after the
+    /// block's common prefix).
     pub(super) fn with_heads(self) -> Index {
         Index { keys: self.keys.with_heads(), ..self }
     }
@@ -207,12 +211,13 @@ fn concatenate(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
 /// the same time.
 const FANOUT: usize = 16;
 
-/// A static search tree over the first eight bytes of each key (its "head"), in ascending order.
-/// Each level holds every sixteenth head of the level below, and the top level is small enough to
-/// scan. A search takes few steps and has no unpredictable branches.
+/// A static search tree over key heads (the first eight bytes after the block's common prefix), in
+/// ascending order. Each level holds every sixteenth head of the level below, and the top level is
+/// small enough to scan. A search takes few steps and has no unpredictable branches.
 #[derive(Debug)]
 struct Heads {
-    /// The lowest level, with all heads, comes first.
+    /// The levels of the search tree, lowest first. The lowest level holds the head (an eight-byte
+    /// fragment) of every key.
     levels: Vec<Vec<u64>>,
 }
 
@@ -220,22 +225,22 @@ impl Heads {
     fn new(heads: Vec<u64>) -> Heads {
         let mut levels = vec![heads];
         while let Some(below) = levels.last().filter(|level| level.len() > FANOUT) {
-            // Represent each group by its largest head, because a search skips a group only if all
-            // of its heads are smaller than the target.
+            // Represent each group by its largest value, because a search skips a group only if all
+            // of its values are smaller than the target.
             let above = below.chunks_exact(FANOUT).map(|group| group[FANOUT - 1]).collect();
             levels.push(above);
         }
         Heads { levels }
     }
 
-    /// Returns the range of positions whose heads equal `head`. If there are none, the range is
-    /// empty and starts at the insertion point.
+    /// Returns the positions of the keys whose head (eight-byte fragment) equals `head`. If there
+    /// are none, the range is empty and starts at the insertion point.
     #[inline]
     fn equal_range(&self, head: u64) -> Range<usize> {
         let start = self.lower_bound(head);
-        // Thousands of keys can have the same head, for example if an SSTable has two groups of
-        // keys with different long prefixes. So scan only a few ties, and use a second search for a
-        // longer run.
+        // Thousands of keys can share these eight bytes, for example if an SSTable has two groups
+        // of keys with different long prefixes. So scan only a few equal values, and use a second
+        // search if there are more.
         let rest = &self.all()[start..];
         let ties = match rest.iter().take(FANOUT).position(|&other| other != head) {
             Some(ties) => ties,
@@ -248,7 +253,8 @@ impl Heads {
         &self.levels[0]
     }
 
-    /// Position of the first head that is not less than `head`.
+    /// Returns the position of the first key whose head (eight-byte fragment) is not less than
+    /// `head`.
     #[inline]
     fn lower_bound(&self, head: u64) -> usize {
         let mut position = 0;

@@ -12,24 +12,27 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
 
-/// An iterator over an SSTable. It is not on an entry initially and after an error.
+/// An iterator over an SSTable. It has no current entry before it is first positioned, or after an
+/// error.
 #[derive(Debug)]
 pub struct TableIter {
     table: Arc<Table>,
     /// Whether to add the blocks that are read to the block cache.
     fill_cache: bool,
-    /// `block`: the current data block, or `None` if the iterator is not on an entry. `position`:
-    /// the index of that block in the SSTable. `leaf`: the index leaf that lists it.
+    /// The current data block, or `None` if the iterator is not on an entry.
     block: Option<Arc<CachedBlock>>,
+    /// The index of the current data block in the SSTable.
     position: usize,
+    /// The index leaf that lists the current data block.
     leaf: Option<Arc<Cached<Leaf>>>,
-    /// `entry`: the index of the current entry within the block. `user`: its user key. A step
-    /// within a block rewrites only the part of `user` after the block's common prefix.
+    /// The index of the current entry within its block.
     entry: usize,
+    /// The user key of the current entry. A step within a block rewrites only the part after the
+    /// block's common prefix.
     user: Vec<u8>,
     readahead: ReadAhead,
-    /// Whether the current block is a placeholder without its value; see
-    /// [`TableIter::release_value`].
+    /// Whether [`TableIter::release_value`] has freed the current value. The current block is then
+    /// only a placeholder.
     is_released: bool,
 }
 
@@ -248,9 +251,9 @@ impl TableIter {
         Ok(())
     }
 
-    /// Loads the data block at `position`. Its keys have been checked to lie between those of its
-    /// neighbours, as in [`Table::data_block`]. Leaves the iterator invalid, whether or not the
-    /// load succeeds.
+    /// Loads the data block at `position`. As in [`Table::data_block`], the block's keys are
+    /// checked to lie between those of its neighbours. The iterator is invalid afterwards, whether
+    /// or not the load succeeds.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
         let is_here = !std::mem::take(&mut self.is_released) && self.position == position;
         if let Some(block) = self.block.take().filter(|_| is_here) {

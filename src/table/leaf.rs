@@ -17,7 +17,7 @@ use crate::format::table::{BlockPlace, Handle, LeafPlace, TableMeta, may_end_wit
 pub struct Leaf {
     index: Index,
     place: LeafSpan,
-    /// The index key of the data block before this leaf's first, or `None` in the first leaf.
+    /// The last index key of the previous leaf, or `None` in the first leaf.
     before: Option<InternalKey>,
     pub(super) blocks: Option<TableBlocks<Block>>,
 }
@@ -89,8 +89,8 @@ impl Leaf {
         position - self.place.first
     }
 
-    /// Returns whether the index key of the data block before `position` is a version of this user
-    /// key.
+    /// Returns whether the previous data block (at `position - 1`) has `user` as the user key of
+    /// its index entry.
     pub(super) fn follows(&self, position: usize, user: &[u8]) -> bool {
         match self.slot(position).checked_sub(1) {
             Some(before) => self.index.block().key_is(before, user),
@@ -98,8 +98,9 @@ impl Leaf {
         }
     }
 
-    /// Checks that a data block's keys lie between the previous block's index key and its own, and
-    /// that its last key is consistent with its index key.
+    /// Checks a data block against the index. Its keys must follow the previous block's index key,
+    /// and must not exceed its own index key. Its last key must also be consistent with its index
+    /// key.
     pub(super) fn check_neighbours(
         &self,
         block: &Block,
@@ -201,9 +202,9 @@ impl TableRoot {
         (Handle { offset: self.starts[number].0, size }, checksum)
     }
 
-    /// Skips the consecutive leaves in which all entries have expired, starting with the leaf that
-    /// begins at data block `position`. Returns the position of the first data block after them,
-    /// and their latest expiry time.
+    /// Skips consecutive index leaves in which all entries have expired. The first leaf examined
+    /// begins at data block `position`. Returns the position of the first data block after the
+    /// skipped leaves, and the latest expiry time in those leaves.
     pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
         let first = self.leaf_of(position);
         let expiry_times = (first..self.count()).map(|number| self.leaf(number).expires_ms);

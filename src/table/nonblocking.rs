@@ -37,7 +37,8 @@ pub enum TablePart {
 }
 
 thread_local! {
-    /// The parts found missing so far. `Some` while this thread reads from memory only.
+    /// The SSTable parts that this thread needed but did not find in memory. `None` unless the
+    /// thread is restricted to reading from memory.
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
     /// Whether this thread may read blocks from disk if they are too large for the cache.
     static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };

@@ -11,21 +11,23 @@ use super::window::BlockWindow;
 use crate::error::{Error, Result};
 use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
 
-/// After this many consecutive cache misses, a scan waits for its readahead instead of only
-/// prefetching.
+/// After this many cache misses on consecutive blocks, a scan reads ahead synchronously instead of
+/// only prefetching in the background.
 const SEQUENTIAL_MISSES_MIN: u32 = 2;
 
-/// `WINDOW_MIN` and `WINDOW_MAX` bound the readahead size, in bytes. The size doubles with each
-/// read. Reading the minimum from disk takes hardly longer than reading one block.
+/// The initial readahead size, in bytes. Reading this much from disk takes hardly longer than
+/// reading one block.
 const WINDOW_MIN: u64 = 8 << 10;
+/// The maximum readahead size, in bytes. The size doubles with each read until it reaches this
+/// limit.
 const WINDOW_MAX: u64 = 256 << 10;
 
 /// The readahead state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// `next`: the index of the block after the last cache miss. `run`: the number of consecutive
-    /// misses.
+    /// The index of the block that follows the last block missed in the cache.
     next: usize,
+    /// The number of consecutive cache misses that each continued at block `next`.
     run: u32,
     window: BlockWindow,
     /// Bytes to read next time.
@@ -56,7 +58,9 @@ impl ReadAhead {
         if self.window.sealed(handle).is_none() {
             let is_backwards = position + 2 == self.next;
             if run == 0 && !is_backwards && u64::from(handle.size) < WINDOW_MIN {
-                // Wait only for this block, and request the following blocks without blocking.
+                // A thread that may block reads only this block from disk. Every thread then tries
+                // a non-blocking read of the readahead window, which starts a background read if
+                // the window is not in the page cache.
                 let block = (!is_from_memory()).then(|| table.read_data_block(leaf, position));
                 let prefetched = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
                 if let Some(block) = block {

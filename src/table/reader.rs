@@ -29,11 +29,12 @@ use crate::format::table::{FOOTER_SIZE, Handle, Properties, Root, TableMeta};
 use crate::types::{SeqNo, ValueKind};
 use crate::vfs::{Access, File, Vfs};
 
-/// A Bloom filter or index is loaded whole once 1/N of its partitions have been read.
+/// A Bloom filter or index is loaded whole once the number of partitions read reaches its partition
+/// count divided by this number.
 pub(super) const LOAD_WHOLE_DIVISOR: usize = 8;
 
-/// Memory that a loaded index uses per data block, in bytes, besides the index entry: the first
-/// eight key bytes, the offset and the cache slot.
+/// The memory that a loaded index uses per data block in addition to the index entry, in bytes. It
+/// covers an eight-byte key fragment, the block's offset and its cache slot.
 const BLOCK_OVERHEAD: u64 = 37;
 
 /// An open SSTable.
@@ -105,7 +106,7 @@ impl Table {
         Table::open_in(file, meta.clone(), cache, true)
     }
 
-    /// Checks by its size and footer that a file is the SSTable that `meta` describes.
+    /// Checks the file's size and footer to confirm that it is the SSTable that `meta` describes.
     ///
     /// # Errors
     /// As [`Table::open`].
@@ -281,8 +282,8 @@ impl Table {
         }
     }
 
-    /// Returns the index leaf with this number. If the miss causes the whole index to be loaded,
-    /// returns that instead, as a single leaf.
+    /// Returns the index leaf with this number. A cache miss may cause the whole index to be
+    /// loaded. The whole index is then returned as a single leaf.
     fn leaf(
         &self,
         root: &TableRoot,
@@ -545,8 +546,8 @@ impl Table {
         Ok(block)
     }
 
-    /// Counts a Bloom filter false positive for a read that found nothing, unless the key exists in
-    /// versions too new for the read. Returns whether it was counted.
+    /// Counts a Bloom filter false positive for a read that found nothing, and returns whether it
+    /// was counted. It is not counted if the key has a version that is too new for the read.
     fn count_false_positive(&self, has_newer_version: bool) -> bool {
         if !has_newer_version {
             self.stats().count(TableCounter::FilterFalsePositive);

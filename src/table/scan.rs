@@ -19,17 +19,17 @@ use crate::types::FileId;
 /// Bytes read at a time; a larger block is read alone.
 const WINDOW_SIZE: u64 = 512 << 10;
 
-/// A forward-only cursor over an SSTable. It is not on an entry initially, at the end and after an
-/// error.
+/// A forward-only cursor over an SSTable. It has no current entry before the first block is read,
+/// at the end, or after an error.
 #[derive(Debug)]
 pub struct TableScan {
     table: Arc<Table>,
     /// The index leaf that lists the current block.
     leaf: Option<Arc<Cached<Leaf>>>,
     window: BlockWindow,
-    /// `block`: the current block, or `None` if the scan is not on an entry. `next`: the index of
-    /// the next block in the SSTable.
+    /// The current block, or `None` if the scan is not on an entry.
     block: Option<Block>,
+    /// The index of the next block in the SSTable.
     next: usize,
     compression: Compression,
     /// Whether any block so far was stored compressed. If so, the writer tried to compress every
@@ -40,8 +40,8 @@ pub struct TableScan {
     content: Vec<u8>,
     /// Charges a large block to the store's memory budget.
     reservation: Option<CacheReservation>,
-    /// Whether the current block is a placeholder without its value; see
-    /// [`TableScan::release_value`].
+    /// Whether [`TableScan::release_value`] has freed the current value. The current block is then
+    /// only a placeholder.
     is_released: bool,
 }
 

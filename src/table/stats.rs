@@ -19,7 +19,7 @@ pub enum TableCounter {
     FilterFalsePositive,
     /// Data blocks found in the cache.
     CacheHit,
-    /// Data blocks not found in the cache, if there is one.
+    /// Data blocks not found in the cache. Not counted if there is no cache.
     CacheMiss,
     /// Data blocks read from files.
     BlockRead,
@@ -74,7 +74,8 @@ impl TableStats {
         self.stripes.iter().map(|stripe| stripe.0[counter as usize].load(Ordering::Relaxed)).sum()
     }
 
-    /// Number of open SSTables, including those that only a reader still keeps open.
+    /// Number of open SSTables, including those that stay open only because a reader still uses
+    /// them.
     #[must_use]
     pub fn open_tables(&self) -> u64 {
         read(&self.open.count)
@@ -232,7 +233,8 @@ fn read(gauge: &AtomicI64) -> u64 {
     u64::try_from(gauge.load(Ordering::Relaxed)).unwrap_or(0)
 }
 
-/// The stripe of this thread, assigned round-robin on first use.
+/// Returns which stripe (copy of the counters) this thread uses. Stripes are assigned round-robin
+/// on first use.
 #[inline]
 fn stripe() -> usize {
     static NEXT: AtomicUsize = AtomicUsize::new(0);

@@ -566,8 +566,8 @@ fn entries_of_unknown_kind_are_unsupported() {
     }
 }
 
-/// Expired blocks are skipped, but never so far that an older version of a key would appear to be
-/// the newest.
+/// Expired blocks are skipped. The skip must stop before it would expose an older version of a key
+/// as the newest version.
 #[test]
 fn expired_blocks_are_skipped_unless_they_hide_an_older_version() {
     let expires = |at_ms| Attributes::expiring(at_ms).before(b"gone");

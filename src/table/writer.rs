@@ -112,13 +112,15 @@ pub struct TableWriter {
     /// The SSTable's origin, and the counts so far.
     pub(super) properties: Properties,
     sealer: Sealer,
-    /// The data block being filled. `index` lists the blocks before it.
+    /// The data block being filled.
     block: Builder,
+    /// The index of the finished data blocks.
     index: IndexBuilder,
     /// Hashes of the user keys, for the Bloom filter.
     hashes: Vec<u64>,
-    /// The number of bytes written to the file. `buffer` holds the bytes not yet written.
+    /// The number of bytes written to the file.
     written: u64,
+    /// The bytes not yet written to the file.
     buffer: Vec<u8>,
     /// The number of bytes that are synced.
     synced: u64,
@@ -126,15 +128,17 @@ pub struct TableWriter {
     /// memory.
     content: Vec<u8>,
     smallest: Option<InternalKey>,
-    /// `user` and `trailer` together are the last internal key added.
+    /// The user key of the last entry added.
     user: Vec<u8>,
+    /// The trailer (sequence number and kind) of the last entry added.
     trailer: Trailer,
     ranges: Vec<RangeTombstone>,
     /// The expiry times of the values added.
     expiry_times: Vec<u64>,
     /// The latest expiry time in the current block, or `None` if one of its entries never expires.
     block_expires_ms: Option<u64>,
-    /// No range tombstone in the store at or below this sequence number deletes any of the entries.
+    /// The store's range tombstones up to this sequence number are already applied: none of them
+    /// deletes an entry of this SSTable.
     pub applied_upto: SeqNo,
     /// When the entries were written, as far as that is known.
     pub timeline: Arc<Timeline>,
@@ -202,8 +206,8 @@ impl TableWriter {
             value.len()
         );
         assert!(trailer.kind().is_some(), "unknown entry kind {}", trailer.0 as u8);
-        // `self.user` starts out empty, so an equal key is still new if it is the first entry and
-        // its key is empty.
+        // `self.user` starts out empty, so an empty key in the first entry compares equal to it.
+        // That key must still count as new.
         let new_key = match self.user.as_slice().cmp(user) {
             Ordering::Less => true,
             Ordering::Equal if self.trailer > trailer => self.smallest.is_none(),
@@ -265,9 +269,9 @@ impl TableWriter {
         self.block_expires_ms = self.block_expires_ms.zip(expires_ms).map(|(a, b)| a.max(b));
     }
 
-    /// Returns the target size of the current block if it were to end before the key `next`. The
-    /// target grows with the length of the index key that this would need, and with the size of the
-    /// index.
+    /// Returns the target size of the current block, assuming that the next block starts with the
+    /// key `next`. The target grows with the length of the index key that separates the two blocks,
+    /// and with the size of the index.
     #[cold]
     fn block_size_before(&self, next: &[u8]) -> u64 {
         let separator = key::separator(&self.user, next);

@@ -23,9 +23,9 @@ pub(crate) struct ChangeLines {
     /// Whether the last `commit` was marked as partial.
     is_partial: bool,
     names: BTreeMap<Keyspace, String>,
-    /// `ahead_ms`: how far the store's clock is ahead of the system clock. `ahead_as_of`: the
-    /// store's last sequence number when `ahead_ms` was first read.
+    /// How far the store's clock is ahead of the system clock, in milliseconds.
     ahead_ms: u64,
+    /// The store's last sequence number when `ahead_ms` was first read.
     ahead_as_of: SeqNo,
 }
 
@@ -38,8 +38,8 @@ impl ChangeLines {
             Some("now") => db.changes_since(db.position()?)?,
             Some(position) => db.changes_since(position.parse()?)?,
         };
-        // Choose the start position before reading the keyspace names, so that none is missed:
-        // keyspaces created after that position appear in the feed itself.
+        // Choose the start position before reading the keyspace names, so that no name is missed.
+        // Keyspaces created after that position appear in the feed itself.
         if since == Some("now") {
             db.refresh()?;
         }
@@ -108,8 +108,8 @@ impl ChangeLines {
         (keyspace != Keyspace::DEFAULT).then(name)
     }
 
-    /// Appends a `commit`. `counters` holds the stored prefix and the last number of each append
-    /// log that the batch appended to.
+    /// Appends a `commit` line. `counters` lists the append logs that the batch wrote to, each as
+    /// its stored prefix and its last assigned number.
     fn commit(
         &mut self,
         position: Option<ChangePosition>,

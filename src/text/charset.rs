@@ -90,9 +90,9 @@ impl BufRead for Transcoded {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
             // Detect a UTF-8 line appended to a UTF-16 file, which would decode to Chinese
-            // characters. Such a line ends in the byte 0x0a. In real UTF-16LE, only Gurmukhi
-            // characters end in this byte, so the pattern requires that the preceding character is
-            // neither Gurmukhi nor Latin-1.
+            // characters. Such a line ends in the byte 0x0a. Real UTF-16LE text ends in this byte
+            // only if its last character is Gurmukhi. To allow such text, report no error if the
+            // character before the last is Gurmukhi or Latin-1.
             if is_last
                 && self.encoding == UTF_16LE
                 && matches!(self.last, [_, 1..=9 | 11.., _, b'\n'])

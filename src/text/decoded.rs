@@ -9,31 +9,32 @@ use super::Encoding;
 use super::json::compact;
 use crate::inspect::utc;
 
-/// What a program put into the bytes of a key or value.
+/// The format in which a program stored a key or value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ValueDecoder {
-    /// A whole number without a sign, highest byte first, of up to 8 bytes.
+    /// An unsigned big-endian integer of up to 8 bytes.
     UintBe,
-    /// The same, lowest byte first.
+    /// An unsigned little-endian integer of up to 8 bytes.
     UintLe,
-    /// A whole number with a sign (two's complement), highest byte first.
+    /// A signed (two's complement) big-endian integer.
     IntBe,
-    /// The same, lowest byte first.
+    /// A signed (two's complement) little-endian integer.
     IntLe,
-    /// A time: decimal digits or an `int-be`; since 1970, in whichever of s, ms, µs and ns fits our age.
+    /// A Unix timestamp, stored as decimal digits or as `int-be`. The unit (s, ms, µs or ns) is
+    /// inferred from its magnitude.
     Time,
-    /// The same as an `int-le`.
+    /// A Unix timestamp like `time`, stored as `int-le`.
     TimeLe,
     /// A UUID of 16 bytes.
     Uuid,
-    /// JSON, on one line.
+    /// JSON, shown on one line.
     Json,
-    /// `MessagePack`, as JSON.
+    /// `MessagePack`, shown as JSON.
     Msgpack,
-    /// Chromium's local storage: the text of a value, or the origin and the name in a key.
+    /// Chromium's local storage. Shows a value as text, and a key as its origin and name.
     Chromium,
-    /// The pieces of text among other bytes, as `strings` finds them: UTF-8, and Latin letters in Latin-1 or UTF-16. A value
-    /// of IndexedDB is read whole, as JSON.
+    /// Text extracted from binary data, as with `strings`. Finds UTF-8, and Latin letters in
+    /// Latin-1 or UTF-16. An IndexedDB value is decoded in full and shown as JSON.
     Text,
 }
 

@@ -13,10 +13,11 @@ use base64::engine::general_purpose::STANDARD;
 /// How byte strings are written on the command line and in text output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Encoding {
-    /// Printable UTF-8 as it is; a tab `\t`, a line feed `\n`, a backslash `\\`, all else `\xNN`.
+    /// Printable UTF-8 is unchanged. A tab is `\t`, a line feed is `\n`, a backslash is `\\`, and
+    /// any other byte is `\xNN`.
     #[default]
     Escape,
-    /// Two hexadecimal digits a byte.
+    /// Two hexadecimal digits per byte.
     Hex,
     /// RFC 4648 base64 with padding.
     Base64,
@@ -33,8 +34,8 @@ impl Encoding {
         }
     }
 
-    /// Appends what [`Encoding::encode`] returns, without an intermediate string for plain text, which is
-    /// the usual case.
+    /// Like [`Encoding::encode`], but appends to `out`. Plain text, the usual case, needs no
+    /// intermediate string.
     pub fn encode_into(self, out: &mut Vec<u8>, bytes: &[u8]) {
         match self {
             Encoding::Escape => escape_into(out, bytes),
@@ -63,8 +64,9 @@ pub fn is_text(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(shown))
 }
 
-/// Escapes the characters of a line that a terminal would act on. Unlike [`Encoding::Escape`], it keeps tabs and
-/// backslashes, so it can be applied to text whose parts are encoded already.
+/// Escapes the characters that a terminal would interpret instead of printing. Unlike
+/// [`Encoding::Escape`], this keeps tabs and backslashes, so it can be applied to a line whose
+/// parts are already encoded.
 pub(crate) fn printable(line: &str) -> Cow<'_, str> {
     let is_kept = |c: char| c == '\t' || is_printable(c);
     if line.bytes().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) || line.chars().all(is_kept) {

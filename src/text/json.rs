@@ -22,8 +22,8 @@ use crate::types;
 /// size: bytes.len(), ..damage)`.
 macro_rules! fields {
     ($kind:literal $(, $($rest:tt)*)?) => { fields!(t: $kind, $($($rest)*)?) };
-    // `$part` always matches an empty visibility. It exists only so that the expansion can add
-    // `flatten` to the fields that had `..` before them.
+    // `$part` never captures any tokens: it matches an empty visibility. It exists only so that the
+    // expansion can add `flatten` to the fields that had `..` before them.
     ($($(..$part:vis)? $name:ident $(: $value:expr)?),* $(,)?) => {{
         #[derive(serde::Serialize)]
         struct Fields<$($name),*> {
@@ -78,7 +78,8 @@ pub(crate) fn write(line: &mut Vec<u8>, fields: &impl Serialize) -> io::Result<(
     Ok(())
 }
 
-/// Escapes the characters that JSON allows in a string, but that a terminal would act on. Returns `None` if there are none.
+/// Escapes the characters that JSON allows in a string but a terminal would interpret. Returns
+/// `None` if there are no such characters.
 pub(crate) fn with_controls_escaped(json: &[u8]) -> Option<Vec<u8>> {
     if json.iter().fold(true, |is_plain, byte| is_plain & (*byte < 0x7f)) {
         return None;
@@ -218,8 +219,9 @@ impl Serialize for RawFields<'_> {
     }
 }
 
-/// A marker byte that shows where the preceding field must be removed or renamed after
-/// serialization. It cannot occur otherwise, because JSON escapes control characters.
+/// The serializer writes this byte in place of a null and before a base64 string. `resolve_marks`
+/// then removes each null field, and appends `_b64` to the name of each base64 field. The byte
+/// cannot occur otherwise, because JSON escapes control characters.
 const MARK: u8 = 0;
 
 /// A formatter that writes `MARK` in place of each null, and before each base64-encoded byte

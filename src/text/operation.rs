@@ -184,7 +184,8 @@ fn ttl(fields: &RawFields<'_>) -> Result<Option<Duration>, String> {
     ttl.map(Some).map_err(|why| format!("\"ttl\": {why}"))
 }
 
-/// The byte string `name` or `name_b64` of an object, if it has one; having both is an error.
+/// Reads an optional byte string from the field `name` or `name_b64`. An object with both fields is
+/// an error.
 fn bytes_field(fields: &RawFields<'_>, name: &str) -> Result<Option<Vec<u8>>, String> {
     let name_b64 = [name, "_b64"].concat();
     match (fields.text(name)?, fields.text(&name_b64)?) {

@@ -122,8 +122,9 @@ pub struct Fault {
     pub error: FaultError,
 }
 
-/// Called before each call with its kind, its path (for a rename or a link, the new one) and the number
-/// of bytes that it reads or writes. If it returns an error, the call fails with that.
+/// A callback that runs before each file system call. It receives the call's kind, its path (the
+/// new path for a rename or a link) and the number of bytes to read or write. If it returns an
+/// error, the call fails with that error.
 type CallWatcher = dyn Fn(OpKind, &Path, usize) -> Result<()> + Send + Sync;
 
 /// A [`Vfs`] that injects faults into another. Clones share their state.
@@ -139,15 +140,15 @@ pub struct FaultVfs {
 
 #[derive(Debug, Default)]
 struct Rules {
-    /// The rules. The `after` field of each counts down the calls that it still lets through.
+    /// The fault rules. Each rule's `after` field counts down the calls that may still succeed.
     faults: Vec<Fault>,
     injected: u64,
     calls: BTreeMap<OpKind, u64>,
 }
 
 impl Rules {
-    /// Counts the call and returns its failure, if any. Every fault counts every call that it
-    /// matches, even if another fault fails it.
+    /// Counts the call and returns the error to inject, if any. Each matching rule counts the call,
+    /// even if another rule makes the call fail.
     fn fault_for(&mut self, op: OpKind, paths: &[&Path]) -> Option<FaultError> {
         *self.calls.entry(op).or_default() += 1;
         let mut failure = None;
@@ -181,9 +182,9 @@ impl FaultVfs {
         FaultVfs { inner, watcher: None, sim: None, rules: Arc::default() }
     }
 
-    /// Wraps any file system and calls `watcher` before each call with its kind, its path (for a rename or a
-    /// link, the new one) and the number of bytes that it reads or writes. The watcher may end the process,
-    /// do something else first, or fail the call.
+    /// Wraps any file system, and runs `watcher` before each call. The watcher receives the call's
+    /// kind, its path (the new path for a rename or a link) and the number of bytes to read or
+    /// write. It may end the process, do other work before the call, or make the call fail.
     #[must_use]
     pub fn watched(
         inner: Arc<dyn Vfs>,
@@ -415,8 +416,8 @@ mod tests {
         }
     }
 
-    /// Every kind of call fails under a rule of its kind, with its own verb, and works under
-    /// a rule of another kind or another path.
+    /// Each kind of call fails under a fault rule for that kind, and the error message names the
+    /// operation. The call succeeds if the rule is for another kind or another path.
     #[test]
     fn each_kind_of_call_fails_by_its_own_rule() {
         for &op in OpKind::ALL {
@@ -487,8 +488,8 @@ mod tests {
         assert!(!vfs.exists(current).expect("exists"));
     }
 
-    /// Half of a short write and half of a short allocation are done; a short read fails instead of
-    /// returning less.
+    /// Under a `Short` fault, a write or an allocation completes its first half and then fails. A
+    /// read fails instead of returning fewer bytes.
     #[test]
     fn short_calls_do_half_and_fail() -> Result<()> {
         let (sim, vfs, file) = faulty();

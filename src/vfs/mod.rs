@@ -146,10 +146,10 @@ pub trait Vfs: Send + Sync + fmt::Debug {
     /// directory is renamed. Other paths work as before.
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>>;
 
-    /// Returns a view of this file system that limits the permissions of what it creates. New files
-    /// are no more accessible than `file`. [`Vfs::create_dir_all`] makes its directory, even an
-    /// existing one, no more accessible than the directory of `file`. If a limit is already set,
-    /// that limit stays in force.
+    /// Returns a view of this file system that limits the permissions of new files and directories.
+    /// A new file gets no wider permissions than `file`. [`Vfs::create_dir_all`] gives its
+    /// directory no wider permissions than the directory of `file` has, even if its directory
+    /// already exists. If a limit is already set, that limit stays in force.
     ///
     /// Returns `None` if the file system has no permissions.
     fn with_permissions_of(&self, _file: &Path) -> Option<Arc<dyn Vfs>> {
@@ -240,8 +240,8 @@ pub fn cannot_link(error: &Error) -> bool {
     })
 }
 
-/// Whether this is a file that Finder or Explorer leaves in the directories that it shows. Such a file never keeps a
-/// directory from counting as empty, or a backup from being removed.
+/// Whether this is a metadata file that Finder or Explorer leaves behind. A directory with only
+/// such files counts as empty, and they do not prevent the removal of a backup.
 pub(crate) fn is_desktop_metadata(name: &str) -> bool {
     let is_known = |known: &&str| name.eq_ignore_ascii_case(known);
     name.starts_with("._") || [".DS_Store", "Thumbs.db", "desktop.ini"].iter().any(is_known)

@@ -38,9 +38,9 @@ use fork::Process;
 use network::network;
 use permissions::Template;
 
-/// The size and alignment of a write of zeros.
+/// The size and alignment of each write that fills a file with zeros.
 ///
-/// Not larger: that would leave large folios in the page cache, which slow down later small writes.
+/// Larger writes would leave large folios in the page cache, which slow down later small writes.
 const ZEROS_SIZE: u64 = 4096;
 
 /// The name that `network_name` returns for a file system that cannot sync directories.
@@ -84,8 +84,9 @@ impl OsVfs {
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
     }
 
-    /// Resolves a path to a directory descriptor and a relative path. The most recently held
-    /// directory that matches is used, or else the current directory.
+    /// Resolves a path to a directory descriptor and a relative path. Uses the most recent
+    /// directory that `hold_dir` opened and that contains the path. If there is none, uses the
+    /// current directory.
     fn resolve<'p>(&'p self, path: &'p Path) -> (BorrowedFd<'p>, &'p Path) {
         let Some(held) = &self.held else { return (CWD, dir_or_current(path)) };
         match path.strip_prefix(&held.path) {
@@ -202,7 +203,8 @@ impl OsVfs {
 
 impl Vfs for OsVfs {
     fn hold_dir(&self, dir: &Path) -> Result<Arc<dyn Vfs>> {
-        // Relative to the current directory: `dir` need not be inside a directory that is already held.
+        // Open `dir` relative to the current directory, because it may lie outside the directories
+        // that are already held open.
         let opened = OsVfs.open_dir(dir).map_err(|error| Error::io("open", dir, error))?;
         let held = HeldDir {
             path: dir.to_owned(),
@@ -365,8 +367,8 @@ fn write_full(file: &fs::File, mut parts: &mut [io::IoSlice<'_>], offset: u64) -
                 done += size as u64;
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // Treat the write as partial on a network file system too. There, the error may be
-            // about earlier bytes that were lost, while these bytes were accepted.
+            // On a network file system, always treat the write as partial. There, the error may
+            // refer to an earlier write that was lost, even though this write was accepted.
             Err(error) if done > 0 || network(file).is_some() => {
                 return Err(partial_write_error(error));
             }

@@ -23,8 +23,9 @@ use crate::server::lua::{Exhausted, NativeCall, NativeError, ScriptBudget, nativ
 use crate::server::resp::parser::Arguments;
 use crate::server::resp::reply::Reply;
 
-/// One script may log `LOGGED_MAX` lines of up to `LINE_SIZE_MAX` bytes each.
+/// The maximum number of lines that one script may log.
 const LOGGED_MAX: usize = 10;
+/// The maximum size of a logged line, in bytes.
 const LINE_SIZE_MAX: usize = 1000;
 
 /// The request context of a running script.
@@ -49,7 +50,7 @@ thread_local! {
     static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
 }
 
-/// Makes a host available to [`with_host`] while `work` runs.
+/// Makes `host`, the script's request context, available to [`with_host`] while `work` runs.
 fn lend<T>(host: &mut ScriptHost<'_, '_, '_>, work: impl FnOnce() -> T) -> T {
     struct Lent;
     impl Drop for Lent {
@@ -111,8 +112,8 @@ pub(super) fn run(
     let mut writer = ReplyWriter { reply: &mut call.reply, interpreter, has_booleans, begin };
     interpreter.checked(writer.write(&result, 0))?;
     if let [b'-', why @ ..] = &call.reply.output()[begin..] {
-        // Errors are counted by their first word. A script can choose that word freely, so only
-        // known codes are kept.
+        // The error statistics group errors by their first word. A script can choose that word
+        // freely, so count any unknown code as `ERR`.
         let code = ["NOPERM", "WRONGTYPE"].into_iter().find(|it| why.starts_with(it.as_bytes()));
         call.data.count_error(code.unwrap_or("ERR").into());
     }
@@ -212,8 +213,8 @@ impl ScriptHost<'_, '_, '_> {
                     let read = || read_reply(call.lua, &mut &this.output[..]);
                     Ok(this.interpreter.with_relaxed_limit(this.output.len(), read)?)
                 }
-                // Scripts do not expect a full disk or a store failure half-way, so those errors
-                // abort the script instead.
+                // A full disk or a store failure aborts the script, because scripts are not written
+                // to handle such an error half-way.
                 Err(RequestError::Error(why))
                     if why != TRANSACTION_TOO_LARGE && why != DISK_FULL =>
                 {
@@ -250,8 +251,8 @@ impl ScriptHost<'_, '_, '_> {
         self.output.clear();
         let (reply, large_size) = (Reply::new(&mut self.output, self.is_resp3), data.large_size);
         let done = CommandContext { args, data, session, reply, command }.attempt_nested();
-        // Stop counting the large values that the command read: from here on, they are charged to
-        // the interpreter's memory.
+        // Remove the large values that the command read from the request's total. From here on,
+        // they count towards the interpreter's memory instead.
         data.large_size = large_size;
         done
     }

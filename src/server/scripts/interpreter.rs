@@ -16,12 +16,13 @@ use crate::server::lua::{self, Exhausted, NativeCall, NativeError, ScriptBudget,
 /// return.
 pub(super) const MEMORY_MAX: usize = 64 << 20;
 
-/// The memory that an idle interpreter may keep. A script that blocks other clients is limited to
-/// twice this amount, which keeps its strings and tables so small that no single instruction is
-/// slow.
+/// The memory that an idle interpreter may keep, in bytes. A script that blocks other clients may
+/// use twice this amount. That limit keeps strings and tables small, so that no single instruction
+/// is slow.
 const IDLE_MEMORY_MAX: usize = 4 << 20;
 
-/// The budget is checked after this many instructions, each of which may copy a large string.
+/// The number of Lua instructions between two checks of the script's budget. A single instruction
+/// can be slow, because it may copy a large string.
 const INSTRUCTIONS_UNCHECKED: u32 = 100;
 
 /// Lua's error message when it reaches its memory limit.
@@ -35,8 +36,9 @@ pub(super) struct Interpreter {
     pub(super) lua: Lua,
     pub(super) budget: Arc<ScriptBudget>,
     pub(super) fields: ReplyFields,
-    /// The sandbox's Lua functions that compile and run a script.
+    /// The sandbox's Lua function that compiles a script.
     compile: Function,
+    /// The sandbox's Lua function that runs a compiled script.
     run: Function,
     compiled: HashMap<ScriptName, RegistryKey>,
 }
@@ -70,8 +72,8 @@ impl Interpreter {
     }
 
     /// Runs `make`, which converts `size` bytes into Lua values. If memory use is far below the
-    /// limit, the limit is lifted meanwhile. With a limit, `mlua` makes a protected call for each
-    /// value, which costs a sixth of a short script's time.
+    /// memory limit, the limit is disabled while `make` runs. This is faster: with a limit set,
+    /// `mlua` makes a protected call for each value, which costs a sixth of a short script's time.
     pub(super) fn with_relaxed_limit<T>(&self, size: usize, make: impl FnOnce() -> T) -> T {
         let is_far = size <= 4096 && self.lua.used_memory() < IDLE_MEMORY_MAX;
         let limit = is_far.then(|| self.lua.set_memory_limit(0).ok()).flatten();
@@ -106,7 +108,8 @@ impl Interpreter {
         }
     }
 
-    /// Runs a compiled script, and returns its result or, as a table with `err`, its error.
+    /// Runs a compiled script and returns its result. A script error is returned as a table with an
+    /// `err` field.
     pub(super) fn run(&self, script: &LuaScript, keys: Table, args: Table) -> mlua::Result<Value> {
         let (result, error, place): (Value, Option<mlua::BString>, Option<mlua::BString>) =
             self.run.call((&self.compiled[&script.name], keys, args))?;
@@ -117,8 +120,8 @@ impl Interpreter {
         self.lua.create_table_from([("err", error)]).map(Value::Table)
     }
 
-    /// Converts an interpreter failure to a request error. If the budget ran out, its first
-    /// recorded reason is reported.
+    /// Converts an interpreter failure to a request error. If the script exhausted its budget, the
+    /// error gives the first reason that the budget recorded.
     pub(super) fn checked<T>(
         &self,
         done: Result<T, impl Into<NativeError>>,

@@ -27,17 +27,17 @@ use interpreter::{Interpreter, MEMORY_MAX};
 /// The longest script, in bytes.
 const TEXT_SIZE_MAX: usize = 4 << 20;
 
-/// `CACHE_SIZE_MAX` limits one user's script cache, in bytes. Each script is charged the size of
-/// its text plus `CACHE_ENTRY_OVERHEAD`.
+/// The size limit of one user's script cache, in bytes.
 const CACHE_SIZE_MAX: usize = 16 << 20;
+/// The bytes charged for each cached script, in addition to the size of its text.
 const CACHE_ENTRY_OVERHEAD: usize = 256;
 
 /// The maximum number of idle interpreters kept per user.
 const IDLE_MAX: usize = 2;
 
-/// How long a request's scripts may run, in microseconds: `INLINE_US` on the event loop, and
-/// `READING_US` on a worker thread for disk reads.
+/// How long a request's scripts may run on the event loop, in microseconds.
 const INLINE_US: u64 = 2000;
+/// How long a request's scripts may run on a worker thread for disk reads, in microseconds.
 const READING_US: u64 = 100_000;
 
 /// The name of a script: the SHA-1 of its text, in lower-case hexadecimal.
@@ -54,7 +54,8 @@ fn name_of(text: &[u8]) -> ScriptName {
 #[derive(Debug)]
 pub(crate) struct LuaScript {
     pub(crate) name: ScriptName,
-    /// The text without a shebang such as `#!lua flags=no-writes`. The shebang's newline is kept.
+    /// The script's text without its shebang (a first line such as `#!lua flags=no-writes`). The
+    /// newline after the shebang is kept.
     body: Vec<u8>,
     /// Whether the script may write. `None` if it has no shebang.
     pub(crate) writes: Option<bool>,
@@ -134,7 +135,8 @@ impl Scripts {
         }
     }
 
-    /// Applies `work` to the session user's scripts, or to all users' scripts for an admin.
+    /// Applies `work` to the scripts of the session's user. If that user is an admin, applies it to
+    /// the scripts of every user.
     fn for_each_permitted(&self, session: &ClientSession, work: impl FnMut(&mut UserScripts)) {
         let is_admin = session.user.as_ref().is_none_or(|user| user.role == Role::Admin);
         let mut users = self.users.lock();
@@ -274,7 +276,8 @@ fn within_limits(
         }
     }
     let done = work(call, &mut interpreter);
-    // Force a clock read after this command, so that the client's turn ends in time.
+    // A script can be slow, so make the dispatcher read the clock after this command and check
+    // whether the client's time slice is over.
     call.data.handled_size = usize::MAX / 2;
     let mut reusable = interpreter.into_reusable();
     let exhausted = server.scripts.with_user(call.session, |own| {

@@ -106,8 +106,8 @@ impl ReplyWriter<'_, '_> {
             Value::Number(number) if number.abs() < i64::MAX as f64 => {
                 self.reply.integer(*number as i64)
             }
-            // Reply with `i64::MIN` for an out-of-range number, which is the result of that
-            // conversion on x86.
+            // For a number outside the range of `i64`, reply with `i64::MIN`, as a float-to-integer
+            // conversion does on x86.
             Value::Integer(_) | Value::Number(_) => self.reply.integer(i64::MIN),
             Value::Boolean(flag) if self.has_booleans && self.reply.is_resp3 => {
                 self.reply.typed(b'#', if *flag { b"t" } else { b"f" })

@@ -11,10 +11,10 @@ impl TableWriter {
     /// Appends all entries of a block from another SSTable. Their user keys must be distinct and
     /// greater than the last key added. Returns whether the block was copied verbatim.
     ///
-    /// A block is copied if this SSTable would have stored it with the same compression and its
-    /// size is near the target. The block being built is finished first. If that block is still too
-    /// small, the entries are appended to it instead and it is finished, so that the next source
-    /// block can be copied.
+    /// The source block is copied if its size is near the target and this SSTable would have stored
+    /// it with the same compression. Before the copy, the writer finishes its current block. If the
+    /// current block is still too small, the writer instead appends the entries to it and then
+    /// finishes it, so that the next source block can be copied.
     ///
     /// # Errors
     /// As [`TableWriter::add`].

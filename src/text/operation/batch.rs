@@ -46,8 +46,9 @@ impl PendingBatch {
     /// Starts a batch whose operations use this keyspace unless they name another.
     pub(crate) fn new(keyspace: &str) -> PendingBatch {
         let (encoded, keyspaces) = (Vec::new(), vec![keyspace.to_owned()]);
-        // Do not index a default like `#7` by its name. As the default it means keyspace number 7,
-        // but inside an operation it means the keyspace `lost 7` (see `stored_name`).
+        // Keep a default keyspace like `#7` out of the map of names. As the default, `#7` means
+        // keyspace number 7. Inside an operation, it means the keyspace named `lost 7` (see
+        // `stored_name`).
         let named = keyspaces.iter().filter(|name| !name.starts_with('#'));
         let indexes = named.map(|name| (name.clone(), 0)).collect();
         PendingBatch { encoded, keyspaces, indexes, count: 0, size: 0, last_line: 0 }
@@ -177,7 +178,8 @@ impl PendingBatch {
         if let Some(index) = self.indexes.get(&name) {
             return Ok(*index);
         }
-        // Each keyspace must have a single index, so that an operation sees that an earlier one has created it.
+        // Give each keyspace a single index. Otherwise an operation would not see that an earlier
+        // operation has created the keyspace.
         let stored = stored_name(&name)?;
         let index = *self.indexes.entry(stored.clone()).or_insert(self.keyspaces.len());
         if index == self.keyspaces.len() {
@@ -205,8 +207,8 @@ pub(crate) fn stored_name(name: &str) -> Result<String, String> {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     keys: Vec<(u64, Vec<u8>)>,
-    /// Whether the batch has a write yet. A condition after a write is ambiguous: it might be meant
-    /// to see the write, or to prevent it.
+    /// Whether the batch already contains a write. A condition after a write is ambiguous: the user
+    /// may want it to check the written value, or to guard the write.
     has_writes: bool,
 }
 

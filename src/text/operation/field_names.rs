@@ -33,8 +33,8 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("to", &["end", "stop", "until", "upto"]),
 ];
 
-/// Synonyms that apply to one operation only, as (operation, field, synonyms). These words are too
-/// common to reject in every operation.
+/// Synonyms that apply to one operation only, as (operation, field, synonyms). A field named by a
+/// synonym is rejected, and these words are too common to reject in every operation.
 #[rustfmt::skip]
 const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
     ("incr", "by", &["amount", "delta", "increment", "step"]),
@@ -43,7 +43,8 @@ const SYNONYMS_IN_OPERATION: &[(&str, &str, &[&str])] = &[
     ("del_range", "prefix", &["match", "pattern"]),
 ];
 
-/// Longer names, in bytes, are ignored, because no known field name is nearly this long.
+/// Field names longer than this many bytes are not checked, because no known field name is nearly
+/// this long.
 const NAME_SIZE_MAX: usize = 32;
 
 /// Checks the names of all fields. A line whose `"t"` field is a string is BeachDB's own output,
@@ -94,7 +95,8 @@ fn intended_field(
     let specific = SYNONYMS_IN_OPERATION.iter().filter(|(name, ..)| *name == operation);
     let mut synonyms = specific.map(|it| (it.1, it.2)).chain(SYNONYMS.iter().copied());
     let synonym = || synonyms.find(|(_, words)| words.contains(&word)).map(|(meant, _)| meant);
-    // A name is not a misspelling of a field that the line already has.
+    // Consider only the fields that the line lacks. If a field is present, a similar name is not a
+    // misspelling of it.
     let candidates = accepted.iter().chain(&["keyspace", "absent", "prefix"]).copied();
     let mut missing = candidates.filter(|it| fields.get(it).is_none());
     own.or_else(synonym).or_else(|| missing.find(|it| is_misspelling(word, &normalized(it))))
@@ -104,8 +106,8 @@ fn normalized(name: &str) -> String {
     name.replace(['_', '-', ' '], "").to_lowercase()
 }
 
-/// Whether `word` is one edit away from `field`. A short field is one edit away from many real
-/// words (`tag` and `tax`), so for a short field `word` must use only the field's letters.
+/// Whether `word` is one edit away from `field`. A short field name is one edit away from many real
+/// words (`tag` and `tax`). For such a name, `word` must also consist only of that name's letters.
 fn is_misspelling(word: &str, field: &str) -> bool {
     let has_only_its_letters = word.len() > 1 && word.chars().all(|letter| field.contains(letter));
     strsim::osa_distance(word, field) == 1 && (field.len() > 4 || has_only_its_letters)

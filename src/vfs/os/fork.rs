@@ -99,7 +99,8 @@ impl HeldDescriptor {
     }
 }
 
-/// Makes every child close a descriptor. The caller must clear the node before closing the descriptor itself.
+/// Registers a descriptor that every forked child must close, and returns its list node. The caller
+/// must clear the node before it closes the descriptor in this process.
 pub(super) fn close_in_children(file: &impl AsRawFd) -> &'static HeldDescriptor {
     let mut node = &CLOSED_IN_CHILD;
     while !node.keep(file.as_raw_fd()) {

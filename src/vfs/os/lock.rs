@@ -156,7 +156,8 @@ impl Drop for FileLock {
     fn drop(&mut self) {
         let file = self.file.take();
         if !self.process.is_current() {
-            // Already closed when this process was forked; the descriptor may belong to another file by now.
+            // This is a forked child, and the fork handler has already closed the descriptor. Its
+            // number may now belong to another file, so do not close it again.
             std::mem::forget(file);
             return;
         }

@@ -56,11 +56,11 @@ const IN_PLACE: [u64; 2] = [0xef53, 0x0102_1994];
 /// The magic number of XFS, which overwrites blocks in place if it was created without `reflink`.
 const XFS: u64 = 0x5846_5342;
 
-/// Constants from Linux's `xfs_fs.h`. `XFS_GEOMETRY` is the ioctl that returns the geometry of an
-/// XFS file system. `XFS_FLAGS` is the index of the flags in its result, and `XFS_REFLINK` is the
-/// flag for reflink support.
+/// The ioctl that returns the geometry of an XFS file system, from Linux's `xfs_fs.h`.
 const XFS_GEOMETRY: Opcode = opcode::read::<XfsGeometry>(b'X', 126);
+/// The index of the flags in the result of `XFS_GEOMETRY`.
 const XFS_FLAGS: usize = 23;
+/// The XFS geometry flag for reflink support, from Linux's `xfs_fs.h`.
 const XFS_REFLINK: u32 = 1 << 20;
 
 type XfsGeometry = [u32; 64];
@@ -81,7 +81,8 @@ struct MapState {
 }
 
 impl Mapped {
-    /// Writes through the mapping if that makes sense for this write; otherwise returns `false`, and the caller has to write.
+    /// Tries to write through the mapping. Returns `false` if the mapping is unsuitable for this
+    /// write, and the caller must then use `pwrite`.
     pub(super) fn write(&self, file: &fs::File, bytes: &[u8], offset: u64) -> bool {
         if bytes.len() > SMALL_MAX {
             return false;
@@ -177,8 +178,8 @@ impl MappedRange {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let size = end - start;
-        // Allocate the window's blocks, so that a full disk cannot raise a signal later. This is
-        // free unless the file is a sparse copy, because the blocks are already allocated.
+        // Allocate the window's blocks, so that a full disk cannot raise a signal later. This
+        // usually costs nothing: the blocks are already allocated unless the file is a sparse copy.
         retry_on_intr(|| fallocate(file, FallocateFlags::KEEP_SIZE, start, size))?;
         let size = usize::try_from(size).map_err(|_| io::ErrorKind::Unsupported)?;
         let protection = ProtFlags::READ | ProtFlags::WRITE;

@@ -24,8 +24,9 @@ pub(super) struct Allowed {
 }
 
 impl Template {
-    /// Returns the widest permissions for a new file at `path`, or `None` if there is no limit. The template is read each
-    /// time, so that a `chmod` also applies to an open store.
+    /// Returns the widest permissions for a new file at `path`, or `None` if there is no limit. The
+    /// reference file's permissions are read on each call, so that a `chmod` also applies to an
+    /// open store.
     pub(super) fn for_file(&self, path: &Path) -> Option<Allowed> {
         let file = self.stat(&self.file);
         let dir = self.dir().filter(|_| path.parent() != self.file.parent());

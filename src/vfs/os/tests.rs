@@ -83,8 +83,8 @@ fn a_hard_link_shares_the_content() -> Result<()> {
     Ok(())
 }
 
-/// Both fills extend the old content with zeros to the requested size. The block count shows that
-/// the space is really allocated. A smaller size changes nothing.
+/// `Fill::Reserve` and `Fill::Zeros` both extend the file with zeros to the requested size. The
+/// block count shows that the space is really allocated. A smaller size changes nothing.
 #[test]
 fn allocated_space_is_zeros_and_really_there() -> Result<()> {
     let dir = scratch();
@@ -373,8 +373,8 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     Ok(())
 }
 
-/// The holder wrote the pid that it has in its own container. The error must not name the local
-/// process that has this pid.
+/// The lock file contains the pid that the holder has inside another container. The error must not
+/// name the local process with the same pid.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_pid_of_another_container_is_not_believed() -> Result<()> {

@@ -134,9 +134,9 @@ fn page_span(offset: u64, size: usize) -> (usize, usize, usize) {
 mod tests {
     use super::*;
 
-    /// Applies a thousand writes and truncations across page boundaries, to a plain vector as well.
-    /// After each, the bytes are equal, an earlier clone is unchanged, and the hash equals that of
-    /// a file that got the same bytes in one write.
+    /// Applies a thousand writes and truncations across page boundaries to both a `FileContent` and
+    /// a plain vector. After each step, both must hold the same bytes, and an earlier clone must be
+    /// unchanged. The hash must equal the hash of a file that got the same bytes in one write.
     #[test]
     fn pages_behave_like_one_vector() {
         let (mut content, mut model) = (FileContent::default(), Vec::new());

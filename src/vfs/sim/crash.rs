@@ -16,8 +16,8 @@ use super::disk::{DataOp, Dir, DirEntry, Disk, FileState, Inode, NameChange, Nam
 
 /// What happens to the writes since each file's last sync.
 ///
-/// "Write" includes a change of size. An extension whose size survives and whose bytes do not
-/// reads as zeros.
+/// A change of size also counts as a write. If a file's new size survives but the new bytes do not,
+/// those bytes read as zeros.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, Serialize, Deserialize)]
 pub enum DataPlan {
     /// No write survives: each file is as it was at its last sync.
@@ -39,7 +39,7 @@ pub enum DataPlan {
     /// The last write of each file is replaced by garbage, either entirely or from a sector
     /// boundary on.
     GarbageTail,
-    /// Each 512-byte sector independently keeps a prefix, possibly empty, of the writes to it.
+    /// Each 512-byte sector independently keeps only its first few writes, possibly none.
     Subset512,
     /// As [`DataPlan::Subset512`], with pages of 4096 bytes.
     Subset4096,
@@ -130,7 +130,7 @@ pub(super) fn image(disk: &Disk, plan: &CrashPlan) -> Disk {
     image
 }
 
-/// Whether the image so far has a directory of this path.
+/// Whether the disk image under construction has a directory entry for this path.
 fn is_named(image: &Disk, path: &str) -> bool {
     let (parent, name) = match path.rsplit_once('/') {
         Some(parts) => parts,
@@ -198,7 +198,7 @@ enum WriteOutcome {
 struct ContentPlan {
     /// The outcomes by sequence number. Writes without an entry are kept.
     outcomes: BTreeMap<u64, WriteOutcome>,
-    /// For the subset plans: the size of a sector or page.
+    /// For `Subset512` and `Subset4096`: the size of a sector or page, in bytes.
     unit: Option<u64>,
     rng: CrashRng,
 }
@@ -336,7 +336,7 @@ fn subset_image(file: &FileState, unit: u64, mut rng: CrashRng) -> FileContent {
     let writes = || file.pending.iter().flat_map(|change| split_by_unit(&change.op, unit));
     let mut left: BTreeMap<u64, usize> = BTreeMap::new();
     writes().for_each(|(offset, _)| *left.entry(offset / unit).or_default() += 1);
-    // The number of writes to each unit that survive.
+    // For each sector, choose how many of its writes survive.
     left.values_mut().for_each(|count| *count = rng.index(*count + 1));
 
     let mut content = FileContent::clone(&file.durable);

@@ -372,9 +372,10 @@ fn a_removed_file_lives_as_long_as_its_handles() -> Result<()> {
     Ok(())
 }
 
-/// A file replaced by a rename is referenced only by its durable name. A file that was created and
-/// removed without a sync is referenced only by pending operations. A power loss may bring either
-/// back, so their bytes must survive the sync of another directory.
+/// A power loss may bring back a deleted file, so the file's bytes must survive the sync of another
+/// directory. This tests two such files. One was replaced by a rename, and only its durable name
+/// refers to it. The other was created and removed without a sync, and only pending operations
+/// refer to it.
 #[test]
 fn a_file_is_kept_as_long_as_a_power_loss_may_show_it() -> Result<()> {
     let sim = sim();

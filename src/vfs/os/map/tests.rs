@@ -21,7 +21,8 @@ fn mappable() -> bool {
     require(Need::FileSystem, overwrites_in_place(&file).expect("the type of its file system"))
 }
 
-/// Returns a `Mapped` that treats the next small write as part of a stream, and so maps the file.
+/// Returns a `Mapped` that has already counted enough small writes, so that the next small write
+/// maps the file.
 fn streaming() -> Mapped {
     let mapped = Mapped::default();
     mapped.state.lock().writes = STREAM_WRITES;
