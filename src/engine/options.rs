@@ -144,8 +144,8 @@ impl Options {
         self
     }
 
-    /// Size, in bytes, at which a new manifest is started, provided that half of the current one is
-    /// obsolete. Default 1 MiB.
+    /// The manifest size, in bytes, at which a new manifest is started. This happens only if half
+    /// of the current manifest is obsolete. Default 1 MiB.
     ///
     /// With a smaller size, opening the store reads less, but the manifest is rewritten more often.
     #[must_use]

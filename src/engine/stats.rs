@@ -167,9 +167,9 @@ pub struct Stats {
     pub compacting_bytes: u64,
     /// Sorted runs that a single get may have to search.
     pub read_amplification: u64,
-    /// SSTable bytes for each byte that a full compaction would keep, estimated from SSTable
-    /// metadata. The estimate assumes that every entry outside the largest sorted run replaces or
-    /// deletes an entry in that run. At most 1000, and `None` without SSTables.
+    /// The ratio of the SSTables' size to their size after a full compaction, estimated from
+    /// SSTable metadata. The estimate assumes that every entry outside the largest sorted run
+    /// replaces or deletes an entry in that run. At most 1000, and `None` without SSTables.
     pub space_amplification: Option<f64>,
     /// The compaction debt: the bytes that compactions must still read before no more are due.
     pub debt_bytes: u64,
@@ -202,9 +202,9 @@ impl Stats {
         ]
     }
 
-    /// SSTable bytes written over the store's lifetime for each byte of keys and values flushed, or
-    /// `None` before the first flush. Does not include the WAL, to which every byte is written
-    /// once.
+    /// Returns the write amplification over the store's lifetime: SSTable bytes written, divided by
+    /// the bytes of keys and values flushed. Returns `None` before the first flush. Does not
+    /// include the WAL, to which every byte is written once.
     #[must_use]
     pub fn write_amplification(&self) -> Option<f64> {
         let written = self.lifetime.flushed_bytes.saturating_add(self.lifetime.compacted_bytes_out);

@@ -33,7 +33,8 @@ pub(crate) fn head(user: &[u8], skip: usize) -> u64 {
     if let Some(bytes) = rest.first_chunk() {
         return u64::from_be_bytes(*bytes);
     }
-    // The rest is shorter than eight bytes but the key is not: load its last eight bytes and shift out the excess.
+    // Fewer than eight bytes follow the prefix. If the whole key has at least eight, load its last
+    // eight bytes and shift out those that belong to the prefix.
     if let (Some(bytes), false) = (user.last_chunk(), rest.is_empty()) {
         return u64::from_be_bytes(*bytes) << (64 - 8 * rest.len());
     }
@@ -48,14 +49,15 @@ pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
 /// A source as it is stored in a node of the tournament tree.
 #[derive(Clone, Copy, Debug)]
 struct Seat {
-    /// The source's head. It is inverted when iterating backwards, so that the smaller head always
-    /// wins.
+    /// Eight bytes of the source's current key. The bits are inverted when iterating backwards, so
+    /// that the smaller value always wins.
     head: u64,
     /// The source's index, combined with the [`DONE`] flag.
     source: u32,
 }
 
-/// Marks an exhausted source, which has the largest head and loses against every other source.
+/// The flag for an exhausted source. Such a source has the largest possible `head`, and loses
+/// against every other source.
 const DONE: u32 = 1 << 31;
 
 /// A node where no match has been played yet.
@@ -77,7 +79,8 @@ pub(crate) struct Tournament {
     /// Losers by node: the root is 1, the children of `n` are `2n` and `2n + 1`, and source `i`
     /// enters at `count + i`. Node 0 holds the winner.
     seats: Vec<Seat>,
-    /// The mask that heads are XORed with: all ones when running backwards.
+    /// The mask that each source's `head` is XORed with: zero when iterating forwards, and all ones
+    /// when iterating backwards.
     mask: u64,
 }
 
@@ -95,7 +98,8 @@ impl Tournament {
         for (index, source) in sources.iter().enumerate() {
             let mut seat = self.seat(index, source);
             let mut node = (sources.len() + index) / 2;
-            // The first to reach a node waits there; the second plays, and the winner moves up.
+            // The first source to reach a node waits there. The second source plays a match against
+            // it, and the winner moves up.
             while node > 0 {
                 if self.seats[node].source == EMPTY.source {
                     break;
@@ -169,7 +173,7 @@ fn play(seat: &mut Seat, other: &mut Seat, tie: impl FnOnce(Seat, Seat) -> bool)
     *other = Seat { head: b.head ^ heads, source: b.source ^ sources };
 }
 
-/// Whether `a` goes before `b`, given equal heads.
+/// Breaks a tie between two equal `head` values: returns whether `a` comes before `b`.
 #[cold]
 #[inline(never)]
 fn goes_first<C: Contender>(sources: &[C], mask: u64, a: Seat, b: Seat) -> bool {
@@ -186,7 +190,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// A sorted list of keys that can be walked in both directions; heads leave out the first `skip` bytes.
+    /// A sorted list of keys that can be walked in both directions. Its `head` method leaves out
+    /// the first `skip` bytes of each key.
     struct List {
         keys: Vec<Vec<u8>>,
         at: Option<usize>,
@@ -252,8 +257,9 @@ mod tests {
         all
     }
 
-    /// Keys made of few different bytes, so that heads tie, keys are prefixes of each other, and
-    /// real keys have the largest and the smallest head.
+    /// Generates keys from few distinct bytes. Many keys then have the same head (the eight bytes
+    /// compared first) or are prefixes of each other, and some have the largest or smallest
+    /// possible head.
     fn keys() -> impl Strategy<Value = Vec<Vec<u8>>> {
         let byte = prop::sample::select(vec![0, 1, 0xff]);
         let short = prop::collection::vec(byte.clone(), 1..4);
@@ -274,7 +280,7 @@ mod tests {
             }
         }
 
-        /// Leaving the common prefix out of the heads changes nothing.
+        /// The merge gives the same result if `head` skips the keys' common prefix.
         #[test]
         fn heads_may_skip_a_common_prefix(lists in prop::collection::vec(keys(), 0..6)) {
             let longer = |key: &Vec<u8>| [b"common/".as_slice(), key].concat();
@@ -309,7 +315,7 @@ mod tests {
         }
     }
 
-    /// The order of heads never contradicts the order of keys, for any `skip`.
+    /// For any `skip`, comparing the results of `head` never contradicts comparing the full keys.
     #[test]
     fn heads_follow_the_order_of_keys() {
         let keys: [&[u8]; 6] = [b"pa", b"pa\0", b"pabcdefg", b"pabcdefgh", b"pabcdefghi", b"pb"];

@@ -20,8 +20,8 @@ pub(crate) struct Compactions {
     cancelled: AtomicBool,
     /// Bytes read so far by the running job.
     pub(crate) progress: AtomicU64,
-    /// The number of threads that wait until no compaction is due. While there are any, optional
-    /// jobs run too.
+    /// The number of threads that are waiting for all pending compactions to finish. While any
+    /// thread waits, optional compactions run too.
     pub(crate) waiting: AtomicU64,
 }
 
@@ -33,16 +33,17 @@ pub(crate) struct CompactionState {
     pub(crate) pauses: u32,
     /// Whether no job was due at the last check and the tree has not changed since.
     pub(crate) up_to_date: bool,
-    /// The number of consecutive failed jobs. After a failure, no job starts before `retry_at_us`.
+    /// The number of consecutive failed jobs.
     pub(crate) failures: u32,
+    /// After a failed job, no job starts before this time on the monotonic clock.
     pub(crate) retry_at_us: u64,
     /// Set when a job finds corruption. No job runs until the store is reopened.
     pub(crate) stopped: bool,
     /// If set, only jobs of up to this many bytes start. Used when the handle is about to close and
     /// the jobs that are due would take too long.
     pub(crate) size_max: Option<u64>,
-    /// Whether an optional compaction has run although the store was not idle. Only one such job is
-    /// allowed, because a handle that is closing waits for it.
+    /// Whether an optional compaction has run while the store was busy. Only one is allowed,
+    /// because closing the handle has to wait for that job.
     pub(crate) ran_optional_job: bool,
     /// The time from which the store counts as idle, unless another flush comes first. `None`
     /// before the first flush.

@@ -46,7 +46,7 @@ const POLL_INTERVAL_US: u64 = 10_000;
 /// How many times [`Db::position`] retries because a flush removed the WAL that it was reading.
 const POSITION_ATTEMPTS_MAX: usize = 20;
 
-/// The prefix of the stored keys in which a cluster server records its own progress.
+/// The key prefix under which a cluster server stores its Raft state.
 const CLUSTER_KEYS: &[u8] = b"\xff\xff\x01raft ";
 
 /// A batch or transaction as it was written, or a chunk of an ingest.
@@ -95,8 +95,9 @@ pub struct Changes {
     chunks: Option<TableChunks>,
     failure: Option<Error>,
     /// The size limit for a batch, in bytes. The feed stops before a larger batch without reading
-    /// it, and stores its size in `oversized_batch_size`.
+    /// it.
     pub(crate) batch_size_max: usize,
+    /// The size of the batch at which the feed stopped because of `batch_size_max`; otherwise 0.
     pub(crate) oversized_batch_size: usize,
     /// Whether the feed has stopped at a batch that is not known to be durable yet.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the tools ask a server to sync"))]
@@ -142,8 +143,8 @@ impl Db {
             version: tables.version,
             frozen_at: Some(seqno),
         };
-        // Read at time 0 to include expired values: the write that advanced the store's clock past
-        // their expiry time may not be durable yet.
+        // Read at time 0, so that expired values are included. They may have expired only because
+        // of a clock update that is not durable yet.
         let at = ReadPoint { seqno, now_ms: 0 };
         let pairs = Iter::of(&self.reader, Arc::new(superversion), at, KeyBounds::everything());
         changes.chunks = Some(TableChunks::Store(Box::new(pairs)));
@@ -158,8 +159,8 @@ impl Db {
     pub fn position(&self) -> Result<ChangePosition> {
         let read = || {
             let (mut changes, tables) = self.open_feed_after_tables()?;
-            // Stop at the last write that existed at the start: the feed may never catch up with a
-            // fast writer.
+            // Stop at the write that was the latest when this call began. Otherwise the loop might
+            // never catch up with a fast writer.
             while changes.at.seqno < tables.written && changes.next_batch()?.is_some() {}
             Ok(changes.at)
         };
@@ -327,8 +328,8 @@ impl Changes {
         };
     }
 
-    /// If the writer is in this process, asks it how far the WAL and the manifest are synced. Its
-    /// offsets include syncs that are not yet recorded in the WAL.
+    /// If the writer is in this process, loads its synced offsets for the WAL and the manifest.
+    /// These offsets also cover syncs that the WAL does not record yet.
     fn load_writer_offsets(&mut self) -> Result<()> {
         if self.notifier.is_none() {
             return Ok(());
@@ -417,7 +418,8 @@ impl Changes {
                         let end =
                             SeqNo(first.0.saturating_add(batch.len() as u64).saturating_sub(1));
                         self.log.advance(&head);
-                        // Skip a duplicate that recovery has rewritten.
+                        // Skip a batch that the feed has already emitted. Recovery may copy batches
+                        // to a new WAL.
                         if end <= seqno {
                             continue;
                         }
@@ -474,8 +476,9 @@ impl Changes {
         if has_batch && is_abandoned || next.file.is_some() && next.tail.id != next_state.id {
             return Err(replaced());
         }
-        // The WALs of one memtable are dropped together, at the sequence number of its flush. If
-        // the feed leaves the last of them before reaching that number, it has missed writes.
+        // A flush drops all WALs of a memtable together, and records its last sequence number in
+        // `dropped_at`. If the feed leaves the last of these WALs before it reaches that sequence
+        // number, it has missed writes.
         let logs = &mut self.durable.history.logs;
         *logs = logs.split_off(&number);
         if log_state.dropped_at > Some(seqno)

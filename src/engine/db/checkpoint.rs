@@ -118,8 +118,9 @@ impl Db {
         // Hold both directories open in one `Vfs`, to link from the store into the checkpoint.
         let vfs = private.as_ref().unwrap_or(&own.vfs).hold_dir(dir)?;
         let _lock = lock_dir(&*vfs, dir)?;
-        // Check for an unwritten store time before taking the superversion. If the time is written
-        // between the two steps, the superversion then contains it.
+        // Get the store's unwritten time (a clock value that exists only in memory) before taking
+        // the superversion. If that time is written between the two steps, the superversion
+        // contains it.
         let time = self.reader.unwritten_time();
         let (superversion, seqno, _pin) = self.pin_current_state();
         let store = StoreId(self.reader.files.runtime.random_u64());
@@ -143,8 +144,8 @@ impl Db {
         checkpoint
     }
 
-    /// Returns the current superversion, its sequence number, and a pin that keeps the range
-    /// tombstones up to that number.
+    /// Returns the current superversion, its sequence number, and a pin. The pin keeps the range
+    /// tombstones that are visible at that sequence number from being dropped.
     ///
     /// Takes the write lock, because during a write the superversion may be behind or ahead of the
     /// visible sequence number. An ingest, for example, publishes the two in separate steps.
@@ -271,8 +272,8 @@ impl CheckpointBuilder<'_> {
         wal.sync_written()
     }
 
-    /// Removes the marker file once the store is complete. If the marker stays, or a crash brings
-    /// it back, it is ignored because CURRENT exists. The first open for writing removes it.
+    /// Removes the marker file once the store is complete. A marker that survives a failed removal
+    /// or a crash is ignored, because CURRENT exists. The next open for writing removes it.
     fn remove_marker(&self) {
         let _ = self.files.vfs.remove(&self.files.path(filename::CHECKPOINT_TEMP));
         let _ = self.files.sync_dir();
@@ -336,8 +337,8 @@ fn remove_store_files(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes the files of a failed attempt. CURRENT is removed first, durably, so that no crash
-/// leaves it without the files that it refers to. The marker file is removed last.
+/// Removes the files of a failed attempt. CURRENT is removed first, durably, so that after a crash
+/// it never refers to missing files. The marker file is removed last.
 fn clean_up_failed(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     let current = dir.join(filename::CURRENT);
     if vfs.exists(&current)? {
@@ -360,7 +361,7 @@ fn copy(source: &dyn File, vfs: &dyn Vfs, to: &Path) -> Result<()> {
         offset += read as u64;
         if read < buffer.len() {
             target.sync()?;
-            // Drop it from the page cache, so that a verification reads from disk.
+            // Drop the copy from the page cache, so that a later verification reads it from disk.
             target.advise(Advice::Done);
             return Ok(());
         }

@@ -10,12 +10,12 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, Keyspace, StoredKey};
 
-/// The key prefix of the append log counters. It is followed by the stored form of the log's
-/// prefix.
+/// The prefix of the keys that hold append log counters. The rest of each key is the append log's
+/// own prefix, in its stored form.
 const COUNTER_PREFIX: &[u8] = b"appended ";
 
-/// The exclusive upper limit of append log numbers. Keys that sort at or after it, such as
-/// `log:2026`, are not entries of the append log.
+/// The exclusive upper limit of append log numbers. A key such as `log:2026`, which sorts at or
+/// after the key for this number, is not an entry of the append log.
 const NUMBER_END: u64 = 10_000_000_000_000_000;
 
 impl Transaction {
@@ -78,7 +78,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// If an operation stores the last number of an append log, returns the log's stored prefix and that number.
+    /// If `op` writes the counter of an append log, returns the log's stored prefix and the
+    /// counter's value.
     #[cfg(feature = "cli")]
     pub(crate) fn append_counter(op: crate::Op<'_>) -> Option<(&[u8], u64)> {
         let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };

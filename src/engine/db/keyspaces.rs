@@ -179,7 +179,7 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
         return read_number(name, &number);
     }
     let mut next = Keyspace(last_number(tx)?.0 + 1);
-    // Do not reuse the number of a keyspace whose name was lost to corruption.
+    // Skip numbers that already have keys. Such a keyspace has lost its name to corruption.
     while next < Keyspace::NONEXISTENT && tx.prefix(next).next().transpose()?.is_some() {
         next.0 += 1;
     }
@@ -215,8 +215,8 @@ fn read_names(pairs: Iter) -> Result<BTreeMap<Keyspace, String>> {
     pairs.map(read).collect()
 }
 
-/// Checks that this store can give `name` the number that it has in another store, and reserves
-/// that number. `known` caches all names for the rest of the transaction.
+/// Reserves the keyspace number that `name` has in another store. Fails if this store uses the name
+/// or the number differently. `known` caches all names for the rest of the transaction.
 fn adopt_name(
     tx: &mut Transaction,
     keyspace: Keyspace,
@@ -233,7 +233,8 @@ fn adopt_name(
         return if own == keyspace { Ok(()) } else { conflict(&name, own) };
     }
     let last = last_number(tx)?;
-    // A number above all assigned numbers cannot conflict, so the names are read only otherwise.
+    // Read the names only if a conflict is possible. A number above all assigned numbers cannot
+    // conflict.
     if keyspace <= last && known.is_none() {
         *known = Some(read_names(tx.prefix(name_key("")))?);
     }

@@ -301,8 +301,9 @@ impl Drop for DbClones {
             return;
         }
         writer.close_without_sync();
-        // If a snapshot or iterator still holds the reader, and with it the store's lock, register
-        // it so that a lock error can name it. The writer accounts for one reference.
+        // A snapshot or iterator may still hold the reader, which keeps the store locked. If so,
+        // register the reader, so that the error of a later open can say what holds the lock. One
+        // of the references is the writer's.
         if Arc::strong_count(&writer.reader) > 1 {
             error::register_holder(Arc::<StoreReader>::downgrade(&writer.reader));
         }

@@ -18,8 +18,8 @@ use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::TableMeta;
 use crate::types::Level;
 
-/// The space amplification estimate examines at most this many deleted ranges for each memtable,
-/// and this many for the SSTables.
+/// The maximum number of deleted ranges that the space amplification estimate examines. The limit
+/// applies separately to each memtable, and once to all SSTables together.
 const SPANS_MAX: usize = 100;
 
 impl Db {

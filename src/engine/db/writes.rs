@@ -298,9 +298,9 @@ impl Db {
     /// Cancels the running compaction, which leaves the tree as it was before that job. This handle
     /// starts no further compactions. Reads, writes and flushes continue.
     ///
-    /// For a program that has to exit while another of its threads is in [`Db::compact`] or
-    /// [`Db::wait_for_compactions`]: those calls return [`crate::Error::Poisoned`], and the store can
-    /// be closed.
+    /// Use this when a program has to exit while another thread is in [`Db::compact`] or
+    /// [`Db::wait_for_compactions`]. Those calls then return [`crate::Error::Poisoned`], and the
+    /// store can be closed.
     pub fn stop_compactions(&self) {
         self.writer.iter().for_each(|writer| writer.stop_compactions());
     }

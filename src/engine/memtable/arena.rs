@@ -23,7 +23,8 @@ const CHUNK_SIZE_MIN: usize = 4 << 10;
 /// Maximum size of a chunk; chunk sizes double until they reach it.
 const CHUNK_SIZE_MAX: usize = 1 << 20;
 
-/// A larger allocation gets its own chunk, so that the rest of the current chunk is not wasted.
+/// An allocation larger than this gets its own chunk, so that the rest of the current chunk is not
+/// wasted.
 const BIG_SIZE: usize = CHUNK_SIZE_MAX / 8;
 
 /// The size of a cache line. Chunks and nodes are aligned to it.

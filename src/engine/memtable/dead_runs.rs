@@ -20,10 +20,11 @@ use super::Memtable;
 use crate::format::key::Trailer;
 use crate::types::SeqNo;
 
-/// The number of runs is limited, since their memory is not part of the memtable's size.
+/// The maximum number of runs. A limit is needed because their memory does not count towards the
+/// memtable's size.
 const RUNS_MAX: usize = 1024;
 
-/// The dead runs of one memtable.
+/// The dead runs (ranges of deleted keys) of one memtable.
 pub(crate) struct DeadRuns {
     /// No older memtable or SSTable has a sequence number above this one. Reads at a lower sequence
     /// number neither use nor record dead runs.
@@ -55,8 +56,8 @@ impl DeadRuns {
         Some(start.clone()..run.end.clone())
     }
 
-    /// Removes `key` from the range of deleted keys that contains it, because a value was just
-    /// inserted.
+    /// Splits the run of deleted keys that contains `key`, so that scans no longer skip the key.
+    /// Called after a value has been inserted for `key`.
     pub(super) fn revive(&self, key: &[u8]) {
         if self.runs.read().around(key).is_some() {
             self.runs.write().split(key);

@@ -154,8 +154,8 @@ impl SearchKey<'_> {
         if let Some(eight) = rest.first_chunk() {
             return u64::from_be_bytes(*eight);
         }
-        // Fewer than eight bytes remain, but the key is usually longer than that. Load its last
-        // eight bytes and shift out the excess.
+        // Fewer than eight bytes follow the prefix, but the whole key usually has at least eight.
+        // Load the key's last eight bytes, and shift out those that belong to the prefix.
         let unused = 8 * (8 - rest.len()) as u32;
         if let Some(eight) = self.user.last_chunk() {
             return u64::from_be_bytes(*eight).checked_shl(unused).unwrap_or(0);

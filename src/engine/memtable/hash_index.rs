@@ -18,8 +18,8 @@ use crate::format::bloom_filter;
 
 const SLOTS: usize = 7;
 
-/// The index has one bucket for each this many bytes of memtable capacity. That gives every key a
-/// slot if entries average 150 bytes.
+/// Bytes of memtable capacity per hash bucket. With this ratio, every key gets a slot if entries
+/// average 150 bytes.
 const BYTES_PER_BUCKET: u64 = 1 << 10;
 const BUCKETS_MAX: u64 = 1 << 18;
 

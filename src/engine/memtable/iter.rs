@@ -38,7 +38,7 @@ struct Position {
     entry: MemEntry<'static>,
 }
 
-/// The end of a node from which to start.
+/// The end of a node, first or last, at which the iterator enters it.
 #[derive(Clone, Copy)]
 enum Side {
     First,
@@ -122,8 +122,8 @@ impl MemtableIter {
         Arc::ptr_eq(&self.memtable, memtable)
     }
 
-    /// Returns whether all of the memtable's entries within `range` are older than that range
-    /// tombstone.
+    /// Returns whether the range tombstone `range` is newer than all entries that the memtable has
+    /// in its key range.
     #[must_use]
     pub fn is_older(&self, range: &RangeTombstone) -> bool {
         let is_all = |it: Covered<'_>| {

@@ -53,7 +53,8 @@ pub struct Memtable {
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree. Initialised by the first range delete.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
-    /// Created once the memtable has many tombstones; see [`MemtableWriter::allow_dead_runs`].
+    /// The ranges of deleted keys that scans can skip. Created once the memtable has many
+    /// tombstones; see [`MemtableWriter::allow_dead_runs`].
     dead_runs: OnceLock<DeadRuns>,
     /// The wall-clock times at which this memtable's entries were written, as recorded in its WALs.
     pub(crate) times: Mutex<Timeline>,
@@ -306,9 +307,10 @@ impl MemtableWriter {
 
     /// Makes the range tombstones inserted so far visible, and returns whether there were any.
     ///
-    /// Call this before any read at a sequence number that includes them. Between calls, deleting a
-    /// range many times costs no more than deleting it once. `readers` reports which sequence
-    /// numbers are still being read; if it is `None`, any sequence number may be.
+    /// Call this before any read whose sequence number includes these tombstones. Between calls,
+    /// deleting a range many times costs no more than deleting it once. `readers` reports which
+    /// sequence numbers are still being read. If it is `None`, all sequence numbers are assumed to
+    /// be in use.
     #[inline]
     pub fn publish_ranges(&mut self, readers: Option<ReaderBefore<'_>>) -> bool {
         if self.unpublished.is_empty() {

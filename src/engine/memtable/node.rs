@@ -103,7 +103,8 @@ pub(super) struct NodePosition {
 /// A reference to a leaf or an inner node of an arena that lives at least for `'t`.
 #[derive(Clone, Copy)]
 pub(super) struct Node<'t> {
-    // Not a `&NodeKeys`, which would not allow access to the children behind it.
+    // A pointer rather than a `&NodeKeys`, because a reference would not allow access to the
+    // children that follow the keys in an inner node.
     start: NonNull<NodeKeys>,
     arena: PhantomData<&'t Arena>,
 }
@@ -275,7 +276,7 @@ impl NodeKeys {
         target.user[..size].cmp(skipped)
     }
 
-    /// Publishes a new entry at `index`. Only for the writer, and only if a slot is free.
+    /// Publishes a new entry at `index`. Only the writer may call this, and a slot must be free.
     pub(super) fn insert(&self, permutation: Permutation, index: usize, entry: MemEntry<'_>) {
         self.set(permutation.count(), entry);
         self.permutation.store(permutation.with(index).0, Release);
@@ -308,8 +309,8 @@ impl InnerNode {
         node
     }
 
-    /// Publishes the split of the child at `index` into two. Only for the writer, and only if a
-    /// slot is free.
+    /// Publishes the split of the child at `index` into two. Only the writer may call this, and a
+    /// slot must be free.
     pub(super) fn insert(
         &self,
         permutation: Permutation,

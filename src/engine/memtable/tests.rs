@@ -221,7 +221,8 @@ fn sorted_keys_leave_full_leaves() {
         }
         let shape = memtable.tree.shape();
         assert!(shape.leaves <= 10_000 / 15 + 3, "{shape:?}");
-        // Apart from about two small leaves, only inner nodes were copied.
+        // Splits have discarded only inner nodes and about two small leaves, so the nodes take at
+        // most twice the memory of the final tree.
         let nodes = memtable.size_bytes() - 10_000 * (16 + HEADER_SIZE as u64);
         assert!(nodes as usize <= 2 * shape.bytes(), "{nodes} {shape:?}");
         assert!(shape.height <= 4, "{shape:?}");

@@ -108,7 +108,8 @@ impl BPlusTree {
                 true => inner.keys().find_any(permutation, target),
                 false => inner.keys().find(permutation, target),
             };
-            // A target equal to a separator also goes left, and finds the separator as `upper`.
+            // If the target equals a separator, the search also takes the left child. The separator
+            // is then returned as `upper`.
             let index = found.index;
             if index < permutation.count() {
                 upper = Some(inner.keys().entry(permutation, index));
@@ -303,7 +304,8 @@ impl TreeWriter {
         let (lower, upper) = bounds(path);
         let index = step.index;
         let (separators, children) = gather(step, split);
-        // As with leaves, ascending and descending keys leave full nodes.
+        // Choose the split point so that ascending or descending inserts leave full nodes, as
+        // `split_leaf` does.
         let middle = match index {
             0 => 1,
             SLOT_COUNT => SLOT_COUNT - 1,
@@ -333,8 +335,9 @@ impl TreeWriter {
         Node::leaf(arena, &mut self.bump, skip_between(lower, upper), entries)
     }
 
-    /// Creates a leaf whose lower bound is its first entry. Without an upper bound, the leaf's
-    /// prefix is guessed from the common prefix of its first entry and `like`.
+    /// Creates a leaf whose lower bound is its first entry. If there is no upper bound, the prefix
+    /// of the leaf's future keys is unknown. It is then guessed from the prefix that the first
+    /// entry shares with `like`.
     fn leaf_after<'t>(
         &mut self,
         arena: &'t Arena,
@@ -376,7 +379,8 @@ fn gather<'t>(step: PathStep<'t>, split: Split<'t>) -> (Vec<MemEntry<'t>>, Vec<N
     (separators, children)
 }
 
-/// Whether the key has the leaf's prefix; this can only fail in the last leaf.
+/// Whether the key starts with the leaf's common prefix. The result can be false only for the last
+/// leaf, whose prefix is a guess.
 fn fits(place: &LeafPosition<'_>, key: SearchKey<'_>) -> bool {
     place.upper.is_some() || place.leaf.keys().compare_prefix(place.permutation, key).is_eq()
 }

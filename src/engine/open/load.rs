@@ -52,8 +52,8 @@ pub(crate) struct LoadedStore {
     /// One checksum for each file, used by a refresh to detect that the file was replaced or
     /// rewritten. Empty until [`LoadedStore::with_fingerprints`] is called.
     fingerprints: Vec<u32>,
-    /// The superversions of a read-only handle that share this memtable, oldest first. They are the
-    /// memtable's only readers.
+    /// The superversions of a read-only handle that share this memtable, oldest first. Nothing else
+    /// reads the memtable.
     pub(super) published: Vec<Weak<SuperVersion>>,
 }
 
@@ -309,7 +309,8 @@ impl LoadedManifest {
     }
 }
 
-/// Opens a file that the file `by` refers to. A missing file is reported as corruption.
+/// Opens a file that another file refers to. `by` names the referring file. A missing file is
+/// reported as corruption.
 fn open_referenced(vfs: &dyn Vfs, path: &Path, access: Access, by: &str) -> Result<Arc<dyn File>> {
     vfs.open(path, access).map_err(|error| {
         if error.is_not_found() {
@@ -338,8 +339,8 @@ fn read_manifest(
         apply_edit(&mut state, kind, payload)
             .map_err(|reason| Error::corruption(&path, offset, reason))
     })?;
-    // First check that the manifest is as long as its own frames record as synced: a truncated
-    // manifest lists the wrong SSTables and WALs.
+    // First check that the manifest reaches the synced offset recorded in its own frames. A
+    // truncated manifest would list the wrong SSTables and WALs.
     validate::validate_manifest(&path, number, &scan, None)?;
     let store = check_store(&path, &header, &state)?;
     Ok(LoadedManifest { path, file, header, scan, state, store })

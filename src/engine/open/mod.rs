@@ -245,8 +245,9 @@ fn resume(
         options.manifest_size,
     );
     if loaded.is_of_older_format() {
-        // Older versions of this program would accept the existing manifest, but cannot read the
-        // data written from now on. Start a new manifest first, which they reject.
+        // Older versions of BeachDB would accept the existing manifest, but cannot read the data
+        // written from now on. Start a new manifest first, so that older versions refuse to open
+        // the store.
         manifest.require_rollover();
     }
     // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in

@@ -61,8 +61,8 @@ pub(super) fn remove_orphans(
     Ok(())
 }
 
-/// Renames the orphan SSTables of an interrupted job: compaction inputs, or uncommitted outputs.
-/// Returns whether there were any.
+/// Gives the orphan SSTables of an interrupted job their obsolete file names. These SSTables are
+/// compaction inputs or uncommitted outputs. Returns whether there were any.
 fn set_orphans_aside(files: &FileManager, state: &State, names: &[String]) -> Result<bool> {
     let mut tables = Vec::new();
     for name in names {

@@ -49,9 +49,9 @@ pub(crate) struct DurableTables {
     pub(crate) version: Arc<Version>,
     pub(crate) seqno: SeqNo,
     pub(crate) log: LogMeta,
-    /// The manifest's file number and end offset. The next field, `written`, is the last sequence
-    /// number in the WALs.
+    /// The manifest's file number and end offset.
     pub(crate) manifest: (FileNumber, u64),
+    /// The last sequence number in the WALs.
     pub(crate) written: SeqNo,
 }
 
@@ -174,9 +174,10 @@ impl Recheck<'_> {
     }
 }
 
-/// Loads a store that may have an active writer, and passes the result to `make`. Corruption or a
-/// torn tail is accepted only if several loads find exactly the same, since it may be a write in
-/// progress. If a file disappears before it is opened, the store is loaded again.
+/// Loads a store that may have an active writer, and passes the result to `make`. A write in
+/// progress can look like corruption or a torn tail, so either is treated as real only if several
+/// loads give exactly the same result. If a file disappears before it is opened, the store is
+/// loaded again.
 fn load_with_retries<T>(
     vfs: &dyn Vfs,
     runtime: &dyn Runtime,

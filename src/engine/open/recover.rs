@@ -47,8 +47,8 @@ pub(super) fn recover(
     }
     let unsynced: u64 = loaded.logs.iter().map(|log| unsynced_size(loaded, log)).sum();
     let fill = if unsynced > ZEROS_SIZE_MAX { Fill::Reserve } else { Fill::Zeros };
-    // Reserve room for one extra time record per old WAL: records copied from the middle of a WAL
-    // must be preceded by their wall-clock time again.
+    // Reserve room for one extra time record per old WAL. Copying may start in the middle of a WAL,
+    // and the wall-clock time of the copied records must then be written again.
     let log = files.create_log(fill, unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);

@@ -4,8 +4,8 @@
 //! This module does no I/O. A crash can only destroy bytes that were never promised to be durable.
 //! So bytes that fail verification are corruption
 //! 1. if any frame promises that they were on stable storage,
-//! 2. if a single flipped bit explains them, and a sector that was lost or written on its own does
-//!    not: a power loss leaves old, torn or missing sectors, but does not flip bits,
+//! 2. if a single flipped bit explains them and a lost or separately written sector does not (a
+//!    power loss leaves old, torn or missing sectors, but does not flip bits),
 //! 3. if they lie after the end of a WAL that recovery or rotation has recorded.
 //!
 //! Anything else is an unsynced tail, and the WAL ends before it.
@@ -163,8 +163,8 @@ pub(super) fn manifest_promised(
     scan.promised.max(marked.map_or(0, |(_, upto)| upto))
 }
 
-/// Checks that the manifest is intact as far as its own frames and the WALs (`marks`) record it as
-/// synced. Returns the torn tail, if there is one.
+/// Checks that the manifest is intact up to its synced offset. That offset is recorded in the
+/// manifest's own frames and in the WALs (`marks`). Returns the torn tail, if there is one.
 pub(super) fn validate_manifest(
     path: &std::path::Path,
     number: FileNumber,

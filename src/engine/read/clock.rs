@@ -47,7 +47,8 @@ pub(super) const UNKNOWN_MS: u64 = u64::MAX;
 const PERSIST_DELAY_US: u64 = 1_000_000;
 
 /// The key that records how far the store's clock is ahead of the system clock. Its value holds
-/// three numbers: the store's time, that offset, and the machine's boot time by the system clock.
+/// three numbers: the store's time, its offset from the system clock, and the machine's boot time
+/// according to the system clock.
 const AHEAD_KEY: &[u8] = b"\xff\xff\x01ahead";
 
 /// Boot times that differ by at most this many milliseconds are treated as the same boot.
@@ -66,21 +67,23 @@ pub(crate) struct ReadPoint {
 pub(crate) struct StoreClock {
     /// The last time written to the store.
     pub(crate) written_ms: AtomicU64,
-    /// The last written time that is in an SSTable, where no crash can undo it.
+    /// The last value of the store's clock that has been flushed to an SSTable, where no crash can
+    /// undo it.
     in_tables_ms: AtomicU64,
     /// The latest time at which a read or compaction has treated values as expired. The store's
     /// clock does not fall below it.
     seen_ms: AtomicU64,
-    /// The latest expiry time that a read has found to be in the past. The written time must reach
-    /// at least this value.
+    /// The latest expiry time of any value that a read has found expired. A time at least this late
+    /// must be written to the store, so that the value stays expired after a crash.
     pub(crate) relied_ms: AtomicU64,
-    /// Like `relied_ms`, but not raised when the system clock is set back, and also maintained on a
-    /// read-only handle.
+    /// The latest expiry time of any value that a read has found expired. Unlike `relied_ms`, it is
+    /// also maintained on a read-only handle, and is not raised when the system clock is set back.
     expired_ms: AtomicU64,
     /// The offset of the store's time from the monotonic clock, once the system clock was set back; 0 before.
     monotonic_offset_ms: AtomicU64,
-    /// The store's time is durable up to here, so finding a value that expired by then requires no
-    /// write. Also raised when the store is closed, to stop further writes.
+    /// The latest time that is durably recorded in the store. A read that finds a value which
+    /// expired by this time need not trigger a write. Closing the store also raises this field, to
+    /// prevent further writes of the time.
     pub(crate) durable_ms: AtomicU64,
     /// When the worker must next run, by the monotonic clock; 0 if it is idle.
     pub(crate) due_us: AtomicU64,
@@ -190,8 +193,9 @@ impl StoreReader {
         }
     }
 
-    /// Returns the store's time after the system clock was set back. It advances with the monotonic
-    /// clock from `floor_ms`, the latest time already used, until the system clock has caught up.
+    /// Returns the store's time after the system clock was set back. The store's time starts at
+    /// `floor_ms`, the latest time already used, and advances with the monotonic clock until the
+    /// system clock has caught up.
     #[cold]
     fn continue_from(&self, floor_ms: u64) -> u64 {
         let ticks_ms = self.files.runtime.monotonic_us() / 1000;
@@ -218,8 +222,8 @@ impl StoreReader {
         }
     }
 
-    /// Returns the batch that a copy of the store needs so that expired keys stay expired; `None`
-    /// if the written time is already late enough.
+    /// Returns a batch that advances the clock in a copy of the store, so that expired keys stay
+    /// expired there. Returns `None` if the time already written to the store is late enough.
     pub(crate) fn unwritten_time(&self) -> Option<WriteBatch> {
         let written_ms = self.clock.written_ms.load(Ordering::Acquire);
         (self.clock.expired_ms.load(Ordering::Acquire) > written_ms).then(|| {
@@ -312,8 +316,8 @@ impl StoreReader {
             // made by that time.
             let now_ms = self.now_ms_if_known(is_known);
             let (seqno, pin) = self.pin_latest(&superversion);
-            // If the superversion is still current, it contains every write, and the values that
-            // compactions dropped from it had expired before `now_ms`.
+            // If the superversion is still current, it is safe to read. It contains every write,
+            // and compactions have dropped only values that expired before `now_ms`.
             if Arc::ptr_eq(&superversion, &self.superversion.load()) {
                 return (superversion, ReadPoint { seqno, now_ms }, pin);
             }

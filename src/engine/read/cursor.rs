@@ -111,8 +111,8 @@ enum CursorState {
     Unpositioned,
     /// The merging iterator is on the current pair.
     Forward,
-    /// The merging iterator is before all versions of the current key, because in reverse it
-    /// reaches the newest version last.
+    /// The merging iterator is before all versions of the current key. In reverse order the newest
+    /// version comes last, so the cursor had to step over all of them.
     Backward,
 }
 
@@ -256,7 +256,7 @@ impl Cursor {
     /// # Errors
     /// As [`Cursor::first`].
     #[inline]
-    #[allow(clippy::should_implement_trait)] // Unlike `Iterator`, it lends and can fail.
+    #[allow(clippy::should_implement_trait)] // Not an `Iterator`: it lends its pairs and can fail.
     pub fn next(&mut self) -> Result<()> {
         match std::mem::replace(&mut self.state, CursorState::Unpositioned) {
             CursorState::Forward => self.merge.next()?,
@@ -306,8 +306,8 @@ impl Cursor {
         }
     }
 
-    /// Skips the current key, which has no value, together with the following keys that are known
-    /// to be deleted. If there are no such keys, returns false without moving.
+    /// Skips the current key, which has no value, and the following keys that are known to be
+    /// deleted. If none of the following keys is known to be deleted, returns false without moving.
     fn skip_deleted(&mut self, newest: Trailer) -> Result<bool> {
         if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.seek_target()) {
             self.merge.skip(range)?;
@@ -396,8 +396,8 @@ impl Cursor {
         self.reader.is_unexpired(attributes, self.read_point.now_ms)
     }
 
-    /// Moves back from the merging iterator's current entry, the oldest version of its key, to the
-    /// last pair whose newest visible version is not a tombstone.
+    /// Moves back to the nearest pair whose newest visible version is not a tombstone. The merging
+    /// iterator must be on the oldest version of a key.
     fn skip_back_to_visible(&mut self) -> Result<()> {
         let found = self.find_visible_back();
         self.end_streak();

@@ -42,7 +42,7 @@ pub struct Iter {
     front_ended: bool,
     /// The reverse cursor. It stays on the last pair yielded from the back.
     back: Option<Cursor>,
-    /// Whether the back cursor's pair has not been yielded, because the front had passed it. A seek
+    /// Whether the back cursor's pair was withheld because the front had already passed it. A seek
     /// can make that pair available again.
     back_pending: bool,
     /// The last key yielded from the back. All keys from there on have been yielded.
@@ -80,8 +80,9 @@ impl Iter {
         }
     }
 
-    /// Moves the front to the first key at or after `key`, forwards or backwards, and leaves the
-    /// back where it is. `key` is in the iterator's keyspace, which need not be specified.
+    /// Moves the front of the iterator, in either direction, to the first key at or after `key`.
+    /// The back does not move. `key` is looked up in the iterator's keyspace, so it needs no
+    /// keyspace of its own.
     ///
     /// The iterator then yields everything from `key` on, within its range, that was not taken from the
     /// back. Pairs that were skipped or already taken from the front are yielded again, from either end.

@@ -39,8 +39,9 @@ struct RunIter {
     superversion: Arc<SuperVersion>,
     /// The index of the run in the version.
     run: usize,
-    /// The index of the current SSTable in the run. `table` is the iterator over that SSTable.
+    /// The index of the current SSTable in the run.
     index: usize,
+    /// The iterator over the current SSTable.
     table: Option<TableIter>,
 }
 
@@ -205,8 +206,8 @@ impl SortedSource {
         }
     }
 
-    /// Skips the entries that a range tombstone deletes, if the source is inside its range and
-    /// skipping is cheap.
+    /// Skips the entries that a range tombstone deletes. Does nothing unless the source's current
+    /// key is in the deleted range and skipping is cheap.
     fn skip(&mut self, range: &RangeTombstone, forward: bool) -> Result<()> {
         let RangeTombstone { from, to, .. } = range;
         if !self.key().is_some_and(|(user, _)| range.touches(user, user)) {

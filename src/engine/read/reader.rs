@@ -41,9 +41,10 @@ pub(crate) struct StoreReader {
     /// newer values.
     pub(crate) lifetime: Mutex<edit::Counters>,
 
-    // Replaced as a whole, under `tree`.
+    // Replaced as a whole, while the `tree` lock is held.
     pub(crate) superversion: ArcSwap<SuperVersion>,
-    /// Guards replacing the superversion; waited on with `tree_changed`.
+    /// Held while the superversion is replaced. This is also the mutex for the `tree_changed`
+    /// condition variable.
     pub(crate) tree: Mutex<()>,
     pub(crate) tree_changed: Condvar,
 
@@ -93,20 +94,22 @@ impl StoreReader {
         SeqNo(self.visible.load(Ordering::Acquire))
     }
 
-    /// Returns the last sequence number that a read of this superversion sees. Load the
-    /// superversion before calling this. It then holds all writes up to that number or, if the
-    /// memtable was rotated in between, all writes up to the rotation, which is also a consistent
-    /// state.
+    /// Returns the last sequence number that a read of this superversion sees.
+    ///
+    /// The caller must load the superversion first. The superversion then holds all writes up to
+    /// the returned number. If the memtable was rotated between the two steps, it holds only the
+    /// writes up to the rotation, which is also a consistent state.
     pub(crate) fn seqno_of(&self, superversion: &SuperVersion) -> SeqNo {
         superversion.frozen_at.unwrap_or_else(|| self.visible_seqno())
     }
 
-    /// Returns the last sequence number that a read of this superversion sees, and the pin that
-    /// keeps the range tombstones up to that number.
+    /// Returns the last sequence number that a read of this superversion sees, and a pin if one is
+    /// needed. The pin keeps the range tombstones that are visible at that sequence number from
+    /// being dropped.
     ///
-    /// A memtable keeps a range tombstone only while a known reader needs it. The sequence number
-    /// is read before checking for range tombstones, so any that are added later are too new for
-    /// this read.
+    /// A memtable keeps a range tombstone only while a known reader needs it. If the memtable has
+    /// no range tombstones, no pin is needed: the sequence number is loaded first, so tombstones
+    /// that are added later are too new for this read.
     #[inline]
     pub(crate) fn pin_latest(
         &self,

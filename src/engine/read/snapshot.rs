@@ -18,8 +18,7 @@ use crate::format::keyspace::{Key, KeyBounds};
 use crate::table::{self, NoObserver, TablePart};
 use crate::types::SeqNo;
 
-/// The maximum number of keys for which `multi_get` starts disk reads before it waits for the
-/// first.
+/// The maximum number of keys whose disk reads `multi_get` has in flight at once.
 pub(crate) const READS_AHEAD: usize = 128;
 
 /// The read points (sequence number and time) that live snapshots and running reads have pinned.
@@ -30,8 +29,8 @@ pub(crate) struct SnapshotList {
     pinned: Mutex<BTreeMap<ReadPoint, usize>>,
 }
 
-/// The placeholder time of a pin that protects only a sequence number. Such a read already holds
-/// its superversion, so compactions may drop expired values without affecting it.
+/// The placeholder time for a read that pins only a sequence number. Such a read already holds its
+/// superversion, so it is not affected when compactions drop expired values.
 const NO_TIME_MS: u64 = u64::MAX;
 
 impl SnapshotList {

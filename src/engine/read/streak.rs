@@ -11,15 +11,16 @@ use crate::error::Result;
 use crate::format::key::Trailer;
 use crate::types::{SeqNo, ValueKind};
 
-/// The cursor checks whether it is in a known run of deleted keys once per this many deleted keys.
+/// The number of deleted keys that a cursor passes between two checks for a known run of deleted
+/// keys.
 const LOOKUP_INTERVAL: u32 = 8;
 
-/// A streak of deleted keys is recorded as a dead run only if the cursor stepped over at least this
-/// many keys.
+/// The minimum number of consecutive deleted keys that a cursor must step over before it records
+/// them as a run that later scans can skip.
 const RECORDED_MIN: u32 = 32;
 
-/// A long streak is recorded in parts of this many steps, because recording a part blocks the
-/// writer.
+/// A long run of deleted keys is recorded in parts of this many keys, because the writer is blocked
+/// while a part is recorded.
 const RECORDED_MAX: u32 = 1024;
 
 /// The deleted keys that a cursor has passed since its last live key.
@@ -29,16 +30,17 @@ pub(super) struct DeletedStreak {
     /// will not commit.
     newer: Vec<Arc<Memtable>>,
     seqno: SeqNo,
-    /// The number of keys that were passed one by one since the streak began or was last recorded.
+    /// The number of deleted keys that the cursor has stepped over since it last saw a live key or
+    /// recorded a run.
     steps: u32,
-    /// The key range that the streak covers. It is tracked only from the first check for a known
-    /// dead run on, and is empty before that.
+    /// The range of the deleted keys passed so far. It stays empty until the cursor has passed
+    /// `LOOKUP_INTERVAL` of them.
     keys: Range<Vec<u8>>,
 }
 
 impl DeletedStreak {
-    /// Returns `None` unless the superversion has a memtable with dead runs that a read at `seqno`
-    /// can use.
+    /// Returns `None` unless the superversion has a memtable that tracks runs of deleted keys, and
+    /// a read at `seqno` can use those runs.
     #[inline]
     pub(super) fn of(superversion: &SuperVersion, seqno: SeqNo) -> Option<Box<DeletedStreak>> {
         let has_runs =

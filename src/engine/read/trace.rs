@@ -140,8 +140,8 @@ struct Tracer<'r, W> {
     /// of the read, and only if a trace is wanted.
     steps: Steps,
     has_filter: bool,
-    /// Whether to also time the steps that cannot have taken long. Reading the clock is most of the
-    /// cost of tracing.
+    /// Whether to time every step, including the fast ones. Reading the clock is most of the cost
+    /// of tracing.
     is_exact: bool,
     wants_trace: W,
     trace: Option<Trace>,

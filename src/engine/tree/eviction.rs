@@ -96,8 +96,8 @@ impl<T> Default for EvictionQueue<T> {
 }
 
 impl<T: Closable> EvictionQueue<T> {
-    /// Adds a newly opened item. Then closes the least recently used other items while
-    /// `is_over_limit`, given the number of open items, returns `true`.
+    /// Adds a newly opened item. Then closes other items, least recently used first, until
+    /// `is_over_limit` returns `false` for the number of open items.
     pub(crate) fn add(&self, new: &Arc<T>, is_over_limit: impl Fn(usize) -> bool) {
         let mut open = self.0.lock();
         open.push_back(Arc::downgrade(new));

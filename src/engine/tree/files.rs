@@ -71,7 +71,8 @@ pub(crate) struct SyncedOffsets {
     pub(crate) log: Mutex<Option<(FileNumber, u64)>>,
     /// The manifest that CURRENT points to, and its synced offset.
     pub(crate) manifest: Mutex<(FileNumber, u64)>,
-    /// Whether the manifest has been synced further than the live WAL's last sync mark records.
+    /// Whether the live WAL needs a new sync mark (a frame that records the synced offsets),
+    /// because the manifest has been synced since the last one.
     pub(crate) mark_due: AtomicBool,
 }
 
@@ -232,8 +233,8 @@ impl FileManager {
     }
 }
 
-/// Checks that an open WAL or manifest is still the file in the store's directory, and that it
-/// still contains the previously written frame `before`.
+/// Checks that an open WAL or manifest has not been replaced in the store's directory. Also checks
+/// that the file still contains `before`, a frame that was written to it earlier.
 ///
 /// # Errors
 /// If the file was removed, moved, replaced or overwritten while the store was open.

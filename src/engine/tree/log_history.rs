@@ -25,7 +25,7 @@ pub(crate) struct LogHistory {
 
 impl LogHistory {
     /// Applies the next edit. `encoded` is the edit's encoded form. If older manifests were removed
-    /// before this edit, `encoded` also has hints that summarize their history.
+    /// before this edit, `encoded` also lists their dropped WALs and their last ingest.
     pub(crate) fn apply(&mut self, edit: &Edit, encoded: &[u8]) {
         self.flushed = edit.last_seqno.unwrap_or(self.flushed);
         for DroppedLog { number, id, end, dropped_at } in
@@ -56,8 +56,8 @@ impl LogHistory {
         }
     }
 
-    /// Appends the hints that a new manifest needs to resolve change feed positions at or after
-    /// `seqno`, once the older manifests are removed.
+    /// Appends the dropped WALs and the last ingest to `hints`, for a new manifest. The change feed
+    /// needs them to resolve positions at or after `seqno` once the older manifests are removed.
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
         let describe =
             |(&number, &LogStatus { id, end, dropped_at }): (&FileNumber, &LogStatus)| {

@@ -65,7 +65,7 @@ impl MemoryBudget {
     ///
     /// Immutable memtables count at their actual size. The active memtable counts at its maximum
     /// size, or at its size after `incoming` more bytes if that is larger. If the budget allows,
-    /// memory for one immutable memtable is always reserved, so that each flush does not evict
+    /// memory for one immutable memtable is always reserved. Otherwise every flush would evict
     /// blocks from the cache.
     pub(crate) fn reserve_for_memtables(&self, superversion: &SuperVersion, incoming: u64) {
         let waiting =

@@ -33,9 +33,9 @@ impl TableCache {
 /// Gives SSTables that are no longer live their obsolete file names. `tables` must be sorted oldest
 /// first. Stops at the first failure, and returns the number renamed.
 pub(crate) fn rename_obsolete(vfs: &dyn Vfs, dir: &Path, tables: &[&TableMeta]) -> usize {
-    // The SSTables whose rename is not yet durable. The directory is synced before an SSTable that
-    // deletes their keys is renamed. Otherwise a power loss could restore the data without its
-    // tombstones.
+    // The SSTables whose rename is not yet durable. If the next SSTable has tombstones for their
+    // keys, the directory is synced before it is renamed. Otherwise a power loss could restore the
+    // data without its tombstones.
     let mut unsynced: Vec<&TableMeta> = Vec::new();
     // Rule 14: a tombstone is removed only after the data that it deletes.
     for (index, table) in tables.iter().enumerate() {

@@ -29,8 +29,9 @@ const FREE_SPACE_DIVISOR: u64 = 10;
 /// The size of the chunks in which unused space at the end of a retained WAL is released.
 const TRIM_SIZE: u64 = 64 << 10;
 
-/// A removed WAL is freed in chunks of this size, with a pause after each chunk for other I/O.
+/// The disk space of a removed WAL is freed in chunks of this many bytes.
 const CHUNK_SIZE: u64 = 1 << 20;
+/// The pause after each freed chunk, in microseconds, which leaves time for other I/O.
 const CHUNK_WAIT_US: u64 = 2000;
 
 /// Freeing a chunk fails while the WAL is still being read. After this many failures, the WAL is
@@ -45,10 +46,10 @@ const REMOVED_LOGS_MAX: usize = 4;
 #[derive(Debug)]
 pub(crate) struct RetainedWals {
     size_max: u64,
-    /// Held from before the manifest edit that drops WALs until those WALs have been renamed.
+    /// Held while a manifest edit drops WALs, and until those WALs have been renamed.
     pub(crate) rename_lock: Mutex<()>,
-    /// Removed WALs that still take space, each with the number of failures left until it is freed
-    /// all at once.
+    /// Removed WALs that still take disk space, each with its number of remaining retries. When the
+    /// retries run out, the WAL is freed all at once.
     removed: Mutex<Vec<(Arc<dyn File>, u32)>>,
 }
 
@@ -100,8 +101,9 @@ impl RetainedWals {
         }
     }
 
-    /// Removes retained ingest SSTables that exceed the limits for retained WALs, or whose number
-    /// is not above `gone`. The newest `latest` SSTables are exempt from the size and count limits.
+    /// Removes the retained ingest SSTables whose file number is at most `gone`, and those that
+    /// exceed the limits for retained WALs. `latest` is the number of newest SSTables that are
+    /// exempt from the size and count limits.
     pub(crate) fn trim_ingested(&self, files: &FileManager, latest: usize, gone: FileNumber) {
         let (vfs, mut kept) = (&*files.vfs, 0);
         let all = newest_first(vfs, &files.dir, filename::is_table_kept);

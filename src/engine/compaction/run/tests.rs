@@ -113,8 +113,8 @@ fn merge(dir: &Dir, plan: MergePlan<'_>, options: &WriterOptions) -> Result<Merg
     run(plan, &mut || dir.writer(options), &mut |_, _| Ok(()))
 }
 
-/// Computes the expected output of a merge in the simplest way: the version that each reader sees,
-/// without tombstones that hide nothing.
+/// Computes the expected output of a merge in the simplest way. Keeps each version that some reader
+/// sees, and drops the tombstones that hide nothing.
 fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<Entry> {
     let mut keys: BTreeMap<&[u8], Vec<&Entry>> = BTreeMap::new();
     for entry in inputs {
@@ -142,8 +142,7 @@ fn expected(inputs: &[Entry], snapshots: &[SeqNo], older: &[TableMeta]) -> Vec<E
 
 #[derive(Clone, Debug)]
 struct Case {
-    /// The input runs, newest first. Each has its writes (key, and value size or tombstone), its
-    /// block size and compression, and its number of keys per SSTable.
+    /// The input runs, newest first.
     runs: Vec<RunCase>,
     older: Vec<Vec<Vec<u8>>>,
     below: Vec<Vec<u8>>,
@@ -154,8 +153,11 @@ struct Case {
 
 #[derive(Clone, Debug)]
 struct RunCase {
+    /// Each write is a key and a value size, or `None` for a tombstone.
     writes: Vec<(Vec<u8>, Option<usize>)>,
+    /// The block size and the compression.
     options: (usize, Compression),
+    /// The number of keys per SSTable.
     split: usize,
 }
 
@@ -215,7 +217,8 @@ fn write_runs(dir: &Dir, runs: &[RunCase]) -> (Vec<Vec<Arc<Table>>>, Vec<Entry>)
         let mut keys: BTreeMap<&[u8], Vec<Entry>> = BTreeMap::new();
         for (user, size) in &run.writes {
             seqno += 1;
-            // Half of a value is as random as the number, the other half compresses well.
+            // Half of each value's bytes are derived from the sequence number. The other half are
+            // zeros, which compress well.
             let value = size.map(|size| {
                 let byte = |i: usize| (seqno as usize * 31 + i * i * 7) as u8;
                 (0..size).map(|i| if i % 8 < 4 { byte(i) } else { 0 }).collect()
@@ -356,8 +359,8 @@ fn blocks_without_overlap_are_copied() {
     }
 }
 
-/// An uncompressed block is copied into a compressed SSTable only if its own SSTable was written
-/// with compression, which means that the block is incompressible.
+/// An uncompressed block is copied into a compressed SSTable only if the input SSTable was also
+/// written with compression. In that case the block is known to be incompressible.
 #[test]
 fn blocks_are_copied_only_if_their_compression_matches_the_output() {
     let (dir, lz4) = (Dir::new(), options(4096, Compression::Lz4));
@@ -382,8 +385,8 @@ fn blocks_are_copied_only_if_their_compression_matches_the_output() {
     assert!(most + 1 >= all, "{most} of {all}");
 }
 
-/// A tombstone, an overwrite or an old version in the other run keeps a block from being copied,
-/// and the older version is dropped.
+/// A block is not copied if the other run has a tombstone, an overwrite or an old version of one of
+/// its keys. The merge drops the older version.
 #[test]
 fn a_block_with_something_to_drop_is_not_copied() {
     let (dir, options) = (Dir::new(), options(4096, Compression::None));

@@ -31,8 +31,8 @@ struct PositionedEdit {
 #[derive(Debug)]
 pub(super) struct PastIngest {
     pub(super) id: IngestId,
-    /// The sequence number before the ingest; `None` if a full compaction has removed its edit and
-    /// its SSTables.
+    /// The last sequence number before the ingest. `None` if a full compaction has removed the
+    /// ingest's manifest edit and SSTables.
     pub(super) after: Option<SeqNo>,
     pub(super) tables: Vec<TableMeta>,
 }
@@ -43,19 +43,21 @@ pub(super) struct DurableHistory {
     pub(super) ingests: VecDeque<PastIngest>,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
-    /// The manifest file and offset that have been read so far. `edits` is the number of edits in
-    /// the store's history up to there.
+    /// The manifest file and offset up to which edits have been read.
     manifest: (FileNumber, u64),
+    /// The number of edits in the store's history, up to the position in `manifest`.
     edits: u64,
     last_edits: Trail,
-    /// The WAL reader that runs ahead of the feed to find the next sync mark. `is_ended` is set if
-    /// the last frame that it read was an end frame.
+    /// The WAL reader that runs ahead of the feed to find the next sync mark (a frame that records
+    /// an fsync).
     pub(super) ahead: FeedFile,
+    /// Whether the last frame that `ahead` read was a WAL's end frame.
     is_ended: bool,
     /// Whether any directory listing so far has shown that `ahead` was reading the newest WAL.
     was_newest: bool,
-    /// The current manifest and its size at the last listing of a large directory, if that listing
-    /// found no later WAL, not even an empty one. Listing is skipped until the manifest changes.
+    /// The manifest's file number and size when the directory was last listed. Set only if the
+    /// directory is large and had no later WAL, not even an empty one. The directory is not listed
+    /// again until the manifest changes.
     listed_at: Option<(FileNumber, u64)>,
     /// Whether the last poll found nothing new. If so, the WAL is reopened before the next frame is
     /// used, because it may have been overwritten while the consumer was idle.
@@ -79,8 +81,8 @@ impl DurableHistory {
         Ok(durable)
     }
 
-    /// Records the offsets up to which a WAL and a manifest are synced, and reads the manifest up
-    /// to its offset. The caller must have obtained the WAL's offset no later than the manifest's.
+    /// Records the synced offsets of a WAL and a manifest, and reads the manifest up to its synced
+    /// offset. The caller must obtain `log` before `manifest`, or both at once.
     pub(super) fn record_promises(
         &mut self,
         dir: &FeedDir,
@@ -92,8 +94,8 @@ impl DurableHistory {
         Ok(())
     }
 
-    /// Reads up to the edit that dropped a WAL whose file is gone. That edit was durable before the
-    /// file was removed.
+    /// Reads manifest edits up to the edit that dropped `log`, a WAL whose file is gone. That edit
+    /// is safe to read, because it was durable before the file was removed.
     pub(super) fn read_until_dropped(&mut self, dir: &FeedDir, log: FileNumber) -> Result<()> {
         let is_live = |durable: &Self| {
             durable.history.logs.get(&log).is_some_and(|it| it.dropped_at.is_none())
@@ -186,7 +188,8 @@ impl DurableHistory {
         }
     }
 
-    /// Reads up to the next sync mark, and returns whether there was one.
+    /// Reads the WALs up to the next sync mark (a frame that records an fsync). Returns whether one
+    /// was found.
     pub(super) fn read_next_mark(&mut self, dir: &FeedDir) -> Result<bool> {
         loop {
             let (log, offset) = (self.ahead.number, self.ahead.tail.offset);
@@ -210,7 +213,8 @@ impl DurableHistory {
                 let record =
                     self.ahead.payload(&head)?.map(|it| LogRecord::decode(head.kind, offset, it));
                 promise = record.and_then(|record| record.ok()?.manifest_promise());
-                // The mark is still being written, unless a later WAL shows that a crash tore it.
+                // The sync mark is incomplete. If a later WAL exists, a crash tore the frame.
+                // Otherwise the writer is still writing it.
                 if promise.is_none() && self.next_log(dir)?.is_none() {
                     return Ok(false);
                 }
@@ -304,8 +308,8 @@ fn first_edit(dir: &FeedDir, number: FileNumber) -> Result<Option<PositionedEdit
     next_edit(&mut dir.manifest(number)?)
 }
 
-/// Returns the first edit of the manifest that precedes the manifest starting with `first`, if that
-/// file still exists.
+/// Given the first edit of a manifest, returns the first edit of the previous manifest. Returns
+/// `None` if there is no such file.
 fn previous_first_edit(dir: &FeedDir, first: &PositionedEdit) -> Result<Option<PositionedEdit>> {
     let lineage = first.edit.lineage.filter(|it| it.previous < first.end.0);
     lineage.map_or(Ok(None), |lineage| first_edit(dir, lineage.previous))

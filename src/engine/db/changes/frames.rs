@@ -14,15 +14,17 @@ use crate::record::{self, Tail};
 use crate::types::FileNumber;
 use crate::vfs::{File, Vfs, open_if_exists};
 
-/// A [`Trail`] covers the frames that start at most this many bytes before its last frame.
+/// The maximum distance, in bytes, between the first and the last frame of a fingerprint
+/// ([`Trail`]).
 pub(super) const TRAIL_SIZE: u64 = 32 << 10;
 
 /// A fingerprint of the last frames read from a file. It detects that the file has been replaced or
 /// rewritten since, for example by a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trail {
-    /// The offsets of the first and the last frame; 0 if there is none.
+    /// The offset of the first frame; 0 if there is none.
     pub(super) first: u64,
+    /// The offset of the last frame; 0 if there is none.
     pub(super) last: u64,
     /// The sum of the frames' header checksums. Each checksum covers a frame's payload, offset and
     /// file id.
@@ -88,8 +90,9 @@ pub(super) struct FeedFile {
     pub(super) number: FileNumber,
     pub(super) file: Option<Arc<dyn File>>,
     pub(super) tail: Tail,
-    /// The offsets and checksums of the frames in the trail, and the sum of those checksums.
+    /// The offset and checksum of each recently read frame, from which the fingerprint is built.
     recent: VecDeque<(u64, u32)>,
+    /// The sum of the checksums in `recent`.
     recent_sum: u32,
 }
 
@@ -114,8 +117,9 @@ impl FeedFile {
         }
     }
 
-    /// Moves past the frames of `trail` and returns true if the file contains them. Otherwise moves
-    /// to the offset of the trail's last frame and returns false.
+    /// Checks whether the file contains the frames that the fingerprint `trail` describes. If so,
+    /// moves past them and returns true. Otherwise moves to the offset `trail.last` and returns
+    /// false.
     pub(super) fn seek_past(&mut self, trail: Trail) -> Result<bool> {
         if trail.last == 0 {
             return Ok(true);

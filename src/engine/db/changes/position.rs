@@ -17,8 +17,8 @@ pub struct ChangePosition {
     /// Ties the position to one store and WAL: the XOR of the WAL's random id, the store's random
     /// id and the sequence number.
     pub(super) history: u64,
-    /// A fingerprint of the frames up to the last batch read from the WAL. If no batch was read, it
-    /// holds only the checksum of the last ingest, if any.
+    /// A fingerprint of the WAL frames up to the last batch read. If no batch was read, only the
+    /// checksum is set, and it identifies the last ingest, if there was one.
     pub(super) trail: Trail,
 }
 

@@ -18,7 +18,7 @@ use crate::record::{self, Tail};
 use crate::types::{FileId, SeqNo};
 use crate::vfs::{Access, File, Vfs};
 
-/// A file's fingerprint covers this many bytes before the end of the part that was read.
+/// The number of most recently read bytes that a file's fingerprint covers.
 const FINGERPRINT_SIZE: u64 = 64 << 10;
 
 /// The result of an incremental refresh.
@@ -48,7 +48,8 @@ impl LoadedStore {
     /// After an error or [`CaughtUp::Lost`], it must be discarded.
     ///
     /// # Errors
-    /// Any read or validation error. The cause may only be a race with the writer.
+    /// Any read or validation error. An error does not prove corruption, because a race with the
+    /// writer can also cause it.
     pub(crate) fn catch_up(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<CaughtUp> {
         let manifest = self.manifest_header;
         let is_current = record::read_current(vfs, dir)? == Some(manifest.number);
@@ -76,9 +77,8 @@ impl LoadedStore {
         Ok(if is_whole { CaughtUp::Fully } else { CaughtUp::Partly })
     }
 
-    /// Replays the data appended to the WALs, and returns whether it was complete. Returns `None`
-    /// unless the manifest still lists the WALs that were read before, possibly followed by new
-    /// ones.
+    /// Replays the data appended to the WALs, and returns whether that data was complete. Returns
+    /// `None` if the manifest's list of WALs has changed other than by adding new WALs at the end.
     fn read_logs(&mut self, vfs: &dyn Vfs, dir: &Path) -> Result<Option<bool>> {
         if self.state.logs.len() < self.logs.len() {
             return Ok(None);
@@ -131,9 +131,9 @@ impl LoadedStore {
             };
             let is_whole = read_frames(&*log.file, scan.header.id, &mut scan.valid_end, on_frame)?;
             scan.ended = has_ended;
-            // Retry if a frame is incomplete, or if the WAL records a manifest sync beyond the part
-            // that was read. The WAL's later records come after those edits (Rule 2 in
-            // docs/durability.md).
+            // Retry if a frame is incomplete. Also retry if the WAL refers to synced manifest edits
+            // that have not been read yet, because the WAL's later records must be applied after
+            // those edits (Rule 2 in docs/durability.md).
             if !is_whole || marked > Some(manifest) {
                 return Ok(Some(false));
             }
