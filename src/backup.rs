@@ -4,10 +4,10 @@
 //! new SSTables.
 //!
 //! Invariants:
-//! - A backup gets its final name only when it is complete, verified and durable, and is renamed
-//!   again before any of its files are removed. While it is being created or removed, its directory
-//!   is called `unfinished`, and the next backup removes such a leftover. If that is not permitted,
-//!   because another user owns the directory, the next backup uses `unfinished-2` instead.
+//! - A backup gets its final name only when it is complete, verified and durable. It is renamed
+//!   again before any of its files are removed. While a backup is being created or removed, its
+//!   directory is called `unfinished`. The next backup removes a leftover `unfinished` directory,
+//!   or uses the name `unfinished-2` if another user owns the leftover and it cannot be removed.
 //! - Only the process that holds the lock changes the directory.
 //! - Names sort in the order in which the backups were made, even if the clock was changed.
 //! - A directory is removed only if it contains nothing but store files and the metadata files that
@@ -58,7 +58,7 @@ pub struct BackupDir {
 pub struct Backup {
     /// The backup's directory.
     pub path: PathBuf,
-    /// The backup as a checkpoint.
+    /// The description of the checkpoint that was written to `path`.
     pub checkpoint: Checkpoint,
     /// The number of SSTables that are not in the previous backup.
     pub new_tables: u64,
@@ -111,8 +111,8 @@ impl BackupDir {
         }
         let take = || OsVfs.lock(&path, format!("{}\n{own}", std::process::id()).as_bytes());
         let lock = match take() {
-            // Another user owns the file. Removing it is safe, because the lock itself is taken on
-            // the directory.
+            // Another user owns the lock file. Removing the file is safe, because the lock itself
+            // is taken on the directory.
             Err(error) if error.io_kind() == Some(io::ErrorKind::PermissionDenied) => {
                 OsVfs.remove(&path).and_then(|()| take()).map_err(|_| error)?
             }
@@ -218,8 +218,8 @@ impl BackupDir {
         OsVfs.sync_dir(&self.dir)
     }
 
-    /// Reports corruption in a copied SSTable under the path of the store's own file, if that
-    /// exists, because the copy will be removed.
+    /// Rewrites a corruption error to name the store's own SSTable, if it exists, instead of the
+    /// backup's copy. The copy is about to be removed.
     fn attribute_to_store(&self, error: Error) -> Error {
         match error {
             Error::Corruption(damage) => {
@@ -448,7 +448,7 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
 }
 
 /// Like [`remove`], but renames the directory first, so that a crash never leaves a half-removed
-/// store under its name.
+/// store at the original path.
 #[cfg(feature = "server")]
 pub(crate) fn retire(dir: &Path) -> Result<()> {
     let mut gone = dir.as_os_str().to_owned();

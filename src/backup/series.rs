@@ -17,8 +17,8 @@ use crate::{Db, Result, record};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     store: StoreId,
-    /// How many times the store's sequence number was found to be lower than at the previous
-    /// backup.
+    /// The number of rollbacks detected so far. The store was rolled back if its sequence number is
+    /// lower than it was at the previous backup.
     rollbacks: u64,
     seqno: SeqNo,
 }
@@ -58,7 +58,8 @@ impl Source {
         file.sync()
     }
 
-    /// Whether `backup` holds an earlier state of this source store, whose directory is `store`.
+    /// Whether `backup` holds an earlier state of the store that `self` describes. `store` is that
+    /// store's directory.
     pub(super) fn continues(self, backup: &Path, store: &Path) -> bool {
         if let Some(other) = Source::read(backup) {
             return (other.store, other.rollbacks) == (self.store, self.rollbacks);

@@ -21,7 +21,7 @@ use crate::runtime::Runtime;
 use crate::runtime::inline::SplitMix64;
 use crate::text::parse_duration;
 
-/// What a server is asked.
+/// The options for load-testing a server.
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "With --server")]
 pub(crate) struct LoadSettings {
@@ -31,19 +31,20 @@ pub(crate) struct LoadSettings {
     /// Number of connections
     #[arg(long, value_name = "N", default_value = "50")]
     pub clients: usize,
-    /// Requests that a client sends before it waits for replies
+    /// Number of requests that a client sends before it waits for replies
     #[arg(long, value_name = "N", default_value = "1")]
     pub pipeline: usize,
-    /// Send this many requests per second, at fixed times [default: as soon as each client has its replies]
+    /// Send this many requests per second, on a fixed schedule [default: each client sends as soon
+    /// as it has its replies]
     #[arg(long, value_name = "N")]
     pub rate: Option<u64>,
-    /// With --rate, drop requests that find no free client within this many seconds after they are due
+    /// With --rate, drop a request if no client is free within SECS seconds of its scheduled time
     #[arg(long, value_name = "SECS", value_parser = parse_duration, requires = "rate")]
     pub give_up: Option<Duration>,
-    /// Shares of the commands get, set and incr
+    /// Relative frequencies of the commands get, set and incr
     #[arg(long, value_name = "SHARES", default_value = "get=50,set=50", value_parser = CommandMix::parse)]
     pub mix: CommandMix,
-    /// How to pick keys
+    /// The distribution of the requested keys
     #[arg(long, value_name = "HOW", default_value = "uniform")]
     pub draw: KeyDraw,
 }
@@ -51,11 +52,12 @@ pub(crate) struct LoadSettings {
 /// How keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum KeyDraw {
-    /// All keys equally often
+    /// Request all keys equally often
     Uniform,
-    /// Some keys far more often than others, as in most applications: a Zipf distribution with exponent 0.99
+    /// Request a few hot keys most often, as most applications do (Zipf distribution with exponent
+    /// 0.99)
     Zipf,
-    /// In order
+    /// Request the keys in order
     Sequential,
 }
 

@@ -55,7 +55,7 @@ const NS_MAX: u64 = 3_600_000_000_000;
 /// the frequently used buckets stay in the CPU cache.
 const DIGITS: u8 = 2;
 
-/// Latencies of one thread, or the sum of several.
+/// A histogram of the latencies of one thread, or of several threads combined.
 #[derive(Clone, Debug)]
 pub(super) struct Latency(Histogram<u64>);
 

@@ -77,8 +77,8 @@ pub(crate) struct WorkloadReport {
     pub usage: Usage,
 }
 
-/// Opens the store. The argument `true` requests an empty store, which replaces the store that this
-/// run has written so far.
+/// A function that opens the store. If its argument is `true`, it replaces the store that this run
+/// has written so far with an empty store.
 pub(crate) type Opener = Box<dyn FnMut(bool) -> Result<Db>>;
 
 /// A benchmark run: one store at a time, one workload after another.
@@ -132,8 +132,8 @@ impl Bench {
         Ok((is_empty || wrong).then_some(Workload::FillUniqueRandom))
     }
 
-    /// Runs a workload, or a fill that `prepare` requested. For such a fill, `like` is the workload
-    /// that needs the data; its value size is used.
+    /// Runs a workload, or a fill workload that `prepare` requested. A fill uses the value size of
+    /// `like`, the workload that needs the data.
     pub(crate) fn run(
         &mut self,
         workload: Workload,

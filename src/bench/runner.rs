@@ -118,7 +118,8 @@ pub(super) fn run_jobs(
     Ok(JobResults {
         tallies: tallies.into_iter().map(|(_, tally)| tally).collect(),
         background,
-        // The worst second is reported only if there were at least two whole seconds.
+        // The lowest per-second throughput is reported only if the workload ran for at least two
+        // whole seconds.
         worst_second: seconds.worst.filter(|_| seconds.whole >= 2),
     })
 }

@@ -15,42 +15,45 @@ pub(super) const LANES_PER_WORKLOAD: u64 = 1024;
 /// The settings of a run: the arguments of `beach bench`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Settings {
-    /// The workloads to run, in this order, on one store; separated by spaces or commas
+    /// The workloads to run in order on the same store, separated by spaces or commas
     #[cfg_attr(feature = "server", arg(required_unless_present = "server"))]
     #[cfg_attr(not(feature = "server"), arg(required = true))]
     #[arg(value_name = "WORKLOAD", value_delimiter = ',')]
     pub workloads: Vec<Workload>,
-    /// Number of keys, and of operations per workload
+    /// Number of keys, which is also the number of operations per workload
     #[arg(long, value_name = "N", default_value = "1000000")]
     pub num: u64,
-    /// Operations per workload, except for those that visit every key once [default: --num]
+    /// Number of operations per workload; ignored by workloads that visit every key once [default:
+    /// --num]
     #[arg(long, value_name = "N")]
     pub ops: Option<u64>,
     /// End each workload after this many seconds
     #[arg(long, value_name = "SECS", value_parser = parse_duration, conflicts_with = "ops")]
     pub duration: Option<Duration>,
-    /// Size of a key in bytes: 8 for its number in big-endian order, padded with ASCII zeros
+    /// Key size in bytes; a key is an 8-byte big-endian number, padded with ASCII zeros
     #[arg(long, value_name = "BYTES", default_value = "16")]
     pub key_size: usize,
-    /// Size of a value in bytes; half of it is compressible [default: 256 for A, B and C, else 100]
+    /// Value size in bytes; values are 50% compressible [default: 256 for A, B and C, otherwise
+    /// 100]
     #[arg(long, value_name = "BYTES")]
     pub value_size: Option<usize>,
-    /// Number of threads, which share the operations
+    /// Number of threads; the operations are divided among them
     #[arg(long, value_name = "T", default_value = "1")]
     pub threads: u64,
     /// Writes per batch
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,
-    /// Sync every batch, so that it survives a power failure and not only a killed process
+    /// Fsync every batch, so that it survives a power failure as well as a process crash
     #[arg(long)]
     pub sync: bool,
-    /// Limit of the block cache, like 256MiB [default: what --memory leaves]
+    /// Maximum size of the block cache, like 256MiB [default: the unused part of --memory]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     pub cache: Option<u64>,
-    /// Memtable size at which a flush starts, like 64MiB [default: the library's]
+    /// Memtable size that triggers a flush, like 64MiB [default: the library's default]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     pub memtable: Option<u64>,
-    /// Total memory for memtables, filters, indexes and block cache, like 1GiB [default: the library's]
+    /// Total memory for memtables, Bloom filters, indexes and block cache, like 1GiB [default: the
+    /// library's default]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     pub memory: Option<u64>,
     /// Compaction strategy
@@ -59,39 +62,40 @@ pub(crate) struct Settings {
     /// Block compression
     #[arg(long, default_value = "lz4")]
     pub compression: CompressionName,
-    /// Seed of the random keys and their order
+    /// Seed for the random keys and their order
     #[arg(long, value_name = "N", default_value = "1")]
     pub seed: u64,
-    /// Measure the latency of every Nth operation; 0 for none [default: 16; 1 for seeks and synced writes; 1024 for scans]
+    /// Measure the latency of every Nth operation; 0 disables this [default: 16; 1 for seeks and
+    /// synced writes; 1024 for scans]
     #[arg(long, value_name = "N")]
     pub sample: Option<u64>,
     /// Use the store as it is, without emptying it or loading data automatically
     #[arg(long)]
     pub use_existing: bool,
-    /// Do not verify at the end that the store holds what was written
+    /// Skip the final check that the store holds the keys that were written
     #[arg(long)]
     pub no_verify: bool,
-    /// Compare with an earlier run, whose --json output is in this file
+    /// Compare the results with the --json output of an earlier run, saved in FILE
     #[arg(long, value_name = "FILE")]
     pub compare: Option<PathBuf>,
-    /// Write a CSV file with a line per second
+    /// Write the measurements for each second to a CSV file
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
 }
 
-/// A strategy by name.
+/// A compaction strategy, as named on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum StrategyName {
-    /// Several runs per level at the top, one run per level at the bottom
+    /// Several sorted runs in each upper level, one in each lower level
     #[default]
     Hybrid,
-    /// One run per level
+    /// One sorted run per level
     Leveled,
-    /// Several runs of similar size, merged together
+    /// Several sorted runs of similar size, which are compacted together
     Tiered,
 }
 
-/// A compression by name.
+/// A compression algorithm, as named on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum CompressionName {
     /// LZ4

@@ -108,7 +108,7 @@ pub(crate) struct Stream {
     rng: SplitMix64,
     share: ThreadShare,
     shuffle: Shuffle,
-    /// Operations taken so far.
+    /// The number of operations generated so far.
     taken: u64,
     /// The next key in this thread's range that has not been written yet.
     next: u64,
@@ -121,7 +121,8 @@ impl Stream {
         Stream {
             workload,
             rng: lane_rng(seed, lane),
-            // Seed the shuffle without `lane`, because all threads must use the same permutation.
+            // All threads must use the same permutation, so its seed does not include the thread's
+            // `lane`.
             shuffle: Shuffle::new(share.space, seed),
             share,
             taken: 0,

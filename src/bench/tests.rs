@@ -78,8 +78,8 @@ fn workloads_write_and_find_the_expected_keys() {
     bench.close().expect("a good end");
 }
 
-/// A random fill misses each key with a probability of 1/e. Those keys must be absent, although an
-/// earlier fill wrote them.
+/// A random fill skips each key with a probability of 1/e. The skipped keys must be absent
+/// afterwards, even though an earlier fill wrote them.
 #[test]
 fn a_fill_begins_with_an_empty_store() {
     let mut bench = bench(small(2000));

@@ -16,7 +16,7 @@ const SEEK_PAIRS: usize = 50;
 /// The job of a thread.
 pub(super) struct ThreadJob {
     pub(super) db: Arc<Db>,
-    /// The operations; for a scan, only the workload matters.
+    /// The operations to run. A scan uses only the stream's `workload` field.
     pub(super) stream: Stream,
     pub(super) key_size: usize,
     pub(super) values: Values,

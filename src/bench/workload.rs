@@ -1,31 +1,33 @@
 //! The workloads by name: what each one does, and what it requires.
 
-/// A workload. The line that describes it here is also its help.
+/// A benchmark workload. The doc comment of each variant is also its help text.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, strum::Display, strum::IntoStaticStr,
 )]
 #[strum(serialize_all = "lowercase")]
 #[value(rename_all = "lower")]
 pub(crate) enum Workload {
-    /// write-heavy: 95 % puts, in sequence with a fifth overwrites, 5 % gets; on an empty store
+    /// write-heavy: 95% puts (sequential, but one in five overwrites a key) and 5% gets, starting
+    /// with an empty store
     #[strum(serialize = "A")]
     #[value(name = "A")]
     A,
-    /// read-heavy: 95 % gets, 5 % puts, uniform over all keys
+    /// read-heavy: 95% gets and 5% puts of uniformly random keys
     #[strum(serialize = "B")]
     #[value(name = "B")]
     B,
-    /// miss-heavy: gets, 99 % of them for absent keys, uniform over all keys
+    /// miss-heavy: gets of uniformly random keys, 99% of which are absent
     #[strum(serialize = "C")]
     #[value(name = "C")]
     C,
-    /// write all keys in order; on an empty store
+    /// write all keys in order to an empty store
     FillSeq,
-    /// write random keys; on an empty store
+    /// write random keys to an empty store
     FillRandom,
-    /// write all keys once, in random order; on an empty store
+    /// write all keys once, in random order, to an empty store
     FillUniqueRandom,
-    /// like fillrandom, but with synced writes and a thousandth of the keys; on an empty store
+    /// write random keys to an empty store like fillrandom, but with fsync and a thousandth of the
+    /// keys
     FillSync,
     /// overwrite random keys
     Overwrite,
@@ -39,17 +41,17 @@ pub(crate) enum Workload {
     ReadReverse,
     /// seek to a random key and read 50 pairs
     SeekRandom,
-    /// get random keys while one more thread overwrites
+    /// get random keys while an additional thread overwrites keys
     ReadWhileWriting,
     /// delete random keys
     DeleteRandom,
-    /// flush the memtables to tables
+    /// flush the memtables to SSTables
     Flush,
-    /// compact the whole tree
+    /// compact the whole LSM tree
     Compact,
-    /// wait until no compaction is due
+    /// wait until no compaction is pending
     WaitCompact,
-    /// show the tree, level by level
+    /// show the LSM tree, level by level
     Stats,
 }
 

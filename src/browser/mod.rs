@@ -28,7 +28,7 @@ unsafe extern "C" {
 fn read_argument(size: usize) -> String {
     std::panic::set_hook(Box::new(|panic| drop(writeln!(stderr(), "error: {panic}"))));
     let mut bytes = vec![0; size];
-    // SAFETY: the script writes `size` bytes.
+    // SAFETY: the JavaScript caller writes `size` bytes, which is the length of the buffer.
     unsafe { argument(bytes.as_mut_ptr()) };
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -77,7 +77,7 @@ extern "C" fn request(size: usize) -> u16 {
         Err(Error::InvalidArgument(error)) => (400, line(&fields!(error))),
         Err(error) => (500, line(&fields!(error: error.to_string()))),
     };
-    // The page accepts all output, so the result can be ignored.
+    // Writing to the web page cannot fail, so the result can be ignored.
     let _ = stdout().write_all(&body);
     status
 }

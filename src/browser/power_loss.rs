@@ -42,11 +42,12 @@ impl PowerLoss {
     }
 }
 
-/// A copy of the disk just before an fsync. `events` is the number of store events emitted up to
-/// that point.
+/// The state of a store just before an fsync.
 #[derive(Debug)]
 pub(super) struct SyncPoint {
+    /// A copy of the disk.
     pub(super) disk: SimVfs,
+    /// The number of events that the store had emitted up to this point.
     pub(super) events: usize,
 }
 
@@ -64,8 +65,8 @@ impl SyncPoints {
         let (points, events) = (Arc::new(Mutex::new(Vec::new())), feed.watch());
         let (seen, mut done) = (Arc::clone(&points), disk.op_count());
         disk.set_observer(Box::new(move |count, disk| {
-            // A repeated operation count means that an fsync is about to run: only then is the
-            // observer called twice with the same count.
+            // The observer is called twice with the same operation count only when an fsync is
+            // about to run.
             if std::mem::replace(&mut done, count) == count {
                 seen.lock().push(SyncPoint { disk: disk.kill(), events: events.len() });
             }
@@ -100,7 +101,7 @@ fn hex_range(bytes: &[u8], from: usize, to: usize) -> String {
 }
 
 /// Reports as JSON the unsynced bytes of each file, the bytes that the disk kept, and the actions
-/// of recovery. `put` is whether the interrupted put survived, if there was one.
+/// of recovery. If a put was interrupted, `put` says whether it survived.
 pub(super) fn report(
     cut: &SimVfs,
     kept: &SimVfs,

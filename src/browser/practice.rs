@@ -51,7 +51,7 @@ fn on(disk: &SimVfs) -> Options {
 }
 
 fn emit(line: &[u8]) {
-    // The page accepts all output, so the result can be ignored.
+    // Writing to the web page cannot fail, so the result can be ignored.
     let _ = HostStream(3).write_all(line);
 }
 

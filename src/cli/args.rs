@@ -41,13 +41,14 @@ pub(crate) struct Args {
     pub store: StoreArgs,
     #[command(flatten)]
     pub common: Common,
-    /// If absent, commands are read from a prompt or from standard input.
+    /// The command to run. If there is none, commands are read from a prompt or from standard
+    /// input.
     #[command(subcommand)]
     pub verb: Option<Verb>,
     /// A warning about a surprising interpretation of the command line.
     #[arg(skip)]
     pub warning: Option<String>,
-    /// The words that this was parsed from, including those from a configuration file.
+    /// The command-line arguments that were parsed, including those from a configuration file.
     #[arg(skip)]
     pub words: Vec<OsString>,
 }
@@ -63,19 +64,20 @@ pub(crate) struct Common {
     pub enc: Option<Encoding>,
     /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
     ///
-    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (within other bytes) or chromium, which also decodes keys, and
-    /// is meant if no KIND follows. A value that cannot be decoded is shown as usual. With --json, `get`, `scan` and `find`
-    /// keep the bytes, and add the fields `decoded` and `decoded_key`.
+    /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (embedded
+    /// in other bytes) or chromium. If KIND is omitted, it is chromium, which also decodes keys. A
+    /// value that cannot be decoded is shown as usual. With --json, `get`, `scan` and `find` still
+    /// print the original bytes, and add the fields `decoded` and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<ValueDecoder>,
-    /// Decode keys in the same way; --match then also takes what is shown
+    /// Decode keys as --decode decodes values; --match then also matches the decoded text
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     pub decode_keys: Option<ValueDecoder>,
     /// Print NDJSON: one object per line, ending with a summary
     #[arg(long, global = true)]
     pub json: bool,
-    /// Print no hints and no progress
+    /// Do not print hints or progress bars
     #[arg(short, long, global = true)]
     pub quiet: bool,
     /// When to color output
@@ -133,7 +135,8 @@ pub(crate) struct StoreArgs {
         value_parser = parse_duration
     )]
     pub wait: Duration,
-    /// Keep this much of the logs that were flushed, to see and rewind what was written; 0 keeps none [default: 64M]
+    /// Retain up to SIZE of flushed WALs, to inspect and rewind past writes; 0 retains none
+    /// [default: 64M]
     #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = parse_size)]
     pub old_logs: Option<u64>,
 }

@@ -14,9 +14,11 @@ use wasmparser::{
 };
 
 struct FunctionOrder {
-    /// The old ordinals of the functions that the module defines (not imports), in their new order.
+    /// The functions that the module defines, in their new order. Each is given by its old
+    /// position, not counting imported functions.
     order: Vec<usize>,
-    /// The new index of each function, by its old index. The imported functions come first, and keep theirs.
+    /// Maps each function's old index to its new index. Imported functions come first, and their
+    /// indexes do not change.
     new_indexes: Vec<u32>,
 }
 

@@ -17,7 +17,8 @@ use clap::{Arg, ArgMatches, Command};
 use super::{Args, ClapResult, definition};
 use crate::text::charset;
 
-/// Appends the options from the file that neither the command line nor the environment sets.
+/// Appends the options from the configuration file, except those that are already set on the
+/// command line or in the environment.
 pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsString>> {
     let Some(matches) = serve_matches(&words) else { return Ok(words) };
     let Ok(Some(path)) = matches.try_get_one::<PathBuf>("config") else { return Ok(words) };

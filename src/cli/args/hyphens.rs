@@ -58,8 +58,8 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
             continue;
         };
         let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
-        // `del --from -q` would delete nearly every key, so for `del` global options are rejected
-        // as values too.
+        // For `del`, a global option is not accepted as a value either, because `del --from -q`
+        // would delete nearly every key.
         let is_global = verb.get_name() == "del" && option_named(&command, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
             let (option, value) = (option.display(), value.display());

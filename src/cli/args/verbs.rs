@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::cli::bulk::{Format, SheetArgs};
 use crate::text::{datetime, parse_duration};
 
-/// What `beach` can do. A browser has only the verbs that read, and that do not prepare for writing.
+/// The subcommands of `beach`. The browser build has only the read-only subcommands, except those
+/// that prepare writes.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// Store a value under a key
@@ -18,7 +19,7 @@ pub(crate) enum Verb {
     /// Add to the integer under a key and print the sum
     #[cfg_attr(not(unix), command(skip))]
     Incr {
-        /// The key; if it is absent, it counts as 0
+        /// The key; an absent key counts as 0
         key: OsString,
         /// The amount to add; may be negative
         #[arg(default_value = "1", allow_negative_numbers = true)]
@@ -44,50 +45,55 @@ pub(crate) enum Verb {
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list", "keys"])]
     Scan(ScanArgs),
-    /// Run operations from a file, in atomic batches, perhaps with conditions; append to logs
+    /// Apply atomic batches from a file, with conditions and log appends
     #[cfg_attr(not(unix), command(skip))]
     Apply(ApplyArgs),
-    /// Load a dump, a spreadsheet's CSV or TSV, or JSON, into the store
+    /// Import a dump, or a CSV, TSV or JSON file, into the store
     #[cfg_attr(not(unix), command(skip))]
     Load(LoadArgs),
-    /// Write the whole store as text, or one keyspace with --in, with a checksum at the end
+    /// Export the store as text with a checksum, or one keyspace with --in
     Dump {
         /// The output format
         #[arg(long, default_value = "ndjson")]
         format: Format,
         /// Write the dump for a spreadsheet: add a byte order mark, and escape cells that would run as formulas
         ///
-        /// In CSV such a cell gets a leading apostrophe, and in TSV a backslash escape. `beach load` removes them again.
+        /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
+        /// `beach load` removes these escapes.
         #[arg(long)]
         bom: bool,
     },
-    /// Print what was written since a position, and follow: for copies, caches and search indexes
+    /// Print the change feed, to update replicas, caches and search indexes
     ///
-    /// Prints every durable write to any keyspace, in order, as the operations that `beach apply` reads, also beside a server or
-    /// another writer. Each batch ends with a `commit` that has the position after it: keep the last one, and go on from
-    /// there with --since. Without --since it begins with everything that the store holds.
+    /// Prints every durable write to any keyspace, in order, as operations that `beach apply` can
+    /// read. It also works while a server or another writer has the store open. Each batch ends
+    /// with a `commit` line that contains the position after the batch. Save the last position, and
+    /// pass it to --since to resume. Without --since, the output starts with the full contents of
+    /// the store.
     ///
-    /// Changes come from the logs, which the writer's --old-logs keeps. If they are gone, or the position is from another store
-    /// or from before a restore, the exit status is 4: drop what you have built, and begin again without --since.
+    /// Changes are read from the WALs, which are retained according to the writer's --old-logs
+    /// option. The exit status is 4 if the required WALs have been deleted, or if the position
+    /// comes from another store or from before a restore. In that case, resync: discard the data
+    /// that you built from the feed, and start again without --since.
     #[cfg_attr(not(unix), command(skip))]
     Changes {
-        /// Begin after this position; `now` for only what comes next
+        /// Start after this position; `now` prints only future changes
         #[arg(long, value_name = "POSITION")]
         since: Option<String>,
-        /// Wait for more, until interrupted
+        /// Keep waiting for new changes until interrupted
         #[arg(long, short)]
         follow: bool,
     },
     /// List the keyspaces that have keys
     Keyspaces {
-        /// Instead, delete this keyspace with all its keys, atomically
+        /// Atomically delete this keyspace and all its keys, instead of listing keyspaces
         #[arg(long, value_name = "KEYSPACE")]
         drop: Option<String>,
     },
-    /// Flush the data that is only in the log to a table
+    /// Flush the data that is only in the WAL to an SSTable
     #[cfg_attr(not(unix), command(skip))]
     Flush,
-    /// Write a snapshot of the store to a new directory, hard-linking tables where possible
+    /// Write a snapshot of the store to a new directory, hard-linking SSTables where possible
     #[cfg_attr(not(unix), command(skip))]
     Checkpoint {
         /// The new store's directory; it must be absent or empty
@@ -95,41 +101,47 @@ pub(crate) enum Verb {
     },
     /// Back up the store into a directory of backups and print the backup's path
     ///
-    /// Each backup is a complete store, named after the time it was made. It only takes up space for what the previous
-    /// backup does not have. Writers are not blocked. What is new is read back and verified.
+    /// Each backup is a complete store, named after the time it was made. Only files that are not
+    /// in the previous backup take up additional space. These new files are read back and verified.
+    /// Writers are not blocked.
     ///
-    /// On the store's own disk a backup shares files with the store, so it helps after a mistake, not if the disk breaks: make
-    /// backups on another disk as well. To read a whole backup, as you should now and then: beach --db BACKUP check
+    /// A backup on the same disk as the store shares files with the store. It protects against
+    /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
+    /// whole backup from time to time, with: beach --db BACKUP check
     #[cfg_attr(not(unix), command(skip))]
     Backup(BackupArgs),
     /// Create a store from a backup
     ///
-    /// The backup is verified first. The store must not exist yet; it shares no files with the backup.
+    /// The backup is verified first. The store must not exist yet. The restored store shares no
+    /// files with the backup.
     #[cfg_attr(not(unix), command(skip))]
     Restore {
-        /// A backup, or a directory of backups, whose newest is used
+        /// A backup, or a directory of backups to restore the newest from
         backup: PathBuf,
     },
-    /// Merge tables into one sorted run and drop what no reader can see
+    /// Compact SSTables into one sorted run and drop obsolete data
     ///
-    /// The log is flushed first. Older versions and tombstones are dropped, and a get looks into one table
-    /// again. Compaction also happens automatically as a store is written; this command runs it now, for the
-    /// whole store or a range. It temporarily needs as much free space as the tables it merges. Interrupting
-    /// it loses nothing, and finished merges are kept. If a server has the store open, it does the work, and
-    /// goes on with it even if this command is interrupted.
+    /// The WAL is flushed first. Older versions and tombstones that no reader can see are dropped,
+    /// and afterwards a get reads only one SSTable. Compaction also runs automatically as a store
+    /// is written; this command runs it now, for the whole store or a key range. It temporarily
+    /// needs as much free space as its input SSTables take up. Interrupting it loses no data, and
+    /// completed compactions are kept. If a server has the store open, the server runs the
+    /// compaction, and continues even if this command is interrupted.
     #[cfg_attr(not(unix), command(skip))]
     Compact(RangeArgs),
     /// Show the LSM tree, level by level
     ///
-    /// Prints a row for each level, then one for each table. With --from or --to, only tables that may hold
-    /// such keys are listed, with an estimate of the bytes those keys take up. The column `of raw` is the
-    /// file size divided by the size of its keys and values: well below 1, they compress well.
+    /// Prints a row for each level, then a row for each SSTable. With --from or --to, lists only
+    /// the SSTables that overlap the key range, and estimates the size of the data in that range.
+    /// The column `of raw` is the file size divided by the size of its keys and values. A ratio
+    /// well below 1 means that the data compresses well.
     Lsm(RangeArgs),
-    /// Show statistics about the store; with --watch, whether it is keeping up, like `top`
+    /// Show the store's statistics; with --watch, monitor it like `top`
     Stats(StatsArgs),
     /// Verify all checksums and invariants of the store and report every problem
     ///
-    /// To see which keys the damage has cost, run `beach repair`: without -o it writes nothing.
+    /// To see which keys were lost to corruption, run `beach repair`. Without -o, that command
+    /// writes nothing.
     Check {
         /// Also account for every byte of every file
         #[arg(long)]
@@ -137,30 +149,37 @@ pub(crate) enum Verb {
     },
     /// Show every surviving version of a key, when it was written and where it is stored
     Find(FindArgs),
-    /// Undo deletes and overwrites: print operations that bring keys back to a time
+    /// Print operations that restore keys to an earlier point in time
     ///
-    /// Changes nothing itself: `beach apply` runs the operations, also beside a server. Everything that was written to
-    /// these keys since is undone, and keys that were created since are deleted. Deadlines stay what they were.
+    /// This is point-in-time recovery. The command does not change the store: pass its output to
+    /// `beach apply`, which also works while a server is running. The operations undo all writes to
+    /// the selected keys since the given time, and delete the keys that were created since then.
+    /// Restored keys keep their original expiry times.
     ///
-    /// It prints only what logs, tables and the copies of --with prove. Keys of which a merge may have dropped the value,
-    /// and ranges in which keys may have vanished, are named as unknown, and the exit status is 6. Be quick, and do not
-    /// run `compact` first: merges remove old values, and only the latest logs are kept.
+    /// An operation is printed only if the WALs, the SSTables or the copies given with --with prove
+    /// the key's earlier state. A compaction may have dropped a key's old value, or whole keys in a
+    /// range. Such keys and ranges are reported as unknown, and the exit status is 6. Act quickly,
+    /// and do not run `compact` first: compactions remove old values, and only the most recent WALs
+    /// are retained.
     #[cfg_attr(unix, command(visible_alias = "undo"))]
     #[cfg_attr(not(unix), command(skip))]
     Rewind(RewindArgs),
-    /// Explain how a get runs, or what a finding's code means
+    /// Trace a get, or explain a diagnostic code such as BW002
     Explain(ExplainArgs),
-    /// Show what takes up space in the store, or which prefixes do
+    /// Show the store's disk usage, by category or by key prefix
     Du(DuArgs),
-    /// Show how two stores, checkpoints or tables differ; exit with 1 if they do
+    /// Compare two stores, checkpoints or SSTables; exit with 1 if they differ
     ///
-    /// Keyspaces are matched by name, or by number where names are not available, as in tables.
+    /// Keyspaces are matched by name. If names are not available, as in an SSTable, keyspaces are
+    /// matched by number.
     Diff(DiffArgs),
-    /// Show which keys a damaged store has lost and how to repair it; with -o, write a repaired copy
+    /// Show which keys a corrupt store has lost and how to repair it; with -o, write a repaired
+    /// copy
     ///
-    /// A `lost` line has the range of keys that a damaged place held. The keys in it that other tables or logs know are
-    /// named: `older` if an older value is left, `missing` if none is. Only a backup knows the rest: compare it with the
-    /// repaired copy by `beach diff`.
+    /// A `lost` line shows the key range of a corrupt region. Keys in that range that also appear
+    /// in other SSTables or WALs are listed by name: as `older` if an older value survived, and as
+    /// `missing` if no value survived. Any other lost keys can be found only in a backup: compare
+    /// the backup with the repaired copy using `beach diff`.
     #[cfg_attr(not(unix), command(skip))]
     Repair(RepairArgs),
     /// Benchmark a store or a server: throughput, latency and resource use
@@ -187,7 +206,7 @@ pub(crate) enum Verb {
         /// Build the store here and keep it [default: a temporary directory]
         #[arg(long)]
         dir: Option<PathBuf>,
-        /// Wait for Enter between the steps, to talk about them or to look into the store of --dir
+        /// Wait for Enter between steps, so that you can discuss them or inspect the store in --dir
         #[arg(long)]
         pause: bool,
     },
@@ -222,7 +241,8 @@ pub(crate) struct BenchArgs {
 /// `put`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PutArgs {
-    /// The key, at most 65,535 bytes; a few less with --in, and 65,519 through a server
+    /// The key, at most 65,535 bytes; the limit is slightly lower with --in, and 65,519 through a
+    /// server
     pub key: OsString,
     /// The value; `-` reads its exact bytes from standard input
     #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
@@ -239,7 +259,7 @@ pub(crate) struct PutArgs {
     /// Expire the key after this time, like 90s, 15m, 12h or 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
-    /// Do not wait for the disk: writes survive a killed process, not a power failure
+    /// Skip fsync: writes survive a process crash, but not a power failure
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -261,7 +281,8 @@ pub(crate) struct DelArgs {
     /// The keys; they are deleted atomically
     #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to"])]
     pub keys: Vec<OsString>,
-    /// Delete the one KEY only if this is its current value, as to release a lock; otherwise exit with 1
+    /// Delete a single KEY only if its current value is OLD, for example to release a lock;
+    /// otherwise exit with 1
     #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
     pub if_equals: Option<OsString>,
     /// Delete all keys with this prefix
@@ -269,7 +290,7 @@ pub(crate) struct DelArgs {
     pub prefix: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
-    /// Do not wait for the disk: writes survive a killed process, not a power failure
+    /// Skip fsync: writes survive a process crash, but not a power failure
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -282,16 +303,17 @@ pub(crate) struct ScanArgs {
     /// List only keys with this prefix
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
-    /// List only keys that match: `*` is any bytes, `?` one byte, `[a-z]` one byte of a set
+    /// List only keys that match PATTERN: `*` matches any bytes, `?` one byte, and `[a-z]` one byte
+    /// in a set
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     pub pattern: Option<OsString>,
     /// List at most N keys
     #[arg(long, value_name = "N")]
     pub limit: Option<u64>,
-    /// List from the last key to the first
+    /// List keys in descending order
     #[arg(long)]
     pub reverse: bool,
-    /// Also print when each key expires, or a dash
+    /// Also print when each key expires, or a dash if it has no TTL
     #[arg(long, conflicts_with_all = ["keys_only", "count", "null"])]
     pub ttl: bool,
     /// Print keys without values
@@ -302,8 +324,8 @@ pub(crate) struct ScanArgs {
     pub count: bool,
     /// End each record with a NUL byte instead of a newline, and do not escape
     ///
-    /// For `xargs -0` and similar tools. Fails at a key or value that contains a separator; --enc prints
-    /// those too.
+    /// Use this with `xargs -0` and similar tools. The scan fails if a key or value contains a
+    /// separator; add --enc to print such keys and values.
     #[arg(short = '0', long)]
     pub null: bool,
 }
@@ -320,15 +342,17 @@ pub(crate) struct ApplyArgs {
     /// --require-commit to prevent that.
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,
-    /// Commit only at `commit` operations; if operations follow the last one, drop them and exit with 3
+    /// Commit only at `commit` operations; if the input ends with uncommitted operations, discard
+    /// them and exit with 3
     ///
-    /// This overrides --batch. It also takes effect by itself after the first `commit` of a change feed.
+    /// This overrides --batch. If the input is a change feed, this option is enabled automatically
+    /// after the first `commit`.
     #[arg(long)]
     pub require_commit: bool,
     /// Print a line for each batch once it is durable; with --no-sync, once it is written
     #[arg(long)]
     pub ack: bool,
-    /// Do not wait for the disk: writes survive a killed process, not a power failure
+    /// Skip fsync: writes survive a process crash, but not a power failure
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -341,13 +365,14 @@ pub(crate) struct LoadArgs {
     /// The dump's format [default: detected from its first line]
     #[arg(long)]
     pub format: Option<Format>,
-    /// Write keys that are in ascending order directly into tables, bypassing the log; all or nothing
+    /// Write the input directly to SSTables, atomically and bypassing the WAL; keys must be in
+    /// ascending order
     #[arg(long, conflicts_with_all = ["lenient", "no_sync"])]
     pub sorted: bool,
     /// Skip bad lines instead of stopping; exit with 6 if there were any
     #[arg(long)]
     pub lenient: bool,
-    /// Do not wait for the disk: writes survive a killed process, not a power failure
+    /// Skip fsync: writes survive a process crash, but not a power failure
     #[arg(long)]
     pub no_sync: bool,
     #[command(flatten)]
@@ -373,10 +398,10 @@ pub(crate) struct FindArgs {
     /// Find all keys that start with KEY
     #[arg(long)]
     pub prefix: bool,
-    /// Find all keys that match KEY: `*` is any bytes, `?` one byte, `[a-z]` one byte of a set
+    /// Treat KEY as a pattern: `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set
     #[arg(long = "match", conflicts_with = "prefix")]
     pub is_pattern: bool,
-    /// Print the values in place of their sizes; `beach rewind` brings them back
+    /// Print the values instead of their sizes; use `beach rewind` to restore old values
     #[arg(long)]
     pub values: bool,
 }
@@ -385,21 +410,25 @@ pub(crate) struct FindArgs {
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("moment").required(true))]
 pub(crate) struct RewindArgs {
-    /// The key; without it and --prefix, the whole keyspace of --in
+    /// The key to rewind; with neither KEY nor --prefix, the whole keyspace selected by --in is
+    /// rewound
     pub key: Option<OsString>,
-    /// All keys with this prefix
+    /// Rewind all keys with this prefix
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
     pub prefix: Option<OsString>,
-    /// Back to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time), 2026-03-01T13:30:05Z
+    /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
+    /// 2026-03-01T13:30:05Z
     #[arg(long, value_name = "TIME", group = "moment", value_parser = datetime::parse)]
     pub to: Option<u64>,
-    /// Back to right after this operation; `beach find` shows the numbers, so one less than the mistake's
+    /// Rewind to just after sequence number N; to undo a write, subtract 1 from the number that
+    /// `beach find` shows for it
     #[arg(long, value_name = "N", group = "moment")]
     pub to_seq: Option<u64>,
     /// Also read this checkpoint, backup, or directory of backups; may be repeated
     #[arg(long, value_name = "DIR")]
     pub with: Vec<PathBuf>,
-    /// For unknown keys, put back the last value known before then; never deletes
+    /// If a key's value at that point is unknown, restore its last known earlier value; a guess
+    /// never deletes a key
     #[arg(long)]
     pub guess: bool,
 }
@@ -408,7 +437,7 @@ pub(crate) struct RewindArgs {
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct ExplainArgs {
-    /// The code, like BW002; without it, all codes are listed
+    /// The code to explain, like BW002; if it is omitted, all codes are listed
     pub code: Option<String>,
     #[command(subcommand)]
     pub verb: Option<ExplainVerb>,
@@ -417,10 +446,11 @@ pub(crate) struct ExplainArgs {
 /// The operation to explain as it runs.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ExplainVerb {
-    /// Run a get and show every table, filter and block that it looks at
+    /// Run a get and show every SSTable, Bloom filter and block it checks
     ///
-    /// If a server has the store open, the get runs there, with the server's cache; in a cluster, on the leader. Otherwise it
-    /// runs in this process, which has nothing cached. How long a server's clients wait is shown by `beach stats --watch`.
+    /// If a server has the store open, the get runs in the server and uses the server's cache. In a
+    /// cluster, it runs on the leader. Otherwise it runs in this process, with an empty cache. To
+    /// see the latency of a server's clients, use `beach stats --watch`.
     Get {
         /// The key
         key: OsString,
@@ -430,13 +460,15 @@ pub(crate) enum ExplainVerb {
 /// `stats`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct StatsArgs {
-    /// Show writes and reads a second, compaction debt and its trend, and stalls, every SECS seconds [default: 1]
+    /// Show write and read rates, compaction debt and its trend, and write stalls, every SECS
+    /// seconds [default: 1]
     ///
-    /// Asks the server that has the store open, or else reads the files, which do not show reads and stalls. On a terminal
-    /// the screen is redrawn; otherwise each step is a line.
+    /// The statistics come from the server that has the store open. Without a server they come from
+    /// the store's files, so reads and stalls are not available. On a terminal, each update redraws
+    /// the screen; otherwise each update prints a line.
     #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "1", value_parser = parse_interval)]
     pub watch: Option<Duration>,
-    /// With --watch, end after N steps
+    /// With --watch, exit after N updates
     #[arg(long, value_name = "N", requires = "watch")]
     pub count: Option<u64>,
 }
@@ -449,15 +481,17 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 /// `du`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DuArgs {
-    /// Group keys by what they have up to a separator, like `:`, the largest first; or by their first N bytes
+    /// Group keys by their prefix up to a separator like `:`, largest group first, or by their
+    /// first N bytes
     ///
-    /// With a number, every prefix has a line of plain numbers, in key order; 0 groups by keyspace.
+    /// With a number, one line of unformatted numbers is printed for every prefix, in key order. 0
+    /// groups by keyspace.
     #[arg(long, value_name = "SEPARATOR|N")]
     pub by_prefix: Option<OsString>,
-    /// Cut at the Nth separator instead of the first
+    /// End the prefix at the Nth separator instead of the first
     #[arg(long, value_name = "N", requires = "by_prefix")]
     pub depth: Option<NonZeroUsize>,
-    /// Show the N largest prefixes, and the others as one [default with a separator: 20]
+    /// Show the N largest prefixes, and sum up the rest in one row [default with a separator: 20]
     #[arg(long, value_name = "N", requires = "by_prefix")]
     pub limit: Option<usize>,
 }
@@ -465,14 +499,15 @@ pub(crate) struct DuArgs {
 /// `diff`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DiffArgs {
-    /// A store's directory, or a table
+    /// A store's directory, or an SSTable
     pub a: PathBuf,
-    /// The store or table to compare it with
+    /// The store or SSTable to compare A with
     pub b: PathBuf,
     /// Print the operations that turn A into B, for `beach apply`
     #[arg(long)]
     pub as_ops: bool,
-    /// Compare only keys with this prefix; like --from and --to, in the keyspace of --in
+    /// Compare only keys with this prefix; like --from and --to, this applies to the keyspace
+    /// selected by --in
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
     #[command(flatten)]
@@ -484,7 +519,7 @@ pub(crate) struct DiffArgs {
 pub(crate) struct BackupArgs {
     /// The directory for this store's backups
     pub dir: PathBuf,
-    /// Then remove all but the newest N backups
+    /// After the backup, remove all but the newest N backups
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
     /// Do not read back and verify what was written
@@ -501,7 +536,8 @@ pub(crate) struct RepairArgs {
     /// Only print the plan, even with -o
     #[arg(long)]
     pub dry_run: bool,
-    /// Leave out keys of which only an older value is left; by default they stay, since most were never changed later
+    /// Omit keys for which only an older value survived; by default they are kept, because most
+    /// were never overwritten
     #[arg(long)]
     pub leave_out_older: bool,
 }

@@ -17,8 +17,8 @@ use crate::cli::encode::{decode_base64, excerpt, is_text, printable};
 /// The header line. The column `t` distinguishes a dump from other CSV files.
 pub(super) const HEADER: &str = "t,key,value,key_b64,value_b64,keyspace,expires_ms,tag";
 
-/// An extra last column in dumps for spreadsheets. Its cells are empty. Its presence means that a
-/// leading apostrophe in any other cell is an escape character. Programs that do not support this
+/// The name of an extra, empty last column in dumps for spreadsheets. If a dump has this column, a
+/// leading apostrophe in any cell is an escape character. Programs that do not support this
 /// escaping reject the dump because of the unknown column.
 pub(super) const APOSTROPHE_COLUMN: &str = "apostrophe_escapes_formulas";
 
@@ -165,7 +165,8 @@ pub(super) fn write_record(
     let [(key, key_b64), (value, value_b64)] =
         [&record.key, &record.value].map(|bytes| plain_or_base64(bytes, style));
     let keyspace = record.keyspace.as_deref().unwrap_or_default();
-    // The keyspace name has no Base64 column, so it is escaped for a terminal.
+    // The keyspace name has no Base64 column, so it is escaped instead when the output is a
+    // terminal.
     let keyspace = if style.is_for_terminal { printable(keyspace) } else { keyspace.into() };
     let mut count = 0;
     out.write_all(b"entry")?;

@@ -9,9 +9,9 @@ use crate::text::charset::{self, Charset};
 /// The maximum size of a line or row, in bytes. The largest value fits even in Base64.
 pub(super) const LINE_SIZE_MAX: usize = 384 << 20;
 
-/// The hard limit on the raw size of a line, in bytes. An escape sequence counts as one byte
-/// towards [`LINE_SIZE_MAX`], so a line may exceed that limit but never this one. The largest value
-/// fits even if each of its bytes is written as `\u0000`.
+/// The hard limit on the raw size of a line, in bytes. [`LINE_SIZE_MAX`] counts each escape
+/// sequence as one byte, whereas this limit counts every byte. The largest value fits even if each
+/// of its bytes is written as `\u0000`.
 const ESCAPED_SIZE_MAX: usize = 2_000_000_000;
 
 const UTF_32: &str = "the input looks like UTF-32 text; convert it with: iconv -f UTF-32 -t UTF-8";
@@ -35,7 +35,7 @@ pub(crate) struct Lines {
     /// The line in which the current row starts.
     row_first_line: u64,
     /// Lines below this number are being read for the second time. They were first read as part of
-    /// a quoted cell, whose opening quote turned out to be stray.
+    /// a quoted cell, but the cell's opening quote turned out to be a stray character.
     reread_below: u64,
     position: u64,
 }
@@ -150,8 +150,8 @@ impl Lines {
     pub(super) fn reread_row(&mut self, mut continuations: Vec<u8>) {
         let Some(first_end) = continuations.iter().position(|byte| *byte == b'\n') else { return };
         continuations.drain(..=first_end);
-        // The quote on the last line read may open a valid cell, so that line does not count as
-        // reread. It does count if the input ended before any quote was found.
+        // The last line read does not count as reread, because its quote may open a valid cell. The
+        // exception is an input that ended before another quote was found.
         self.reread_below = self.number + u64::from(self.is_unterminated);
         self.push_back(continuations, self.row_first_line);
     }
@@ -256,8 +256,8 @@ impl Lines {
     }
 
     /// Appends input to `text`, up to and including the byte at the index that `find` returns.
-    /// Returns false if the input ends first. If the text is too long, the inner error is the end
-    /// of a message, such as "does not fit into memory".
+    /// Returns false if the input ends first. If the text is too long, the inner error holds a
+    /// phrase for the caller's error message, such as "does not fit into memory".
     fn read_until(
         &mut self,
         text: &mut Vec<u8>,

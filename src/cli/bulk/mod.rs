@@ -169,7 +169,7 @@ fn list_first_names(names: &[impl AsRef<str>]) -> String {
 /// An item of a dump, in any format.
 #[derive(Debug, PartialEq, Eq)]
 enum DumpItem {
-    /// The header of a BeachDB dump, which must have an end line.
+    /// The header of a BeachDB dump. A dump that has a header must also have an end line.
     Header,
     /// A record.
     Record(Record),
@@ -188,15 +188,16 @@ pub(crate) struct DumpReader {
     skipped: u64,
     /// The first key and the most recent key of a TSV file without a header.
     first_and_last_key: Option<[Vec<u8>; 2]>,
-    /// Whether a TSV file without a header seems to come from another program than `beach scan`.
+    /// Whether the input is a headerless TSV file that does not look like the output of
+    /// `beach scan`.
     is_unlike_scan_output: bool,
     /// Whether a record of a TSV file without a header had the empty key.
     has_empty_key: bool,
     /// Whether the format was given explicitly rather than detected.
     is_format_explicit: bool,
-    /// With `--key`: `seen` holds the hashes of up to `SEEN_MAX` keys, to detect duplicates.
-    /// `repeated` holds the number of rows that repeated an earlier key, and the first such key.
+    /// With `--key`: the hashes of up to `SEEN_MAX` keys, used to detect duplicates.
     seen: HashSet<u64>,
+    /// With `--key`: the number of rows that repeated an earlier key, and the first such key.
     repeated: Option<(u64, Vec<u8>)>,
 }
 
@@ -211,7 +212,7 @@ enum InputForm {
     Json(Documents),
     /// Key, tab and value on each line.
     Tsv,
-    /// A dump as CSV, and its columns once its first line has been read.
+    /// A CSV dump. Holds the column names once the header line has been read.
     Csv(Option<Vec<&'static str>>),
     Sheet(Sheet),
 }

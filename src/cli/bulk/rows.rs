@@ -63,8 +63,8 @@ pub(super) fn next(
     let mut row = Row::new(separator, quotes);
     let Some(line) = lines.next_line()? else { return Ok(None) };
     let mut added = row.add(line);
-    // Reject a reread line that opens another multi-line cell. No line is then read more than
-    // twice, so the cost stays linear.
+    // A line that is being reread may not open another multi-line cell. This ensures that no line
+    // is read more than twice, so the cost stays linear.
     if added.is_ok() && row.is_open() && lines.is_rereading() {
         added = Err(UNCLOSED_ABOVE);
     }

@@ -27,23 +27,25 @@ pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved 
 
 const BARE_RETURN: &str = "the header contains a carriage return; if carriage returns end the lines, pipe the file through tr '\\r' '\\n'";
 
-/// How to read a table.
+/// The options for reading another program's CSV, TSV or JSON file.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Tables and JSON from other programs")]
 pub(crate) struct SheetArgs {
     /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
     ///
-    /// Each value is the rest of the row as a JSON object. A later row replaces an earlier one with the same key.
-    /// `scan` escapes the backslashes in it; for JSON that programs can read, use `scan --decode json`.
+    /// The rest of the row is stored as the value, in the form of a JSON object. A later row
+    /// replaces an earlier row with the same key. `scan` escapes the backslashes in these values;
+    /// to get JSON that programs can parse, use `scan --decode json`.
     #[arg(long, value_name = "COLUMN")]
     pub key: Option<String>,
     /// Take the values from this column only
     #[arg(long, value_name = "COLUMN", requires = "key")]
     pub value: Option<String>,
-    /// What separates the cells: `tab` or a character [default: whichever of , ; | and tab fits COLUMN]
+    /// The cell separator: `tab` or a character [default: a comma, semicolon, pipe or tab, detected
+    /// by finding COLUMN in the header]
     #[arg(long, value_name = "CHARACTER", requires = "key", value_parser = parse_separator)]
     pub separator: Option<u8>,
-    /// Skip this many lines above the one with the names of the columns
+    /// Skip this many lines before the header line
     #[arg(
         long,
         value_name = "LINES",
@@ -52,12 +54,14 @@ pub(crate) struct SheetArgs {
         hide_default_value = true
     )]
     pub skip: u64,
-    /// Take quotes for ordinary characters
+    /// Treat quotes as ordinary characters
     #[arg(long, requires = "key")]
     pub no_quotes: bool,
-    /// Decode \n, \t and \\ in cells, as `jq @tsv` and `mysql --batch` write them, with no quotes around cells
+    /// Decode \n, \t and \\ in cells, and do not expect quotes around cells, as in the output of
+    /// `jq @tsv` and `mysql --batch`
     ///
-    /// Without --key, they are decoded anyway, since that is how `beach scan` writes them; `--escapes=no` leaves them.
+    /// Without --key, escapes are decoded by default, because `beach scan` writes them. Use
+    /// `--escapes=no` to turn this off.
     #[arg(
         long,
         value_name = "yes|no",
@@ -67,7 +71,8 @@ pub(crate) struct SheetArgs {
         value_parser = BoolishValueParser::new()
     )]
     pub escapes: Option<bool>,
-    /// The character set, like windows-1252 [default: UTF-8, or what the file's byte order mark says]
+    /// The input's character set, like windows-1252 [default: detected from the byte order mark,
+    /// otherwise UTF-8]
     #[arg(long, value_name = "NAME", value_parser = Charset::named)]
     pub charset: Option<Charset>,
 }
@@ -89,9 +94,9 @@ pub(super) struct Sheet {
     /// and are trimmed.
     is_padded: bool,
     columns: Vec<Column>,
-    /// `key` is the index of the key column. `value` is the index of the value column, if `--value`
-    /// was given.
+    /// The index of the key column.
     key: usize,
+    /// The index of the value column, if `--value` was given.
     value: Option<usize>,
 }
 
@@ -194,7 +199,7 @@ impl Sheet {
                 return Err(NOT_UTF8.to_owned());
             }
         }
-        // Some programs leave out the separators of empty cells at the end.
+        // The cell may be missing, because some programs omit empty cells at the end of a row.
         let key = row.get_mut(self.key).map(std::mem::take).unwrap_or_default();
         let value = match self.value {
             Some(at) if at == self.key => key.clone(),
@@ -270,8 +275,8 @@ fn is_blank(cell: &[u8]) -> bool {
 /// output of SQL shells.
 fn is_horizontal_rule(row: &Cells) -> bool {
     let marks = || row.iter().flat_map(|cell| cell.trim_ascii());
-    // A rule needs a cell of three characters, or else two dashes in the whole row, because the
-    // rule under a short column name is short too.
+    // A horizontal rule normally has a cell of at least three characters. Two dashes anywhere in
+    // the row are accepted too, because the line under a short column name is equally short.
     let is_long = || {
         row.iter().any(|cell| cell.trim_ascii().len() >= 3)
             || marks().filter(|byte| **byte == b'-').count() >= 2
@@ -298,9 +303,9 @@ type ColumnNames = (u8, Vec<String>, bool);
 
 /// Finds the header line and its separator.
 ///
-/// An earlier line with a single cell is skipped as a title. An earlier line with several cells may
-/// be the real header, with the requested name misspelt. In that case no later line is accepted as
-/// the header, but the error mentions the later line that matched.
+/// A line with a single cell before the header is skipped as a title. A line with several cells is
+/// not skipped, because it may be the real header and the user may have misspelt the column name.
+/// If a later line has the requested name, the error mentions that line.
 fn find_header(
     lines: &mut Lines,
     requested: &SheetArgs,

@@ -267,7 +267,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
     }
 }
 
-/// Without strict quoting the value would be everything up to the end of the file.
+/// Without strict quoting, an unclosed quote would turn the rest of the file into one value.
 #[test]
 fn an_unclosed_quote_is_reported_where_it_opens() {
     let (found, problems) = read(b"key,value\na,\"1\nb,2\nc,3\n");

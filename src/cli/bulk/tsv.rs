@@ -65,8 +65,8 @@ pub(super) fn write_record(
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
         (tag > 0).then(|| format!("tag={tag}")),
-        // A keyspace name cannot contain a tab, so a file needs no escapes. A terminal does,
-        // because the name may contain characters that reverse the writing direction.
+        // A keyspace name cannot contain a tab, so it is not escaped in a file. On a terminal it is
+        // escaped, because it may contain characters that reverse the writing direction.
         record.keyspace.as_ref().map(|name| match style.is_for_terminal {
             true => format!("keyspace={}", printable(name)),
             false => format!("keyspace={name}"),

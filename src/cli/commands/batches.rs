@@ -23,7 +23,7 @@ pub(super) struct BatchWriter<'a> {
     durability: Durability,
     #[cfg(feature = "server")]
     server: Option<RemoteStore>,
-    /// The last sequence number in the store, once this process has had it open.
+    /// The store's last sequence number. `None` until this process has opened the store.
     seqno: Option<SeqNo>,
     had_directory: bool,
     has_written: bool,
@@ -128,8 +128,8 @@ fn commit(db: &Db, batch: PendingBatch, durability: Durability) -> Result<(Batch
     let (last_line, clock) = (batch.last_line(), (db.now_ms(), db.ahead_ms()));
     let committed = db.transact_with(durability, move |tx| {
         let start = tx.mark();
-        // Read from disk inside the transaction. That blocks other writers, but no other thread
-        // writes here.
+        // Let the transaction read from disk while it blocks other writers. That is harmless here,
+        // because no other thread writes.
         let end = tx.without_giving_way(|tx| execute_all(tx, &batch, known.clone(), clock))?;
         if !matches!(end, BatchEnd::Written(_)) {
             tx.undo_to(start);

@@ -20,24 +20,24 @@ pub(crate) struct ClusterArgs {
     pub verb: ClusterVerb,
 }
 
-/// The commands of `cluster`; `--db` is the store of any running server of the cluster.
+/// The subcommands of `cluster`. `--db` names the store of any running server in the cluster.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ClusterVerb {
-    /// Run three servers and show them in the browser, where you can kill, pause and disconnect them
+    /// Run three servers with a web UI where you can kill, pause and disconnect them
     Demo(DemoServerArgs),
     /// Show the members, the leader and each member's progress; exit with 1 if there is no leader
     Status,
-    /// Print the command that starts one more server, which joins with a new store
+    /// Print the command that adds a server with a new store to the cluster
     Add,
-    /// Give a server a vote now, instead of automatically once it has caught up
+    /// Make a server a voter now, without waiting for it to catch up and be promoted automatically
     Promote {
         /// The server's number
         node: u64,
     },
     /// Remove a server from the cluster permanently; its number is never reused
     ///
-    /// Also a server that has lost its disk or whose files are damaged. Then let a new one take its place, with a new
-    /// store: see `beach cluster add --help`.
+    /// Use this also for a server that has lost its disk or whose files are corrupt. Then replace
+    /// it with a new server that has a new store: see `beach cluster add --help`.
     Remove {
         /// The server's number
         node: u64,
@@ -47,10 +47,11 @@ pub(crate) enum ClusterVerb {
         /// The server's number
         node: u64,
     },
-    /// Detach a stopped server's store from its cluster, keeping everything that the server has
+    /// Detach a stopped server's store from its cluster, keeping all its data
     ///
-    /// Use this when a majority is lost for good. Data that only the lost servers had is gone. Start a new cluster from
-    /// this store with --bootstrap; the other servers join it with new stores.
+    /// Use this when a majority of the servers is permanently lost. Data that was stored only on
+    /// those servers cannot be recovered. Afterwards, start a new cluster from this store with
+    /// --bootstrap, and let the other servers join it with new stores.
     Recover,
 }
 

@@ -37,19 +37,20 @@ const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait after accepting a connection failed, for example for lack of file descriptors.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Options for the page.
+/// The options for the web UI.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DemoServerArgs {
-    /// Serve the page at this address [default: 127.0.0.1:7390, or a free port if that is taken]
+    /// Serve the web UI at this address [default: 127.0.0.1:7390, or a free port if that port is in
+    /// use]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
-    /// Only print the page's address, without opening a browser
+    /// Print the address of the web UI without opening a browser
     #[arg(long)]
     pub no_browser: bool,
 }
 
-/// Binds the listener, calls `begin` to start serving, and keeps its result alive until a signal
-/// arrives.
+/// Binds the listener, calls `begin` to start serving, and waits for a signal. The value that
+/// `begin` returns is dropped only after the signal.
 pub(super) fn run_until_signal<T>(
     options: &DemoServerArgs,
     what: &str,

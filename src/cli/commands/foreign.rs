@@ -16,9 +16,9 @@ use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
-/// The memory limit for buffering pairs in a reverse scan, in bytes. Each buffered pair counts as
-/// its size plus `PAIR_OVERHEAD`.
+/// The memory limit for buffering pairs in a reverse scan, in bytes.
 const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
+/// The bytes that each buffered pair counts towards the memory limit in addition to its own size.
 const PAIR_OVERHEAD: usize = 100;
 
 /// Returns the engine that wrote the command's store, or `None` for BeachDB. Fails if the store is
@@ -83,8 +83,8 @@ pub(super) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSur
     Ok(store.survey(&mut |done, total| bar.reach(done, Some(total)))?)
 }
 
-/// Reports corruption on standard error, apart from the data, and returns the resulting exit
-/// status.
+/// Reports corruption on standard error, to keep it separate from the data. Returns the resulting
+/// exit status.
 pub(super) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {

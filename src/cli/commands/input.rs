@@ -74,16 +74,17 @@ impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
         use crate::cli::signals;
         use crate::runtime::streams::is_ready_within;
 
-        /// How long to wait for input before releasing the store. A program that responds to each
-        /// acknowledgement immediately should not pay for reopening the store.
+        /// How long to wait for input before releasing the store. The delay avoids reopening the
+        /// store for each batch when the feeding program sends more input right after each
+        /// acknowledgement.
         const PAUSE_MAX: Duration = Duration::from_millis(5);
 
         let mut is_ready = is_ready_within(&self.0, PAUSE_MAX);
         if !is_ready {
             store::release().map_err(io::Error::other)?;
         }
-        // Poll instead of blocking in `read`, which would not notice a signal that the command has
-        // deferred.
+        // The command defers signals and checks for them itself. A blocking `read` would prevent
+        // that check, so poll instead.
         while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {
             is_ready = is_ready_within(&self.0, Duration::from_secs(1));
         }

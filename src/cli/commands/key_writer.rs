@@ -13,7 +13,7 @@ use crate::cli::{Args, CliResult, Output};
 use crate::inspect::versions::KeyRange;
 use crate::{Attributes, Db, Keyspace, Result, WriteBatch};
 
-/// Writes to the keyspace of `--in` in the store on the command line.
+/// Writes keys to the store and keyspace that `--db` and `--in` select.
 pub(super) struct KeyWriter<'a> {
     args: &'a Args,
     no_sync: bool,

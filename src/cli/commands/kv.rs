@@ -158,8 +158,8 @@ pub(super) fn exists(
     look_up(args, keys, None, kind, out)
 }
 
-/// Looks up keys for `get` and `exists`, and prints the values if `get` is given. An absent key
-/// leads to [`Status::Negative`].
+/// Looks up keys for the `get` and `exists` commands. Prints the values if the options of `get` are
+/// passed. Returns [`Status::Negative`] if any key is absent.
 fn look_up(
     args: &Args,
     keys: &[OsString],
@@ -360,7 +360,8 @@ fn print_pair(
     out.bytes(if options.null { b"\0" } else { b"\n" })
 }
 
-/// Whether splitting at NUL and then at the first tab gives the pair back.
+/// Whether a reader can recover the pair from this line by splitting the output at NUL bytes, and
+/// then at the first tab.
 fn is_unambiguous(line: &[u8], has_value: bool) -> bool {
     let tabs = line.iter().filter(|byte| **byte == b'\t').count();
     !line.contains(&0) && (!has_value || tabs == 1)

@@ -15,8 +15,9 @@ use crate::text::expiry;
 use crate::text::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 
-/// A batch is written when it has this many records, or [`BATCH_SIZE`] bytes.
+/// A batch is written when it has this many records.
 const BATCH_COUNT: u64 = 1000;
+/// A batch is also written when it reaches this size in bytes.
 const BATCH_SIZE: usize = 4 << 20;
 
 /// A store may reject a key above this size, depending on its keyspace and on whether a server is
@@ -61,7 +62,7 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
     out.end(status, fields!(records, skipped: skipped.lines + skipped.objects))
 }
 
-/// Adds to a failure how many records were stored before it.
+/// Appends to an error message the number of records that were stored before the error.
 fn with_stored_count(failure: CommandError, stored: u64, out: &mut Output) -> CommandError {
     let end = match stored {
         0 => "nothing was stored".to_owned(),
@@ -105,7 +106,7 @@ struct Loader<'a> {
     options: &'a LoadArgs,
     reader: DumpReader,
     progress: ProgressBar,
-    /// A signal is deferred, so that the command can report how much it has stored.
+    /// Defers signals, so that an interrupted command can still report how much it has stored.
     signals: ShutdownGuard,
     loaded: u64,
     skipped: Skipped,
@@ -156,8 +157,8 @@ impl Loader<'_> {
                 Err(problem) => Some(problem),
             };
             if let Some(problem) = problem {
-                // The records read before a dump turns out to be truncated or modified are
-                // complete, so commit them.
+                // If the dump turns out to be truncated or modified, commit the records read so
+                // far, because each of them is complete.
                 if matches!(problem, InputError::Damaged(_)) {
                     self.commit_or_fail(&mut batch, writer, out)?;
                 }

@@ -18,7 +18,7 @@ use proxy::Practice;
 pub(crate) struct PlayArgs {
     #[command(flatten)]
     pub stage: DemoServerArgs,
-    /// Be the process that has the store in this directory
+    /// Run as the child process that serves the store in this directory
     #[arg(long, hide = true, value_name = "DIR")]
     pub store: Option<PathBuf>,
 }

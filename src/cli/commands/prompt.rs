@@ -50,7 +50,8 @@ pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
     }
 }
 
-/// Converts an error from reading the script, which may wrap an error from releasing the store.
+/// Converts an error from reading the script. The reader releases the store while it waits for
+/// input, so the I/O error may wrap an error from closing the store.
 fn script_read_error(error: io::Error) -> CommandError {
     error.downcast().unwrap_or_else(CommandError::trying("read standard input"))
 }
@@ -80,7 +81,8 @@ fn open_quote(text: &[u8]) -> Option<&'static str> {
     if split(text).is_some() {
         return None;
     }
-    // Appending a line feed completes the escape that a final backslash starts.
+    // Try each possible ending to see which completes the command. Every ending starts with a line
+    // feed, which completes the escape sequence if `text` ends with a backslash.
     Some(
         [("\n", ""), ("\n'", "'")].into_iter().find(|(end, _)| closes(end)).map_or("\"", |it| it.1),
     )

@@ -78,7 +78,8 @@ mod tests {
         of(&args, &options.range, options.prefix.as_ref()).unwrap()
     }
 
-    /// Known ranges, including a prefix that ends in 0xff bytes and one that consists of them.
+    /// Checks the expected range for each case, including a prefix that ends in 0xff bytes and a
+    /// prefix of only 0xff bytes.
     #[test]
     fn from_to_and_prefix_make_one_range() {
         let half_open =

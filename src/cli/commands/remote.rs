@@ -86,7 +86,7 @@ impl RemoteStore {
 
     /// Adds to a number and returns the sum.
     pub(super) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
-        // The same wording as the engine's error, which this command prints without a server.
+        // Use the engine's wording, so that the error is the same with and without a server.
         let invalid = |what| {
             CommandError::Usage(format!("invalid argument: {what} \"{}\"", key.escape_ascii()))
         };
@@ -155,7 +155,8 @@ impl RemoteStore {
         end.or_else(|answer| Err(unexpected_reply(&check_reply(answer)?)))
     }
 
-    /// Runs several requests as one transaction, in one round trip, and returns their replies; any error reply fails.
+    /// Runs several requests as one transaction, in one round trip, and returns their replies.
+    /// Fails if any reply is an error.
     fn transact(&mut self, requests: &[&[&[u8]]]) -> CliResult<Vec<RespValue>> {
         self.0.add(&[b"MULTI"]);
         requests.iter().for_each(|request| self.0.add(request));

@@ -20,8 +20,8 @@ use crate::text::expiry;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
-/// The maximum number of keys with an unknown earlier value that are listed on standard error. Key
-/// ranges have a separate limit of the same size.
+/// The maximum number of unknown keys to list on standard error. A key is unknown if its earlier
+/// value cannot be determined. The same limit applies separately to unknown key ranges.
 const LISTED_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {

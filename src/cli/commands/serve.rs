@@ -28,7 +28,8 @@ const MEMTABLE_SIZE_MAX: u64 = 64 << 20;
 /// `serve`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServeArgs {
-    /// Read options that are not given here or in the environment from a file, with lines like `listen 0.0.0.0:7379`
+    /// Read options from a file with lines like `listen 0.0.0.0:7379`; the command line and the
+    /// environment take precedence
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Check options, files and store, print the effective configuration, and exit
@@ -37,19 +38,21 @@ pub(crate) struct ServeArgs {
     /// Listen for Redis clients on this address; port 0 picks a free port
     #[arg(long, env = "BEACH_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7379", value_parser = parse_address)]
     pub listen: SocketAddr,
-    /// When to acknowledge a write, and so what a crash can lose
+    /// When to acknowledge a write, which determines what a crash can lose
     #[arg(long, env = "BEACH_DURABILITY", value_name = "WHEN", default_value = "sync")]
     pub durability: ServeDurability,
-    /// Let clients make backups in this directory with BACKUP; without it, only the store's owner can
+    /// The directory where the BACKUP command writes backups; if this option is not set, only the
+    /// store's owner can make a backup
     #[arg(long, env = "BEACH_BACKUP_DIR", value_name = "DIR", value_parser = parse_dir)]
     pub backup_dir: Option<String>,
-    /// Memory for memtables, filters, indexes and block cache, in bytes or like 512M
+    /// Total memory for memtables, Bloom filters, indexes and block cache, in bytes or with a unit
+    /// like 512M
     #[arg(long, env = "BEACH_MEMORY", value_name = "SIZE", default_value = "256M", value_parser = parse_size)]
     pub memory: u64,
     /// Serve HTTP too [default address: 127.0.0.1:7380]
     #[arg(long, env = "BEACH_HTTP", value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:7380", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
-    /// What the page served over HTTP can do with the store
+    /// What the web UI, served with --http, may do with the store
     #[arg(long, env = "BEACH_PAGE", value_name = "WHAT", default_value = "watch")]
     pub page: ServePage,
     /// Accept only TLS connections, with this certificate (PEM); `beach cert` creates one for testing
@@ -61,22 +64,25 @@ pub(crate) struct ServeArgs {
     /// Require clients to give the password in the first line of this file
     #[arg(long, env = "BEACH_PASSWORD_FILE", value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// Require clients to log in as a user from this file, which `beach user` writes
+    /// Require clients to log in as a user from this file; create the file with `beach user`
     #[arg(long, env = "BEACH_USERS", value_name = "FILE")]
     pub users: Option<PathBuf>,
-    /// Run as a member of a cluster; the other servers reach this one at this address
+    /// Run as a cluster member, and listen for the other servers on this address
     #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_address_and_host)]
     pub peer_listen: Option<(SocketAddr, Option<String>)>,
-    /// This server's number in the cluster, never used before; only needed the first time
+    /// This server's number, which must never have been used in the cluster; only needed on the
+    /// first start
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
     pub node: Option<u64>,
-    /// Start a new cluster from this store; only needed the first time
+    /// Start a new cluster from this store; only needed on the first start
     #[arg(long, requires = "peer_listen", conflicts_with = "join")]
     pub bootstrap: bool,
-    /// Join the cluster of the server with this --peer-listen address; only needed the first time
+    /// Join a cluster through the server with this --peer-listen address; only needed on the first
+    /// start
     #[arg(long, env = "BEACH_JOIN", value_name = "ADDRESS", requires = "peer_listen")]
     pub join: Option<String>,
-    /// Trust servers with these certificates, or ones signed by them; needed across machines and if clients need a password
+    /// Trust peers whose certificate is in FILE or is signed by one in FILE; required if the
+    /// cluster spans machines or clients need a password
     #[arg(
         long,
         env = "BEACH_PEER_CA",
@@ -88,7 +94,7 @@ pub(crate) struct ServeArgs {
     /// Log events to standard error, one line each
     #[arg(long, env = "BEACH_LOG", value_name = "FORMAT")]
     pub log: Option<LogFormat>,
-    /// Exit when standard input ends, and so with the process that started this one
+    /// Exit when standard input is closed, so that the server stops with its parent process
     #[arg(long, hide = true)]
     pub attended: bool,
 }
@@ -112,23 +118,23 @@ fn parse_dir(text: &str) -> Result<String, String> {
     path.into_os_string().into_string().map_err(|_| "its absolute path is not UTF-8".to_owned())
 }
 
-/// What `--durability` takes.
+/// The values of `--durability`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum ServeDurability {
-    /// Once it is on disk; no acknowledged write is lost
+    /// After fsync; no acknowledged write is lost
     Sync,
-    /// At once; a crash of the machine can lose about the last second
+    /// Immediately; a machine crash can lose about the last second of writes
     Second,
-    /// At once; a crash of the machine can lose the last half minute or more
+    /// Immediately; a machine crash can lose the last 30 seconds of writes or more
     None,
 }
 
-/// What `--page` takes.
+/// The values of `--page`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum ServePage {
     /// Watch the store, and get keys
     Watch,
-    /// Put and delete keys too, if the user is allowed to
+    /// Also put and delete keys, if the user has permission
     Write,
 }
 

@@ -107,9 +107,9 @@ pub(super) fn nearest(requested: &str, names: impl IntoIterator<Item = String>) 
 pub(super) struct Catalog {
     /// The keyspaces that have keys, by name; `None` if this is not a store or it cannot be read.
     pub(super) keyspaces: Option<BTreeMap<String, Keyspace>>,
-    /// `now_ms` is the store's time, in milliseconds since 1970. `ahead_ms` is how far that time is
-    /// ahead of the system clock.
+    /// The store's current time, in milliseconds since 1970.
     pub(super) now_ms: u64,
+    /// How far the store's time is ahead of the system clock, in milliseconds.
     pub(super) ahead_ms: u64,
 }
 
@@ -314,9 +314,9 @@ pub(super) fn durability(no_sync: bool) -> Durability {
     if no_sync { Durability::Buffered } else { Durability::Sync }
 }
 
-/// If opening the store replayed at least this many bytes of WAL, it is closed with an fsync and a
-/// flush despite `--no-sync`. Otherwise each process in a loop would replay more than the previous
-/// process.
+/// A store is closed with an fsync and a flush, despite `--no-sync`, if opening it replayed at
+/// least this many bytes of WAL. Without this limit, a shell loop of `--no-sync` commands would
+/// replay a longer WAL on each iteration.
 const UNSYNCED_MAX: u64 = 1 << 20;
 
 /// Closes the store after writing. Closing would sync buffered writes, so `--no-sync` drops the handle instead.
@@ -394,8 +394,8 @@ pub(super) fn keep_open(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
     Ok(db)
 }
 
-/// Returns the store that is kept open, so that the caller can [`close`] it. In a script, the store
-/// remains kept for later commands.
+/// Stops keeping the store open and returns its handle, so that the caller can [`close`] it. In a
+/// script, the store stays open for later commands.
 pub(super) fn stop_keeping(args: &Args) -> CliResult<Option<Rc<Db>>> {
     let db = kept(args.store.dir()?);
     if !STDIN_IS_SCRIPT.get() {

@@ -190,12 +190,14 @@ fn pairs() -> impl Iterator<Item = (&'static str, &'static str)> {
     DATA.lines().filter_map(|line| line.split_once(';'))
 }
 
-/// The code points that the compaction step reads. It overwrites `LETTER` twice and deletes `SIGN`.
+/// The code point of a Latin letter, which the compaction step overwrites twice and then reads.
 const LETTER: &str = "0041";
+/// The code point of a Braille pattern, which the compaction step deletes and then reads.
 const SIGN: &str = "2800";
 
 impl Guide<'_> {
-    /// Shows the tree and the same reads before and after a compaction, and what it dropped.
+    /// Shows the LSM tree and the same reads before and after a compaction, and reports what the
+    /// compaction dropped.
     fn compact(&mut self, db: &Db) -> CliResult<()> {
         self.title("Compaction: merging drops what no reader can see any more")?;
         db.compact::<&[u8], _>(..)?;
@@ -231,8 +233,9 @@ impl Guide<'_> {
         self.show_get(db, SIGN)
     }
 
-    /// For each character whose name has this prefix, puts `value(name)`, or deletes the key if
-    /// that is `None`. Returns the number of operations.
+    /// Writes every character whose name starts with the prefix. Puts `value(name)` under the
+    /// character's key, or deletes the key if `value` returns `None`. Returns the number of
+    /// operations.
     fn write(
         &mut self,
         db: &Db,

@@ -20,7 +20,7 @@ pub(crate) struct UserArgs {
     pub file: PathBuf,
     /// The user's name; an existing user gets a new password
     pub name: String,
-    /// What the user may do [default: unchanged, or write for a new user]
+    /// The user's role [default: unchanged, or write for a new user]
     #[arg(long, value_name = "ROLE")]
     pub role: Option<Role>,
     /// Allow only keys with this prefix; may be repeated, and '' allows all keys [default: unchanged, or all keys]

@@ -24,7 +24,7 @@ const KILL_ARTIFACT: &str = "artifact.json";
 /// `replay` and `minimize`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ArtifactArgs {
-    /// The file that a failed campaign wrote
+    /// The artifact file written by a failed test campaign
     pub artifact: PathBuf,
 }
 

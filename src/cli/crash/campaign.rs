@@ -19,35 +19,36 @@ use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
 
-/// A campaign of at least this many histories must have covered every kind of event that it tests.
+/// A campaign that runs at least this many histories fails if any kind of event that it should test
+/// never occurred.
 const COVERAGE_CYCLES_MIN: u64 = 100;
 
 /// How often the monitoring thread checks the time and the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How much a campaign on the simulated disk does.
+/// The options that set the size of a test campaign on the simulated disk.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ExtentArgs {
-    /// How much to do
+    /// The size of the test campaign
     #[arg(long, default_value = "ci")]
     pub profile: Profile,
-    /// How many seeded histories to run [default: by profile]
+    /// Number of random histories (sequences of operations) to run [default: set by --profile]
     #[arg(long, value_name = "N")]
     pub cycles: Option<u64>,
-    /// The seed of the first history; each one after it takes the next number
+    /// The seed of the first history; it increases by 1 for each further history
     #[arg(long, value_name = "N", default_value = "1")]
     pub seed: u64,
-    /// Start no new history after SECS seconds
+    /// Stop starting new histories after SECS seconds
     #[arg(long, value_name = "SECS")]
     pub duration: Option<u64>,
 }
 
-/// Options of the campaigns that play histories.
+/// The options of the campaigns that run histories (sequences of operations).
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct CampaignArgs {
     #[command(flatten)]
     pub extent: ExtentArgs,
-    /// The directory that a failure is written to
+    /// The directory in which to save the artifact file of a failure
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub artifacts: PathBuf,
 }
@@ -93,8 +94,8 @@ pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
 }
 
 /// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
-/// task panics, the artifact records the scenario given as `unknown`, because the actual fault is
-/// not known.
+/// task panics, the fault that it had injected is not known, so the artifact records the
+/// placeholder scenario `unknown` instead.
 pub(super) fn run_histories<T: Default + AddAssign + Send>(
     args: &CampaignArgs,
     out: &Output,
@@ -158,9 +159,9 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     Ok(TaskResults { sum: sum.into_inner(), failure, played, is_complete: done == count })
 }
 
-/// Ends a campaign of histories: prints the summary, and writes the artifact of a failure. A
-/// campaign of many histories also fails if a count in `coverage` is 0, because it then did not
-/// test what it is meant to.
+/// Ends a campaign of histories: prints the summary, and writes an artifact if there was a failure.
+/// A large campaign also fails if any count in `coverage` is 0, because that kind of event was
+/// never tested.
 pub(super) fn conclude<T>(
     args: &CampaignArgs,
     cycles: u64,

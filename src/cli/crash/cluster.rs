@@ -33,7 +33,7 @@ pub(super) use servers::{MemberArgs, run_member};
 /// `cluster`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ClusterKillArgs {
-    /// The directory for the stores: absent or empty
+    /// The directory for the stores; it must be absent or empty
     #[arg(long, required_unless_present = "history")]
     pub dir: Option<PathBuf>,
     /// How long to run, in seconds
@@ -42,13 +42,13 @@ pub(crate) struct ClusterKillArgs {
     /// How many servers to run, 1 to 7
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=7))]
     pub servers: u64,
-    /// Also cut the network between servers, both ways or one way; needs root and `ip`
+    /// Also inject one-way and two-way network partitions between servers; requires root and `ip`
     #[arg(long)]
     pub networks: bool,
-    /// The seed of what is done to the servers, and when [default: random]
+    /// The seed that determines which faults are injected, and when [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Check the history that a failed run recorded again, and run nothing
+    /// Recheck the client history recorded by a failed run, without starting any servers
     #[arg(long, value_name = "FILE", conflicts_with = "dir")]
     pub history: Option<PathBuf>,
 }
@@ -60,7 +60,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// rounds; the histories of earlier rounds are checked and dropped.
 const OPEN_ROUNDS: u64 = 40;
 
-/// A violated guarantee, or a server that failed.
+/// The error of a cluster test: a guarantee was violated, or a server failed.
 type ClusterTestError = Box<dyn std::error::Error>;
 
 /// The number of injected faults of each kind.
@@ -241,8 +241,8 @@ fn sleep_random_ms(ms: u64, rng: &mut SeededRng) {
 
 type Histories = BTreeMap<RoundKey, Vec<ClientAction>>;
 
-/// Reads the final value of each key of the rounds before `round`, and checks that each key's
-/// history is linearizable.
+/// Checks the keys of all rounds before `round`: reads each key's final value, and verifies that
+/// the key's history is linearizable.
 fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), ClusterTestError> {
     let histories = workload.take_before(round);
     let keys: Vec<RoundKey> = histories.keys().copied().collect();

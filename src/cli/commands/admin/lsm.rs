@@ -296,8 +296,8 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
 pub(super) struct LevelRow {
     pub(super) level: Level,
     pub(super) sums: LevelStats,
-    /// The number of sorted runs, which is the most SSTables in this level that may hold the same
-    /// key.
+    /// The number of sorted runs: the maximum number of SSTables in this level that overlap at any
+    /// one key.
     pub(super) runs: u64,
     smallest: Vec<u8>,
     largest: Vec<u8>,
@@ -323,7 +323,8 @@ pub(super) fn total(tables: &[(Level, TableMeta)]) -> LevelStats {
     tables.iter().map(|(_, table)| table).sum()
 }
 
-/// Returns the number of sorted runs: the fewest sets of non-overlapping SSTables.
+/// Returns the number of sorted runs: the minimum number of groups such that no two SSTables in a
+/// group overlap.
 fn runs(mut tables: Vec<&TableMeta>) -> u64 {
     tables.sort_by(|a, b| a.smallest.user.cmp(&b.smallest.user));
     let mut ends: Vec<&[u8]> = Vec::new();
@@ -336,8 +337,8 @@ fn runs(mut tables: Vec<&TableMeta>) -> u64 {
     ends.len() as u64
 }
 
-/// Formats the file size divided by the size of keys and values, which is below 1 if they compress
-/// well. Returns a dash if `raw_bytes` is 0.
+/// Formats the compression ratio: the file size divided by the size of the keys and values. Returns
+/// a dash if `raw_bytes` is 0.
 pub(super) fn density(bytes: u64, raw_bytes: u64) -> String {
     ratio((raw_bytes > 0).then(|| bytes as f64 / raw_bytes as f64))
 }

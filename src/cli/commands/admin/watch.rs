@@ -17,11 +17,11 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Options};
 
-/// The period over which the trend of the compaction debt is measured. Over a single step, every
-/// flush or compaction would reverse the trend.
+/// The period over which the trend of the compaction debt is measured. If it were measured over a
+/// single update, every flush or compaction would reverse it.
 const TREND_SPAN: Duration = Duration::from_secs(60);
 
-/// The number of steps shown on a terminal. Together with the headings, they fit into 24 rows.
+/// The number of updates shown on a terminal. Together with the headings, they fit into 24 rows.
 const ROWS_MAX: usize = 16;
 
 /// The latency reported for any reply slower than the last bucket of the server's histogram (5
@@ -200,8 +200,8 @@ impl StoreSample {
         self.latency_buckets.iter().filter(|(bound, _)| *bound == us).map(|(_, count)| count).sum()
     }
 
-    /// Returns the smallest bucket bound that covers all replies since `before`, capped at
-    /// [`SLOWEST_MAX_US`]. Returns `None` if there were no replies.
+    /// Returns an upper bound on the latency of the slowest reply since `before`, taken from the
+    /// histogram buckets and capped at [`SLOWEST_MAX_US`]. Returns `None` if there were no replies.
     fn slowest_since(&self, before: &StoreSample) -> Option<u64> {
         let since = |us| self.replies_within(us).checked_sub(before.replies_within(us));
         let all = since(u64::MAX).filter(|all| *all > 0)?;
@@ -238,8 +238,8 @@ impl WatchStep {
     }
 
     fn row(&self) -> String {
-        // Show decimals for rates below 1, so that a single write in a long step does not appear as
-        // 0.
+        // Show decimals for rates below 1, so that a single write in a long interval does not
+        // appear as 0.
         let rate = |it: f64| format!("{it:.*}", if it > 0.0 && it < 1.0 { 2 } else { 0 });
         let slowest = |us: u64| match us {
             ..1_000_000 => format!("<{}ms", us as f64 / 1e3),

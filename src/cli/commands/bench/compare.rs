@@ -11,7 +11,7 @@ use super::{WorkloadRun, measured};
 use crate::cli::commands::input;
 use crate::cli::{CliResult, CommandError, Output, TextTable, fields};
 
-/// Fields of the setup that may differ without a warning.
+/// The settings that may differ between the two runs without causing a warning.
 const IGNORED_SETTINGS: [&str; 2] = ["dir", "version"];
 
 /// The output of an earlier run.
@@ -83,8 +83,8 @@ impl EarlierRun {
         out.table(&table)
     }
 
-    /// Finds the run of `rows[index]`'s workload in the earlier output. Repeated workloads are
-    /// matched in order.
+    /// Returns the earlier run's result for the workload in `rows[index]`. If a workload ran
+    /// several times, its results are matched in order.
     fn counterpart(&self, rows: &[WorkloadRun], index: usize) -> Option<&Value> {
         let name = rows[index].name;
         let earlier_ones = rows[..index].iter().filter(|one| one.name == name).count();

@@ -10,7 +10,7 @@ use crate::Durability;
 use crate::bench::{Percentiles, Settings, Verification, WorkloadKind, WorkloadReport, stalls};
 use crate::cli::{CliResult, Nullable, Output, TextTable, fields, size};
 
-/// The settings of the run, which are the first JSON object.
+/// Returns the settings of the run, which `--json` prints as its first object.
 pub(super) fn setup(settings: &Settings, dir: &Path) -> impl Serialize + use<> {
     let names: Vec<&str> = settings.workloads.iter().map(|workload| workload.name()).collect();
     let name = |value: &dyn std::fmt::Debug| format!("{value:?}").to_lowercase();

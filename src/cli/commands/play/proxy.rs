@@ -102,7 +102,8 @@ impl Practice {
         }
     }
 
-    /// Forwards a write and records its outcome in the ledger.
+    /// Forwards a write and records its outcome in the ledger, which tracks the acknowledged
+    /// writes.
     async fn write(&self, request: Request<Incoming>) -> io::Result<Response<Body>> {
         let (head, body) = request.into_parts();
         let body = Limited::new(body, VALUE_SIZE_MAX).collect().await;
@@ -164,9 +165,10 @@ impl Practice {
         })
     }
 
-    /// Forwards the events of the current process, and sends a `killed` event as soon as it is
-    /// killed. If the previous process was killed, an `opened` event with the result of the check
-    /// follows the first forwarded event. Fails when the browser has disconnected.
+    /// Forwards the events of the current process, and sends a `killed` event as soon as the
+    /// process is killed. After a restart, also sends an `opened` event right after the first
+    /// forwarded event. It reports whether the acknowledged writes survived. Fails when the browser
+    /// has disconnected.
     async fn forward_events(
         &self,
         last: &mut Option<u16>,

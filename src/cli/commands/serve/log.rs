@@ -19,7 +19,7 @@ const QUEUED_LINES_MAX: usize = 1000;
 /// How long to wait for the last lines to be written on exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What `--log` takes.
+/// The values of `--log`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum LogFormat {
     /// Plain text
@@ -83,7 +83,8 @@ impl LogFormat {
         // The cluster logs its own events, so only errors are needed from openraft.
         let targets =
             Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
-        // If this process already has a subscriber, keep it.
+        // Ignore the error if this process already has a `tracing` subscriber, which then stays in
+        // use.
         let _ = match self {
             LogFormat::Text => log.finish().with(targets).try_init(),
             LogFormat::Json => log.json().flatten_event(true).finish().with(targets).try_init(),

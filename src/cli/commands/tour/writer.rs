@@ -7,7 +7,8 @@ use crate::Db;
 use crate::cli::{CliResult, CommandError, ShutdownGuard};
 use crate::runtime::processes::ChildProcess;
 
-/// Sends a second process one write after another, and kills it when it has acknowledged `count`.
+/// Sends writes to a second process one at a time, and kills the process once it has acknowledged
+/// `count` writes.
 pub(super) fn write_and_kill(dir: &Path, count: u64, shutdown: &ShutdownGuard) -> CliResult<u64> {
     let failed = CommandError::trying("write through a second process");
     let mut command = Command::new(std::env::current_exe().map_err(&failed)?);

@@ -23,11 +23,11 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait before trying the next server when one cannot be reached.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Timing of traced writes: `TRACE_INTERVAL` is the time between two of them, `TRACE_LEAD_TIME` is
-/// how early tracing starts before the write is sent, and `TRACE_DURATION` is how long tracing
-/// lasts in total.
+/// The time between two traced writes.
 const TRACE_INTERVAL: Duration = Duration::from_secs(4);
+/// The time from the start of tracing until the write is sent.
 const TRACE_LEAD_TIME: Duration = Duration::from_millis(2);
+/// How long the tracing of one write lasts in total.
 const TRACE_DURATION: Duration = Duration::from_millis(60);
 
 /// How long to wait for the other clients to pause before a traced write. After this time tracing
@@ -168,7 +168,8 @@ impl ClusterDemo {
         is_alone.then_some(PendingTrace { sent, write })
     }
 
-    /// Collects the trace, after the followers have learned from the next message that the write is committed.
+    /// Collects the trace of a write. Call this after the leader's next message has told the
+    /// followers that the write is committed.
     fn finish_trace(&self, PendingTrace { sent, mut write }: PendingTrace) {
         let us = |at: Instant| at.saturating_duration_since(sent).as_micros() as u64;
         let arrivals = self.monitors.iter().map(|it| it.arrivals(write.index).map(|at| at.map(us)));
@@ -196,8 +197,8 @@ fn correct_leader_times(servers: &mut [[Option<u64>; 3]], leader: usize, answere
 mod tests {
     use super::*;
 
-    /// Polling saw the leader's events later than a follower's append and the client's reply, which
-    /// they must precede.
+    /// The leader's events really happen before a follower's append and before the reply to the
+    /// client. In this test, polling observed them later, so their times must be corrected.
     #[test]
     fn causes_come_before_their_effects() {
         let mut servers =
