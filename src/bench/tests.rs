@@ -151,7 +151,7 @@ fn verification_finds_a_wrong_store() {
     let key = |number| stream::KeyBuilder::new(16).key(number).to_vec();
     assert!(key(1) < key(2));
     let text = verdict(|db| drop(db.delete(stream::KeyBuilder::new(16).key(7))));
-    assert_eq!(text, "100 keys were written, 99 are there");
+    assert_eq!(text, "expected 100 keys, found 99");
     let text = verdict(|db| drop(db.put(stream::KeyBuilder::new(16).key(100), "x")));
     assert!(text.starts_with("the store contains the unexpected key"), "{text}");
     let text = verdict(|db| drop(db.put("zebra", "x")));

@@ -438,7 +438,7 @@ mod tests {
         assert!(shown("db/000012.wal").ends_with("run: beach-walDump db/000012.wal"));
         assert!(shown("db/MANIFEST-000001").ends_with("run: beach-manifest db"));
         assert!(shown("CURRENT").ends_with("run: beach-manifest ."));
-        let missing = Error::corruption("db/000013.sst", None, "the table is missing");
+        let missing = Error::corruption("db/000013.sst", None, "the SSTable is missing");
         assert!(CommandError::from(missing).to_string().ends_with("run: beach --db db check"));
     }
 }

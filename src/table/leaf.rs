@@ -124,7 +124,7 @@ impl Leaf {
         if follows {
             return Ok(());
         }
-        Err("its first key does not follow the block before it".to_owned())
+        Err("its first key does not sort after the previous block's last key".to_owned())
     }
 }
 

@@ -268,7 +268,7 @@ fn the_manifest_and_the_file_must_agree() {
         ),
         (|meta| meta.filter.size -= 1, "block locations do not match the manifest"),
         (|meta| meta.index.offset += 1, "block locations do not match the manifest"),
-        (|meta| meta.largest.user.push(0), "its last key does not match"),
+        (|meta| meta.largest.user.push(0), "its last key is not"),
     ];
     for (change, reason) in wrong {
         let mut meta = meta.clone();
@@ -546,8 +546,8 @@ fn invalid_tables_with_valid_checksums_are_detected() {
     let count = ForgedTable { entries: 5, ..honest() };
     for (forgery, expected) in [
         (order, "the key of entry 2 is not greater than the previous key"),
-        (hidden, "the filter hides \"b\""),
-        (count, "it says 5 entries in 2 blocks, there are 4 in 2"),
+        (hidden, "the Bloom filter wrongly rules out key \"b\""),
+        (count, "it records 5 entries in 2 blocks, but the SSTable has 4 in 2"),
     ] {
         let verified = verify_and_scan(&forgery).0.unwrap().to_string();
         assert!(verified.contains(expected), "{verified}, expected {expected}");

@@ -376,9 +376,9 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
         (SST, &manifest, MANIFEST),
         (MANIFEST, &log, WAL),
         (MANIFEST, &table, SST),
-        (WAL, "sand/photo.jpg", "must begin with"),
-        (SST, "sand/photo.jpg", "must begin with"),
-        (MANIFEST, "sand/photo.jpg", "must begin with"),
+        (WAL, "sand/photo.jpg", "begins with"),
+        (SST, "sand/photo.jpg", "begins with"),
+        (MANIFEST, "sand/photo.jpg", "begins with"),
         (WAL, "sand/CURRENT", "CURRENT"),
         (WAL, "sand/nowhere", "no such file"),
     ] {

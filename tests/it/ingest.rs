@@ -256,7 +256,11 @@ fn a_refused_key_is_left_out_and_a_dropped_writer_leaves_nothing() -> Result<()>
     for bad in ["m", "l", ""] {
         let error = writer.put(bad, "2").expect_err("refused");
         assert!(matches!(error, Error::InvalidArgument(_)), "{error}");
-        assert!(bad.is_empty() || error.to_string().contains("does not follow \"m\""), "{error}");
+        assert!(
+            bad.is_empty()
+                || error.to_string().contains("is not greater than the previous key \"m\""),
+            "{error}"
+        );
         writer.delete(bad).expect_err("refused");
     }
     writer.put(vec![b'x'; 65_536], "2").expect_err("refused");

@@ -181,7 +181,7 @@ fn a_run_that_could_not_find_anything_does_not_pass() {
             "",
             "echo no such thing >&2; exit 3",
             4,
-            "(exit status: 3); its last words:\n  no such thing",
+            "(exit status: 3); the end of its standard error:\n  no such thing",
         ),
         ("--wait 0.3", buffered, 4, "flush each line"),
         ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),

@@ -85,11 +85,7 @@ fn read_item(columns: &[&str], mut cells: Vec<Vec<u8>>) -> Result<DumpItem, Stri
         rows::check_not_utf16(cells.iter().map(Vec::as_slice))?;
     }
     if cells.len() != columns.len() {
-        return Err(format!(
-            "the row has {} cells, but the header has {} columns",
-            cells.len(),
-            columns.len()
-        ));
+        return Err(rows::cell_count_error(cells.len(), columns.len()));
     }
     if !columns.contains(&"t") && cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
         return Err(NOT_UTF8.to_owned());

@@ -6,6 +6,7 @@
 use super::lines::LINE_SIZE_MAX;
 use super::{InputError, Lines};
 use crate::VALUE_SIZE_MAX;
+use crate::cli::plural;
 use crate::text::json::FIELDS_MAX;
 
 /// The cells of a row.
@@ -99,6 +100,12 @@ pub(super) fn check_reread(lines: &Lines, cells: usize, columns: usize) -> Resul
         true => Err(UNCLOSED_ABOVE.to_owned()),
         false => Ok(()),
     }
+}
+
+/// The message for a row that does not have one cell for each column.
+pub(super) fn cell_count_error(cells: usize, columns: usize) -> String {
+    let (cells, columns) = (plural(cells as u64, "cell"), plural(columns as u64, "column"));
+    format!("the row has {cells}, but the header has {columns}")
 }
 
 /// Rejects cells that look like UTF-16. Text files have no NUL bytes, but UTF-16 that is read as

@@ -170,7 +170,7 @@ impl Sheet {
         let (cells, columns) = (row.len(), self.columns.len());
         rows::check_not_utf16(row.iter().map(Vec::as_slice))?;
         if row.iter().skip(columns).any(|cell| !is_blank(cell)) {
-            return Err(format!("the row has {cells} cells, but the header has {columns} columns"));
+            return Err(rows::cell_count_error(cells, columns));
         }
         if is_horizontal_rule(&row) {
             return Err(

@@ -227,7 +227,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
         ),
         (
             "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
-            "no \"value\"",
+            "missing field \"value\"",
         ),
         (
             "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":1,\"value\":\"\"}\n{\"key\":\"c\",\"value\":\"3\"}\n",
@@ -253,7 +253,7 @@ fn a_bad_line_has_a_number_and_reading_goes_on() {
         ("a\t1\nb\t2\t\nc\t3\n", "more than one tab"),
         ("a\t1\nb\t\\q\nc\t3\n", "value: bad escape at 0"),
         ("a\t1\n#beach-dump version=9\nc\t3\n", "version=9"),
-        ("key,value\na,1\nb\nc,3\n", "1 cells, but 2 columns"),
+        ("key,value\na,1\nb\nc,3\n", "1 cell, but the header has 2 columns"),
         ("key,value\na,1\nb,x\"y\nc,3\n", "a quote within"),
         ("key,value\na,1\nb,\"x\"y\nc,3\n", "a closing quote must"),
         ("key,value,key_b64\na,1,\nb,2,Yg==\nc,3,\n", "both filled"),
@@ -295,8 +295,8 @@ fn operations_are_parsed_strictly() {
     }
     assert!(ending("1.5").is_err());
     for (line, why) in [
-        (r#"{"op":"put","key":"a"}"#, "no \"value\""),
-        (r#"{"op":"del"}"#, "no \"key\""),
+        (r#"{"op":"put","key":"a"}"#, "missing field \"value\""),
+        (r#"{"op":"del"}"#, "missing field \"key\""),
         (r#"{"op":"del_range","keyspace":"users"}"#, "needs \"from\", \"to\" or both"),
         (r#"{"op":"put","key":"a","value":"","tag":256}"#, "\"tag\" must be at most 255"),
         (r#"{"op":"delete","key":"a"}"#, "unknown operation \"delete\""),

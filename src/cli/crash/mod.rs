@@ -87,9 +87,9 @@ pub(crate) enum CrashVerb {
     Repair(CampaignArgs),
     /// Write from many threads to a slow, failing disk; exit 7 if a guarantee is violated
     #[command(
-        mut_arg("cycles", |it| it.help("How many crowds of writers to run [default: 100 for ci, 5000 for full]")),
-        mut_arg("seed", |it| it.help("The seed of what they write")),
-        mut_arg("duration", |it| it.help("Start no new crowd after SECS seconds"))
+        mut_arg("cycles", |it| it.help("The number of rounds of concurrent writers [default: 100 for ci, 5000 for full]")),
+        mut_arg("seed", |it| it.help("The seed of the generated writes")),
+        mut_arg("duration", |it| it.help("Start no new round after SECS seconds"))
     )]
     Crowd(ExtentArgs),
     /// Run the test campaigns against deliberate bugs in the engine; exit 7 if a bug goes

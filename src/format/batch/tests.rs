@@ -59,14 +59,14 @@ fn every_malformed_batch_is_rejected_for_its_own_reason() {
     let cases: [(&str, &str); 10] = [
         ("02 00000000", "version 2"),
         ("01 0000", "ends inside its header"),
-        ("01 01000000", "with 1 operations to come"),
+        ("01 01000000", "truncated: 1 more operations"),
         ("01 01000000 02 01 61", "inside a key"),
         ("01 01000000 02 01 61 01 61", "is not greater than its start key"),
         ("01 01000000 03 01 61 00", "unsupported kind 3"),
         ("01 01000000 00 808004", "inside a key"),
         ("01 01000000 01 01 61 8180808001", "inside a value"),
         ("01 01000000 00 8100 61", "inside a key"),
-        ("01 ffffffff 00 01 61", "with 4294967294 operations to come"),
+        ("01 ffffffff 00 01 61", "truncated: 4294967294 more operations"),
     ];
     for (bytes, reason) in cases {
         let bytes = hex::decode(bytes.replace(' ', "")).unwrap();

@@ -264,7 +264,7 @@ fn hostile_sizes_are_refused() {
         (sealed(b"\x40abcd", 1, 2, 0, 4), "its columns do not fit into it"),
         (sealed(b"abcd", 1, 0, 1, 4), "reserved bytes"),
         (sealed(b"\xff\xff\xff\xff", 1, 1, 0, 64), "could not be decompressed"),
-        (sealed(b"\x40abcd", 1, 1, 0, 5), "4 bytes unpacked, expected 5"),
+        (sealed(b"\x40abcd", 1, 1, 0, 5), "4 bytes decompressed, expected 5"),
         (sealed(b"\x40abcd", 1, 1, 0, 3), "could not be decompressed"),
         (sealed(b"", 1, 1, 0, 1), "0 stored bytes cannot hold 1"),
     ];

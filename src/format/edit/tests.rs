@@ -106,7 +106,7 @@ fn unknown_fields_are_errors_and_unknown_hints_are_not() {
 #[test]
 fn every_wrong_field_is_refused_for_its_own_reason() {
     let cases: [(u8, &[u8], &str); 12] = [
-        (1, &[5], "field 1 is there twice"),
+        (1, &[5], "field 1 appears twice"),
         (4, &[1, 2, 3], "field 4 is malformed"),
         (4, &[0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0xff], "the comparator's name is not UTF-8"),
         (5, &[], "field 5 is malformed"),

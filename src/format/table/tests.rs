@@ -118,7 +118,7 @@ fn unknown_fields_are_stepped_over_and_known_ones_checked() {
     }
     let bytes = field(&[0xff]);
     assert!(TaggedFields::decode(&bytes).unwrap().text(1, "writer").is_err());
-    assert_eq!(TableMeta::decode(&[]), Err("no file number (field 1)".to_owned()));
+    assert_eq!(TableMeta::decode(&[]), Err("missing file number (field 1)".to_owned()));
 }
 
 /// Every flipped bit of a footer is detected. A corrupt magic is distinguished from a file that was

@@ -457,7 +457,10 @@ fn headers_give_the_error_that_says_what_to_do() {
     let error = read(&[b'x'; 64], FileKind::Wal).unwrap_err().to_string();
     assert_eq!(error, "db/000006.wal is not a BeachDB WAL: it begins with \"xxxxxxxx\"");
     let error = read(&[], FileKind::Wal).unwrap_err().to_string();
-    assert!(error.ends_with("damaged: the file has 0 bytes, its header alone 64"), "{error}");
+    assert!(
+        error.ends_with("damaged: the file has 0 bytes, but the header alone needs 64"),
+        "{error}"
+    );
     let newer = Header { version: 4, ..header() }.encode();
     let error = read(&newer, FileKind::Wal).unwrap_err().to_string();
     assert!(error.contains("has format version 4, which this version"), "{error}");

@@ -225,7 +225,7 @@ fn merge_operands_blobs_columns_and_transactions_are_shown() {
     let all = store.beach("find --prefix ").1;
     assert!(all.contains("is pending") && all.contains("was rolled back"), "{all}");
     let (status, printed, said) = copy("plain-table").beach("scan");
-    assert!(status == 5 && printed.is_empty() && said.contains("plain"), "{said}");
+    assert!(status == 5 && printed.is_empty() && said.contains("PlainTable"), "{said}");
 }
 
 /// Encodes one record of a WAL or a manifest.

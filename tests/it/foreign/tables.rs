@@ -327,7 +327,7 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
         (table("v2-xxhash64-bzip2"), "it", "bzip2"),
         (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
         (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "application-defined"),
-        (changed("v5-xxh3-lz4", None, 9), "it", "RocksDB in format 9"),
+        (changed("v5-xxh3-lz4", None, 9), "it", "a RocksDB SSTable in format 9"),
         (PebbleTableBuilder::default().finish(5, Vec::new()), "it", "a columnar Pebble SSTable"),
         (PebbleTableBuilder::default().finish(2, range_key), "it", "a Pebble range key"),
         (Vec::new(), "@rocksdb/plain-table/000009.sst", "RocksDB's PlainTable format"),

@@ -76,7 +76,10 @@ fn one_invalid_file_fails_the_whole_ingest() -> Result<()> {
         assert_no_orphans(&vfs, &db, why);
         error
     };
-    assert!(matches!(refused(["/out/2", "/out/1"], "/out/2 overlap"), Error::InvalidArgument(_)));
+    assert!(matches!(
+        refused(["/out/2", "/out/1"], "/out/2: their key ranges overlap"),
+        Error::InvalidArgument(_)
+    ));
     assert!(matches!(refused(["/out/1", "/out/picture"], "picture"), Error::NotOurs { .. }));
     assert!(matches!(refused(["/out/1", "/out/none"], "/out/none"), Error::Io { .. }));
     assert!(matches!(refused(["/out/2", &versions], "several"), Error::InvalidArgument(_)));
@@ -115,7 +118,10 @@ fn a_builder_makes_a_whole_table_or_none() -> Result<()> {
     let mut table = builder(&vfs, "/out/1");
     table.put("b", "1")?;
     let error = table.put("a", "1").expect_err("refused").to_string();
-    assert_eq!(error, "invalid argument: key \"a\" does not follow \"b\": keys must ascend");
+    assert_eq!(
+        error,
+        "invalid argument: key \"a\" is not greater than the previous key \"b\": keys must ascend"
+    );
     table.put("", "1").expect_err("refused");
     table.delete("b").expect_err("refused");
     table.put("c", "1")?;

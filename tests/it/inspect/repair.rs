@@ -312,7 +312,7 @@ fn a_flipped_bit_of_a_table_costs_nothing() {
         assert_eq!((ran.code, ran.of_kind("loss").len()), (0, 0), "at {at}: {}", ran.out);
         let step = &ran.of_kind("step")[0];
         assert_eq!(step["action"], "copy");
-        assert!(step["why"].as_str().expect("why").starts_with("mended"), "{step}");
+        assert!(step["why"].as_str().expect("why").starts_with("corrected"), "{step}");
         assert!(after == before, "at {at}");
     }
 }

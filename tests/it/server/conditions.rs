@@ -41,14 +41,14 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
         };
         for (short, status, printed, told) in [
             (first, 0, "5\n", "3 operations in 1 batch"),
-            (first, 1, "", "line 1: at is not as expected"),
+            (first, 1, "", "line 1: at does not meet the condition"),
             // An absent key does not match an empty value. Later batches still run, and do not
             // inherit the failed batch's keyspace.
             (
                 "expect key=at value=1; expect keyspace=side key=e value=; del key=at; del key=n; commit; incr key=n",
                 1,
                 "6\n",
-                "line 2: e is not",
+                "line 2: e does not meet",
             ),
             // An operation sees the earlier operations of its batch. If it fails, they are
             // discarded too.
@@ -67,9 +67,9 @@ fn conditional_batches_behave_the_same_with_and_without_a_server() {
                 "line 2: a condition must come",
             ),
             ("expect key=at valeu=1; del key=at", 2, "", "did you mean \"value\"?"),
-            ("expect key=at; del key=at", 2, "", "either"),
-            ("expect key=at value=1 absent=true; del key=at", 2, "", "either"),
-            ("incr key=n ttl=5s", 2, "", "deadline"),
+            ("expect key=at; del key=at", 2, "", "exactly one of"),
+            ("expect key=at value=1 absent=true; del key=at", 2, "", "exactly one of"),
+            ("incr key=n ttl=5s", 2, "", "keeps the key's expiry time"),
             ("put key=t value= ttl=soon", 2, "", "\"ttl\": "),
         ] {
             let (ended, out, errors) = apply(short, &[]);

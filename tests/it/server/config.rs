@@ -59,7 +59,7 @@ fn an_error_in_the_config_file_is_reported_with_its_line() {
         ("listen here", "invalid value 'here' for '--listen <ADDRESS>': expected an address"),
         ("listen", "a value is required for '--listen <ADDRESS>'"),
         ("durability soon", "[possible values: sync, second, none]"),
-        ("memory 64M", "\"memory 64M\" repeats an option from above"),
+        ("memory 64M", "\"memory 64M\" repeats an option from an earlier line"),
     ] {
         let text = format!("db sand\nmemory 32M\n\n{line}\n");
         fs::write(home.path().join("beach.conf"), text).expect("written");
@@ -90,7 +90,11 @@ fn a_configuration_is_checked_without_a_server() {
     assert_eq!(check(&["sand"]).0, Some(0));
     assert_eq!(run_to_completion(&mut beach(&["--db", "sand", "put", "a", "1"], home)).0, Some(0));
     for (words, status, what) in [
-        (&["sand", "--users", "users.txt"][..], 2, "users.txt: line 1: the hash of alice"),
+        (
+            &["sand", "--users", "users.txt"][..],
+            2,
+            "users.txt: line 1: invalid password hash for user alice",
+        ),
         (&["sand", "--users", "none.txt"], 5, "none.txt"),
         (&["sand", "--password-file", "note.txt"], 2, "note.txt has no password"),
         (&["sand", "--tls-cert", "note.txt", "--tls-key", "note.txt"], 2, "note.txt"),

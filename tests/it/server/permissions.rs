@@ -194,7 +194,7 @@ fn the_password_cannot_be_removed_while_http_is_public() {
     let mut client = server.connect();
     assert_eq!(client.call(&["AUTH", "sesame"]), "+OK\r\n");
     let refused = client.call(&["CONFIG", "SET", "requirepass", ""]);
-    assert!(refused.starts_with("-ERR without a password, other machines"), "{refused}");
+    assert!(refused.starts_with("-ERR cannot remove the password: other machines"), "{refused}");
 }
 
 /// Uses the encodings and line endings that Notepad, PowerShell and old Macs write.

@@ -133,7 +133,7 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
     let mut client = server.connect();
     client.call(&["SET", "k", "1"]);
     let refused = client.call(&["SAVE"]);
-    assert!(refused.ends_with("notes.txt does not belong to a checkpoint; move it away\r\n"));
+    assert!(refused.ends_with("notes.txt does not belong to a checkpoint; move it elsewhere\r\n"));
     std::fs::remove_file(foreign.join("notes.txt")).expect("removed");
     for number in ["1", "2"] {
         client.call(&["SET", "k", number]);

@@ -251,10 +251,13 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
     let good: String = (0..2500).map(|n| format!("k{n:05}\tv\n")).collect();
     let load = |text: String, code| place.feed(&["load", "--sorted", "-"], text).expect(code);
     for (bad, why) in [
-        ("j\tv\n", "line 2501: key \"j\" does not follow \"k02499\""),
-        ("k02499\tv\n", "line 2501: key \"k02499\" does not follow \"k02499\""),
+        ("j\tv\n", "line 2501: key \"j\" is not greater than the previous key \"k02499\""),
+        (
+            "k02499\tv\n",
+            "line 2501: key \"k02499\" is not greater than the previous key \"k02499\"",
+        ),
         ("bad\n", "line 2501: "),
-        ("\tv\n", "line 2501: key \"\" does not follow \"k02499\""),
+        ("\tv\n", "line 2501: key \"\" is not greater than the previous key \"k02499\""),
     ] {
         let ran = load(format!("{good}{bad}k9\tv\n"), 2);
         ran.prints("").stderr_has(why).stderr_has("nothing was stored");
@@ -297,7 +300,7 @@ fn a_file_with_a_header_is_loaded_by_column_names() {
 
     load(&csv, &["--key", "id"])
         .expect(2)
-        .stderr_has("no column \"id\"; there are: sku, name, price");
+        .stderr_has("no column \"id\"; the columns are: sku, name, price");
     load(&csv, &["--value", "price"]).expect(2);
     load(&csv, &[]).expect(5).stderr_has("--key COLUMN");
     let new = TestDir::new();

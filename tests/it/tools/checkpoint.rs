@@ -42,6 +42,6 @@ fn a_checkpoint_refuses_an_occupied_destination() {
     run(&place.db()).expect(2).prints("").stderr_has("it holds a store");
     run(&strangers.join("letter")).expect(5).prints("");
     assert_eq!(file_states(&strangers), before);
-    run(&place.path("copy")).expect(0).prints("").stderr_has("1 table of");
+    run(&place.path("copy")).expect(0).prints("").stderr_has("1 SSTable of");
     run(&place.path("copy")).expect(2).stderr_has("it holds a store");
 }

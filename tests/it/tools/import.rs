@@ -126,7 +126,7 @@ fn the_escapes_option_controls_backslashes_in_tsv() {
             .contains("escapes")
     );
     // If the first line may be a header but was loaded as a record, a warning names it.
-    assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("the first one (sku) too"));
+    assert!(value(&[], "sku\tname\nA1\tSpade\nx\t1\n").1.contains("including the first (sku)"));
     for input in
         ["ID\tname\r\nx\t1\r\n", "key\tvalue\nx\t1\n", "x\t\"Smith, John\"\n", "x\t1\nx\t2\n"]
     {
@@ -153,12 +153,12 @@ fn ambiguous_input_is_refused_with_a_hint() {
         (key, b"sku|name\nA1|x\n(1 row)\n", "not a row"),
         (key, b"sku,name\r\nA1,x\r\n\x1a", "not a row"),
         (key, b"sku,name\n,Bob\n", "no key"),
-        (key, b"sku,name\nA1,x,y\n", "3 cells, but 2 columns"),
+        (key, b"sku,name\nA1,x,y\n", "3 cells, but the header has 2 columns"),
         (key, b"sku\tname\nA1\t\"Big\" Bob\n", "--no-quotes"),
         (key, b"sku,name\nA1, \"Smith, John\"\n", "--no-quotes"),
         (key, b"sku,name\nA1,\"Smith\nB2,x\n", "never closed"),
         (key, b"from,to\nMonday,Friday\nsku,name\n", "if line 3 names the columns, add --skip 2"),
-        (key, b"id\nsku\n", "no column \"sku\"; there are: id"),
+        (key, b"id\nsku\n", "no column \"sku\"; the columns are: id"),
         (key, b"sku,a,a\n1,2,3\n", "two columns are called \"a\""),
         (key, b"sku,,\n1,2,3\n", "columns without a name"),
         (&[], b"b\t1\n\t\n", "neither key nor value"),

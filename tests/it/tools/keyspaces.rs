@@ -201,7 +201,7 @@ fn a_wrong_name_leaves_nothing_behind() {
     let place = TestDir::new();
     let lines = "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"1\",\"keyspace\":\"\"}\n\
         {\"key\":\"c\",\"value\":\"1\"}\n";
-    place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: \"\" invalid keyspace name");
+    place.feed(&["load", "-"], lines).expect(2).stderr_has("line 2: invalid keyspace name \"\"");
     place.feed(&["load", "--lenient", "-"], lines).expect(6).stderr_has("loaded 2 records");
     place.run(["--in", "misspelt", "del", "a"]).expect(0);
     place.run(["--in", "misspelt", "put", "a", "2", "--if-equals", "1"]).expect(1);

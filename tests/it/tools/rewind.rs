@@ -57,13 +57,16 @@ fn a_value_dropped_by_compaction_is_unknown_and_its_key_is_not_deleted() {
     rewind(&[])
         .expect(6)
         .prints("")
-        .stderr_has("not known: 1 key, and any number of others in 1 range");
+        .stderr_has("is unknown for 1 key, and any number of others in 1 range");
     let ran = rewind(&["--json"]).expect(6);
     assert_valid("rewind", ran.text());
     let objects = ran.objects();
     assert_eq!([&objects[0]["key"], &objects[1]["from"], &objects[1]["to"]], ["b", "b", "c\0"]);
     let c = "{\"op\":\"put\",\"key\":\"c\",\"value\":\"1\"}\n";
-    rewind(&["--with", backups]).expect(6).prints(c).stderr_has("unknown: b: a flush or a merge");
+    rewind(&["--with", backups])
+        .expect(6)
+        .prints(c)
+        .stderr_has("unknown: b: a flush or a compaction");
     let b = "{\"op\":\"put\",\"key\":\"b\",\"value\":\"1\",\"guess\":true}\n";
     rewind(&["--with", backups, "--guess"]).expect(6).prints([b, c].concat());
 
@@ -79,8 +82,11 @@ fn invalid_arguments_are_refused() {
     place.run(["rewind", "a"]).expect(2).stderr_has("--to-seq");
     place.run(["rewind", "--to", "5m"]).expect(2).stderr_has("--in default");
     place.run(["rewind", "a", "--to", "noon"]).expect(2).stderr_has("14:30");
-    place.run(["rewind", "a", "--to-seq", "2"]).expect(2).stderr_has("the last is 1");
-    place.run(["rewind", "--in", "usres", "--to", "5m"]).expect(2).stderr_has("ever called usres");
+    place.run(["rewind", "a", "--to-seq", "2"]).expect(2).stderr_has("the last seqno is 1");
+    place
+        .run(["rewind", "--in", "usres", "--to", "5m"])
+        .expect(2)
+        .stderr_has("never had a keyspace usres");
     place.run(["rewind", "a", "--to", "5m", "--with", "nowhere"]).expect(5).stderr_has("nowhere");
 }
 

@@ -72,10 +72,10 @@ fn a_range_older_than_the_retained_wals_is_reported_as_incomplete() -> Result<()
     let place = TestDir::new();
     let at = six_minutes(&place, 1)?;
     assert_eq!(keys(&dump(&place, &["--since", &at[2]]).quietly()), "cdef");
-    let ran =
-        dump(&place, &["--since", &at[1]]).stderr_has("everything after seqno 2, written by 20");
+    let ran = dump(&place, &["--since", &at[1]])
+        .stderr_has("only the writes after seqno 2, written by 20");
     assert_eq!(ran.objects().pop().expect("a summary")["missing_upto"], 2);
-    dump(&place, &["--to-seq", "1"]).stderr_has("everything after seqno 2,");
+    dump(&place, &["--to-seq", "1"]).stderr_has("only the writes after seqno 2,");
     Ok(())
 }
 
@@ -134,7 +134,7 @@ fn the_wal_of_a_crashed_process_can_be_inspected_after_the_next_write() -> Resul
     place.run(["put", "x", "1"]).expect(0);
     assert_eq!(keys(&dump(&place, &[])), "");
     assert_eq!(
-        keys(&dump(&place, &["--since", "1h"]).stderr_has("a crash ended log 000001")),
+        keys(&dump(&place, &["--since", "1h"]).stderr_has("a crash ended WAL 000001")),
         "evidencex"
     );
     place.run(["check"]).expect(0).quietly();

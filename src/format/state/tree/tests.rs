@@ -67,20 +67,23 @@ fn an_edit_that_contradicts_the_tree_is_refused() {
         ..Edit::default()
     };
     for (edit, reason) in [
-        (removing(0, 2), "table 000002 is not in L0"),
+        (removing(0, 2), "SSTable 000002 is not in L0"),
         (removing(7, 2), "there is no level L7"),
-        (removing(0, 3), "table 000003 is not in L0"),
-        (adding([(3, table(1, 1, 5))]), "table 000001 is added twice"),
-        (adding([(0, table(3, 1, 5)), (4, table(3, 1, 5))]), "table 000003 is added twice"),
+        (removing(0, 3), "SSTable 000003 is not in L0"),
+        (adding([(3, table(1, 1, 5))]), "SSTable 000001 is added twice"),
+        (adding([(0, table(3, 1, 5)), (4, table(3, 1, 5))]), "SSTable 000003 is added twice"),
         (adding([(7, table(3, 1, 5))]), "there is no level L7"),
-        (adding([(6, table(3, 1, 10))]), "table 000003 overlaps another in L6"),
-        (adding([(6, table(3, 20, 30))]), "table 000003 overlaps another in L6"),
-        (adding([(6, table(3, 12, 13))]), "table 000003 overlaps another in L6"),
-        (adding([(6, table(3, 1, 30))]), "table 000003 overlaps another in L6"),
-        (adding([(5, table(3, 1, 3)), (5, table(4, 3, 4))]), "table 000004 overlaps another in L5"),
+        (adding([(6, table(3, 1, 10))]), "SSTable 000003 overlaps another in L6"),
+        (adding([(6, table(3, 20, 30))]), "SSTable 000003 overlaps another in L6"),
+        (adding([(6, table(3, 12, 13))]), "SSTable 000003 overlaps another in L6"),
+        (adding([(6, table(3, 1, 30))]), "SSTable 000003 overlaps another in L6"),
+        (
+            adding([(5, table(3, 1, 3)), (5, table(4, 3, 4))]),
+            "SSTable 000004 overlaps another in L5",
+        ),
         // These SSTables have reversed bounds.
-        (adding([(6, table(3, 15, 1))]), "table 000003 overlaps another in L6"),
-        (adding([(6, table(3, 10, 1))]), "table 000003 overlaps another in L6"),
+        (adding([(6, table(3, 15, 1))]), "SSTable 000003 overlaps another in L6"),
+        (adding([(6, table(3, 10, 1))]), "SSTable 000003 overlaps another in L6"),
     ] {
         assert_eq!(tree.around(&edit).apply(&edit), Err(reason.to_owned()));
         assert_eq!(tree.clone().apply(&edit), Err(reason.to_owned()));
