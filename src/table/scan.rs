@@ -190,7 +190,8 @@ impl TableScan {
     fn read(&mut self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
         // Read a huge uncompressed block directly, not through the readahead window, which would
-        // keep a second copy in memory. Encoding such a block again for the output is cheap.
+        // keep a second copy in memory. A compaction then cannot copy the stored block to its output
+        // and must encode it again, which is cheap.
         if handle.size as usize >= HUGE_SIZE && !self.is_compressed(handle)? {
             return self.table.read_data_block(leaf, position);
         }

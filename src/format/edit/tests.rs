@@ -127,7 +127,7 @@ fn every_wrong_field_is_refused_for_its_own_reason() {
     assert_eq!(Edit::decode(&[]), Err("field 1 is missing".to_owned()));
     assert_eq!(Edit::decode(&[1, 1, 0, 2, 1, 77]), Err("unknown reason 77".to_owned()));
     assert_eq!(Edit::decode(&[1, 1, 0, 2, 1, 1]), Err("field 3 is missing".to_owned()));
-    assert_eq!(Edit::decode(&[1, 200]), Err("edit ends inside the field at 0".to_owned()));
+    assert_eq!(Edit::decode(&[1, 200]), Err("edit ends inside the field at offset 0".to_owned()));
 }
 
 fn numbers() -> impl Strategy<Value = u64> {

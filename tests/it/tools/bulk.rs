@@ -264,7 +264,7 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
     }
     load("apple\t1\nBanana\t2\n".to_owned(), 2).stderr_has("LC_ALL=C sort");
     load(format!("#beach-dump version=1\n{good}"), 3)
-        .stderr_has("cut")
+        .stderr_has("is truncated")
         .stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("a\told\n");
     place.run(["lsm"]).expect(0).prints("no tables; everything is in the log\n");
@@ -307,7 +307,9 @@ fn a_file_with_a_header_is_loaded_by_column_names() {
     new.run([OsStr::new("load"), csv.as_os_str(), OsStr::new("--key"), OsStr::new("id")]).expect(2);
     assert!(!new.db().exists(), "a store for a file that cannot be loaded");
     let bad = place.file("bad.csv", "a,b\n1,2\n3,4,5\n4,5\n");
-    load(&bad, &["--key", "a"]).expect(2).stderr_has("line 3: 3 cells, but 2 columns");
+    load(&bad, &["--key", "a"])
+        .expect(2)
+        .stderr_has("line 3: the row has 3 cells, but the header has 2 columns");
     load(&bad, &["--key", "a", "--lenient"])
         .expect(6)
         .stderr_has("loaded 2 records, skipped 1 line");

@@ -37,7 +37,7 @@ const IDLE_AFTER_US: u64 = 60_000_000;
 const MARK_RETRY_US: u64 = 2000;
 
 /// The maximum number of distinct write times that a flush records in its manifest edit.
-const STRETCHES_MAX: usize = 128;
+const TIMED_RUNS_MAX: usize = 128;
 
 impl StoreWriter {
     /// One step of the flush worker: flushes one immutable memtable, if there is one. A failed flush is
@@ -98,7 +98,7 @@ impl StoreWriter {
         }
         let counted = table.clone();
         let mut timeline = immutable.memtable.timeline(immutable.last_seqno);
-        timeline.thin(STRETCHES_MAX);
+        timeline.thin(TIMED_RUNS_MAX);
         let edit = Edit {
             reason: Reason::Flush,
             timeline,

@@ -256,7 +256,8 @@ fn the_output_for_corrupt_tables_matches_the_golden_files() {
     let update = std::env::var_os("UPDATE_GOLDEN").is_some();
     for (name, bytes) in cases() {
         let path = |end: &str| -> PathBuf { folder.join(format!("{name}.{end}")) };
-        if update {
+        // An existing SSTable is kept, because it also tests the format version that wrote it.
+        if update && !path("sst").exists() {
             fs::create_dir_all(&folder).expect("the directory");
             fs::write(path("sst"), &bytes).expect("the table");
         }
