@@ -132,8 +132,8 @@ impl Timeline {
 
     /// Adds runs to the timeline. If it grows too large, neighbouring runs are merged. Older runs
     /// lose more precision than newer runs.
-    pub fn add(&mut self, stretches: &[TimedRun]) {
-        stretches.iter().for_each(|it| self.set(*it));
+    pub fn add(&mut self, runs: &[TimedRun]) {
+        runs.iter().for_each(|it| self.set(*it));
         if self.0.len() >= 2 * RUNS_KEPT {
             self.thin(RUNS_KEPT);
         }
@@ -187,16 +187,16 @@ impl Timeline {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Timeline> {
         let numbers = numbers(bytes)?;
-        let (stretches, []) = numbers.as_chunks() else { return None };
+        let (runs, []) = numbers.as_chunks() else { return None };
         let (mut seqno, mut from_ms) = (0_u64, 0_u64);
-        let stretch = |&[gap, more, later_ms, length_ms]: &[u64; 4]| {
+        let run = |&[gap, more, later_ms, length_ms]: &[u64; 4]| {
             let first = seqno.checked_add(gap).filter(|_| gap > 0)?;
             seqno = first.checked_add(more).filter(|last| *last <= SeqNo::MAX.0)?;
             from_ms = from_ms.wrapping_add(later_ms);
             let period = Period { from_ms, to_ms: from_ms.checked_add(length_ms)? };
             Some(TimedRun { first: SeqNo(first), last: SeqNo(seqno), period })
         };
-        stretches.iter().map(stretch).collect::<Option<_>>().map(Timeline)
+        runs.iter().map(run).collect::<Option<_>>().map(Timeline)
     }
 }
 
@@ -277,14 +277,14 @@ mod tests {
 
     #[test]
     fn a_new_run_replaces_the_parts_it_overlaps() {
-        let stretch = |first, last, time_ms| TimedRun {
+        let run = |first, last, time_ms| TimedRun {
             first: SeqNo(first),
             last: SeqNo(last),
             period: Period::of_mark(time_ms),
         };
         let mut line = Timeline::default();
-        line.add(&[stretch(1, 9, 0), stretch(10, 20, 5000), stretch(8, 12, 3000)]);
-        assert_eq!(line.0, [stretch(1, 7, 0), stretch(8, 12, 3000), stretch(13, 20, 5000)]);
+        line.add(&[run(1, 9, 0), run(10, 20, 5000), run(8, 12, 3000)]);
+        assert_eq!(line.0, [run(1, 7, 0), run(8, 12, 3000), run(13, 20, 5000)]);
         assert_eq!(line.last_at(3500), (SeqNo(7), SeqNo(12)));
         assert_eq!(line.period_over(SeqNo(7), SeqNo(21)), None);
     }

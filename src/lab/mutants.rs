@@ -85,8 +85,8 @@ pub struct Campaign {
     pub is_long: bool,
 }
 
-/// The number of the rule about clusters. The mutants for this rule change code that only the
-/// cluster simulation runs.
+/// The durability rule for clusters, as numbered in [`RULES`]. The mutants that break this rule
+/// change code that only the cluster simulation runs.
 const CLUSTER_RULE: u8 = 20;
 
 /// The name of the campaign for cluster mutants, which runs this crate's own tests.

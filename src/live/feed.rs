@@ -13,7 +13,7 @@ use crate::{Event, Listener, Trace};
 const BEHIND_MAX: usize = 4096;
 
 /// The maximum number of writes that are shown individually between two ticks (periodic status
-/// updates). If there are more, ticks report only their number.
+/// updates). Beyond this limit, ticks report only the number of writes.
 pub(super) const WRITES_SHOWN: u32 = 16;
 
 /// How many recent fsync durations are kept.

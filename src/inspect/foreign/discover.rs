@@ -139,9 +139,9 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         let mut missing = store.missing_tables(&state, &files);
         let logs = store.missing_logs(&state, &files.logs, was_opened)?;
         // Newer SSTables alone do not prove that the manifest is out of date, since a running store
-        // has them too. A referenced file must also be missing. If the directory has no WALs at
-        // all, they do not count as missing, because they may be in another directory. LevelDB is
-        // the exception.
+        // has them too. A referenced file must also be missing. RocksDB and Pebble can keep their
+        // WALs in another directory, so for them a missing WAL is evidence only if this directory
+        // holds another WAL.
         let is_gone = !missing.is_empty()
             || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
         missing.extend(logs);

@@ -36,7 +36,8 @@ const IDLE_AFTER_US: u64 = 60_000_000;
 /// The delay between two attempts to write the sync mark after a flush.
 const MARK_RETRY_US: u64 = 2000;
 
-/// The maximum number of distinct write times that a flush records in its manifest edit.
+/// A flush records in its manifest edit when each run of sequence numbers was written. It merges
+/// neighbouring runs until there are at most this many.
 const TIMED_RUNS_MAX: usize = 128;
 
 impl StoreWriter {
