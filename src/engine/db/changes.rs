@@ -471,7 +471,11 @@ impl Changes {
         let state_of = |log| self.durable.history.logs.get(&log).copied().ok_or_else(too_old);
         let (log_state, next_state) = (state_of(previous)?, state_of(number)?);
         let has_batch = self.at.trail.last > 0;
-        let is_abandoned = log_state.end.is_some_and(|end| self.at.trail.last >= end)
+        // A batch beyond the end that recovery recorded is valid if the file still has it: it was
+        // synced just before the crash, and recovery copied it to the next WAL. If the file is
+        // gone, the batch may instead be from before a restore.
+        let is_past_end = log_state.end.is_some_and(|end| self.at.trail.last >= end);
+        let is_abandoned = is_past_end && (is_gone || self.log.file.is_none())
             || is_gone && log_state.dropped_at < Some(seqno);
         if has_batch && is_abandoned || next.file.is_some() && next.tail.id != next_state.id {
             return Err(replaced());
