@@ -9,7 +9,7 @@
 //! - [`scan_log`] summarizes a WAL for recovery: the valid frames at its start, the largest synced
 //!   offset that any frame records, and the first bad region. It does not decide whether that
 //!   region is corruption, because other files may also record how far this file was synced.
-//! - [`identify`] detects the type of a file. [`read_current`] returns the current manifest, or
+//! - [`identify()`] detects the type of a file. [`read_current`] returns the current manifest, or
 //!   detects another program's database.
 //!
 //! An I/O error while reading is an error, never the end of the file.

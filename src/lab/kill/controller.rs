@@ -46,7 +46,7 @@ pub struct Config {
     /// A function that removes an empty directory. The caller supplies it because `Vfs` has no such
     /// call.
     pub remove_dir: fn(&Path) -> std::io::Result<()>,
-    /// The program, with its first arguments, that runs [`super::work`] on `dir`.
+    /// The program, with its first arguments, that runs [`super::worker::work`] on `dir`.
     pub worker: Vec<std::ffi::OsString>,
 }
 
