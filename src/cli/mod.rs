@@ -24,6 +24,8 @@ pub(crate) mod raft_log;
 pub(crate) mod scratch;
 pub(crate) mod signals;
 mod text_table;
+mod units;
+pub(crate) mod view;
 pub(crate) mod waiting;
 
 use std::ffi::OsString;
@@ -41,11 +43,12 @@ pub(crate) use dump::Dump;
 pub(crate) use exit::{CliResult, CommandError, Status, quoted};
 #[cfg(not(unix))]
 pub(crate) use no_progress::NoBar as ProgressBar;
-pub(crate) use output::{Output, plural, size};
+pub(crate) use output::Output;
 #[cfg(unix)]
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;
+pub(crate) use units::{plural, size};
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {

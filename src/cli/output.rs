@@ -24,7 +24,7 @@ use serde_json::value::RawValue;
 
 use crate::cli::{
     ByteString, CliResult, CommandError, Common, Encoding, KeyFields, Status, TextTable,
-    ValueDecoder, fields, waiting,
+    ValueDecoder, fields, size, waiting,
 };
 use crate::inspect::Op;
 use crate::runtime::streams::{self, is_deserted};
@@ -32,12 +32,16 @@ use crate::text::encode::printable;
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
 
-/// The ANSI code for bold text. Pass it, or one of the color codes, to [`Output::colored_line`].
+// The ANSI codes of the styles that `Output::colored_line` and `Output::spans` take.
+pub(crate) const PLAIN: &str = "";
 pub(crate) const BOLD: &str = "1";
+pub(crate) const DIM: &str = "2";
 pub(crate) const RED: &str = "31";
 pub(crate) const GREEN: &str = "32";
 pub(crate) const YELLOW: &str = "33";
-const CYAN: &str = "36";
+pub(crate) const BLUE: &str = "34";
+pub(crate) const MAGENTA: &str = "35";
+pub(crate) const CYAN: &str = "36";
 
 /// Text is wrapped at this width, even on wider terminals.
 const PAGE_WIDTH: usize = 100;
@@ -149,6 +153,13 @@ impl Output {
         self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
     }
 
+    /// Returns the width for a terminal view. In a pipe, that is the width of the terminal on
+    /// standard error, where a pager will show the view, or else 80 columns.
+    pub(crate) fn view_width(&self) -> usize {
+        let piped = || preferred_width().or_else(stderr_width).filter(|width| *width > 0);
+        self.width().or_else(|| piped().map(usize::from)).unwrap_or(80)
+    }
+
     /// Replaces the symbols and bar characters in `text` with ASCII if the output is a terminal
     /// whose locale is not UTF-8. Do not use this for keys and values.
     pub(crate) fn ascii_fallback(&self, text: &str) -> String {
@@ -182,7 +193,10 @@ impl Output {
 
     /// Colors text for standard output, if colors are on.
     fn painted(&self, color: &str, text: impl fmt::Display) -> String {
-        if self.stdout_color { format!("\x1b[{color}m{text}\x1b[0m") } else { text.to_string() }
+        match self.stdout_color && color != PLAIN {
+            true => format!("\x1b[{color}m{text}\x1b[0m"),
+            false => text.to_string(),
+        }
     }
 
     /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
@@ -323,7 +337,13 @@ impl Output {
 
     /// Like [`Output::line`], with the start of the line in a color.
     pub(crate) fn colored_line(&mut self, color: &str, start: &str, rest: &str) -> CliResult<()> {
-        self.styled_line(&(self.painted(color, printable(start)) + &printable(rest)))
+        self.spans(&[(color, start), (PLAIN, rest)])
+    }
+
+    /// Like [`Output::line`], for a line whose parts each have a color.
+    pub(crate) fn spans(&mut self, spans: &[(&str, &str)]) -> CliResult<()> {
+        let painted = spans.iter().map(|(color, text)| self.painted(color, printable(text)));
+        self.styled_line(&painted.collect::<String>())
     }
 
     /// Writes a path or name that a script may pass to another command. It is escaped only on a terminal.
@@ -481,37 +501,19 @@ pub(crate) fn preferred_width() -> Option<u16> {
     std::env::var("COLUMNS").ok()?.parse().ok()
 }
 
+/// Returns the width of the terminal on standard error.
+fn stderr_width() -> Option<u16> {
+    #[cfg(unix)]
+    return comfy_table::Table::new().use_stderr().width();
+    #[cfg(not(unix))]
+    None
+}
+
 /// Whether the locale uses UTF-8.
 pub(crate) fn has_unicode() -> bool {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set).unwrap_or_default();
     locale.to_ascii_lowercase().replace('-', "").contains("utf8")
-}
-
-/// A human-readable size: `512 B`, `3.9 KiB`, `64.0 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1023.95 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
-}
-
-/// A count and its noun, which is passed in the singular: `1 entry`, `2 entries`.
-pub(crate) fn plural(count: u64, word: &str) -> String {
-    let vowels = ["ay", "ey", "oy", "uy"];
-    match word.strip_suffix('y') {
-        _ if count == 1 => format!("1 {word}"),
-        Some(stem) if !vowels.iter().any(|end| word.ends_with(end)) => format!("{count} {stem}ies"),
-        _ if word.ends_with("ch") || word.ends_with("sh") => format!("{count} {word}es"),
-        _ => format!("{count} {word}s"),
-    }
 }
 
 #[cfg(test)]
@@ -559,28 +561,6 @@ mod tests {
             out.summary(fields!(n: 1)).unwrap();
             out.flush_stdout().unwrap();
             assert_eq!(io::read_to_string(file.reopen().unwrap()).unwrap(), expected);
-        }
-    }
-
-    #[test]
-    fn plurals_have_the_right_ending() {
-        let words = ["table", "entry", "key", "batch", "flush", "byte"].map(|word| plural(2, word));
-        assert_eq!(words, ["2 tables", "2 entries", "2 keys", "2 batches", "2 flushes", "2 bytes"]);
-        assert_eq!([plural(1, "entry"), plural(0, "entry")], ["1 entry", "0 entries"]);
-    }
-
-    /// Sizes near each change of unit, where rounding could show `1024.0 KiB`.
-    #[test]
-    fn sizes_are_short() {
-        for (bytes, text) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1024, "1.0 KiB"),
-            ((1 << 20) - 1, "1.0 MiB"),
-            (64 << 20, "64.0 MiB"),
-            (u64::MAX, "16.0 EiB"),
-        ] {
-            assert_eq!(size(bytes), text);
         }
     }
 }

@@ -1,0 +1,54 @@
+//! Sizes and counts in words.
+
+/// A human-readable size: `512 B`, `3.9 KiB`, `64.0 MiB`.
+pub(crate) fn size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    if bytes < 1024 {
+        return format!("{bytes} B");
+    }
+    let mut value = bytes as f64 / 1024.0;
+    let mut unit = 0;
+    while value >= 1023.95 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    format!("{value:.1} {}", UNITS[unit])
+}
+
+/// A count and its noun, which is passed in the singular: `1 entry`, `2 entries`.
+pub(crate) fn plural(count: u64, word: &str) -> String {
+    let vowels = ["ay", "ey", "oy", "uy"];
+    match word.strip_suffix('y') {
+        _ if count == 1 => format!("1 {word}"),
+        Some(stem) if !vowels.iter().any(|end| word.ends_with(end)) => format!("{count} {stem}ies"),
+        _ if word.ends_with("ch") || word.ends_with("sh") => format!("{count} {word}es"),
+        _ => format!("{count} {word}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plurals_have_the_right_ending() {
+        let words = ["table", "entry", "key", "batch", "flush", "byte"].map(|word| plural(2, word));
+        assert_eq!(words, ["2 tables", "2 entries", "2 keys", "2 batches", "2 flushes", "2 bytes"]);
+        assert_eq!([plural(1, "entry"), plural(0, "entry")], ["1 entry", "0 entries"]);
+    }
+
+    /// Sizes near each change of unit, where rounding could show `1024.0 KiB`.
+    #[test]
+    fn sizes_are_short() {
+        for (bytes, text) in [
+            (0, "0 B"),
+            (1023, "1023 B"),
+            (1024, "1.0 KiB"),
+            ((1 << 20) - 1, "1.0 MiB"),
+            (64 << 20, "64.0 MiB"),
+            (u64::MAX, "16.0 EiB"),
+        ] {
+            assert_eq!(size(bytes), text);
+        }
+    }
+}

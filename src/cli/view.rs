@@ -1,0 +1,176 @@
+//! The terminal view of the dump programs: when it is used, and its rows.
+//!
+//! A dump may have millions of rows, so [`Rows`] prints each row at once, in columns whose widths
+//! are fixed beforehand. [`TextTable`](super::TextTable) is for tables that fit into memory.
+
+use std::borrow::Cow;
+
+use textwrap::core::display_width;
+
+use crate::cli::output::{BOLD, PLAIN};
+use crate::cli::{CliResult, Output};
+use crate::text::encode::printable;
+
+/// The spaces between two columns.
+const GAP: &str = "  ";
+
+/// The options that choose between the terminal view and the physical view.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct ViewArgs {
+    /// Print the terminal view, with headings, even into a pipe such as `less`
+    #[arg(long, conflicts_with = "physical")]
+    pub pretty: bool,
+    /// Print the physical view, with every record and offset, even on a terminal
+    #[arg(long)]
+    pub physical: bool,
+}
+
+impl ViewArgs {
+    /// Whether to print the terminal view. JSON output has no views.
+    pub(crate) fn is_pretty(self, out: &Output) -> bool {
+        !out.is_json() && !self.physical && (self.pretty || out.is_terminal())
+    }
+}
+
+/// The width and alignment of a column.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Width {
+    /// Left-aligned text in this many terminal columns. Longer text is shortened.
+    Text(usize),
+    /// A right-aligned number in this many terminal columns. A longer number is never shortened;
+    /// it takes the space from the flexible columns of its row.
+    Number(usize),
+    /// Left-aligned text that gets this many shares of the space that the other columns leave.
+    Share(usize),
+}
+
+/// A table that is printed row by row and fits [`Output::view_width`].
+#[derive(Clone, Debug)]
+pub(crate) struct Rows {
+    columns: Vec<(&'static str, Width)>,
+    width: usize,
+    ellipsis: String,
+}
+
+impl Rows {
+    /// The narrowest that a flexible column becomes, even if its rows then wrap.
+    const SHARE_MIN: usize = 6;
+
+    pub(crate) fn new(out: &Output, columns: Vec<(&'static str, Width)>) -> Rows {
+        Rows { columns, width: out.view_width(), ellipsis: ellipsis(out) }
+    }
+
+    pub(crate) fn print_headings(&self, out: &mut Output) -> CliResult<()> {
+        let headings: Vec<_> = self.columns.iter().map(|(heading, _)| (BOLD, *heading)).collect();
+        self.print(out, &headings)
+    }
+
+    /// Prints a row. Each cell has a color, or [`PLAIN`], and a text.
+    pub(crate) fn print(&self, out: &mut Output, cells: &[(&str, &str)]) -> CliResult<()> {
+        let texts = self.lay_out(cells.iter().map(|(_, text)| *text));
+        let spans: Vec<_> =
+            cells.iter().zip(&texts).map(|(cell, text)| (cell.0, &**text)).collect();
+        out.spans(&spans)
+    }
+
+    /// Returns each cell as it is printed: shortened, aligned, and followed by its gap.
+    fn lay_out<'a>(&self, cells: impl Iterator<Item = &'a str>) -> Vec<String> {
+        let cells: Vec<_> = cells.map(printable).collect();
+        let (mut used, mut shares) = (GAP.len() * self.columns.len().saturating_sub(1), 0);
+        for (index, (_, width)) in self.columns.iter().enumerate() {
+            match *width {
+                Width::Text(width) => used += width,
+                Width::Number(width) => {
+                    used += width.max(cells.get(index).map_or(0, |it| it.len()))
+                }
+                Width::Share(share) => shares += share,
+            }
+        }
+        let mut left = self.width.saturating_sub(used);
+        let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
+        let lay_out_cell = |(index, (cell, (_, width))): (usize, (&Cow<'_, str>, &(_, Width)))| {
+            let gap = if index + 1 == count { "" } else { GAP };
+            let width = match *width {
+                Width::Number(width) => return format!("{cell:>width$}{gap}"),
+                Width::Text(width) => width,
+                Width::Share(share) => {
+                    let width = left * share / shares;
+                    (left, shares) = (left - width, shares - share);
+                    width.max(Rows::SHARE_MIN)
+                }
+            };
+            let text = shorten(cell, width, &self.ellipsis);
+            let padding =
+                if gap.is_empty() { 0 } else { width.saturating_sub(display_width(&text)) };
+            format!("{text}{:padding$}{gap}", "")
+        };
+        cells[..count].iter().zip(&self.columns).enumerate().map(lay_out_cell).collect()
+    }
+}
+
+/// Prints a sentence in a color, wrapped at the view's width. Continuation lines are indented.
+pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliResult<()> {
+    let options = textwrap::Options::new(out.view_width()).subsequent_indent(GAP);
+    textwrap::wrap(&printable(text), options)
+        .iter()
+        .try_for_each(|line| out.spans(&[(color, line)]))
+}
+
+/// Prints `label  text`, with the text wrapped in a column that starts after `label_width`.
+pub(crate) fn print_labelled(
+    out: &mut Output,
+    (label, label_width): (&str, usize),
+    text: &str,
+) -> CliResult<()> {
+    let width = out.view_width().saturating_sub(label_width + GAP.len()).max(Rows::SHARE_MIN);
+    for (index, line) in textwrap::wrap(&printable(text), width).iter().enumerate() {
+        let label = format!("{:label_width$}{GAP}", if index == 0 { label } else { "" });
+        out.spans(&[(BOLD, &label), (PLAIN, line)])?;
+    }
+    Ok(())
+}
+
+/// The mark for omitted text.
+pub(crate) fn ellipsis(out: &Output) -> String {
+    out.ascii_fallback("…").replace('.', "..")
+}
+
+/// Shortens text to at most `width` terminal columns, and marks the omission with `ellipsis`.
+pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
+    let kept_width = width.saturating_sub(display_width(ellipsis));
+    let (mut used, mut kept) = (0, 0);
+    for (index, character) in text.char_indices() {
+        used += display_width(character.encode_utf8(&mut [0; 4]));
+        if used > width {
+            return format!("{}{ellipsis}", &text[..kept]).into();
+        }
+        if used <= kept_width {
+            kept = index + character.len_utf8();
+        }
+    }
+    text.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(cells: [&str; 3]) -> String {
+        let columns =
+            vec![("n", Width::Number(3)), ("key", Width::Share(1)), ("v", Width::Share(2))];
+        Rows { columns, width: 28, ellipsis: "…".to_owned() }.lay_out(cells.into_iter()).concat()
+    }
+
+    #[test]
+    fn a_row_fits_the_width_and_keeps_its_numbers_whole() {
+        assert_eq!(row(["1", "tide", "low"]), "  1  tide     low");
+        assert_eq!(row(["1", "tide", ""]), "  1  tide");
+        assert_eq!(row(["1", "customer:1", &"v".repeat(99)]), "  1  custom…  vvvvvvvvvvvvv…");
+        assert_eq!(row(["123456", "customer:1", &"v".repeat(99)]), "123456  custo…  vvvvvvvvvvv…");
+    }
+
+    #[test]
+    fn wide_characters_count_twice_and_control_characters_are_escaped() {
+        assert_eq!(row(["1", "東京都庁舎", "\x1b[0m"]), r"  1  東京都…  \x1b[0m");
+    }
+}
