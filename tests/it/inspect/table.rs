@@ -4,3 +4,4 @@ mod bit_flips;
 mod builders;
 mod commands;
 mod doctor;
+mod terminal_view;

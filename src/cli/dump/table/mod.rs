@@ -5,30 +5,45 @@ mod doctor;
 mod foreign;
 mod get;
 mod histogram;
+mod pretty;
 mod print;
+mod size_bar;
+mod summary;
 
 use crate::cli::dump::parse_offset;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::Dump;
-use crate::cli::{CliResult, CommandError, Common, Output, fields, plural};
+use super::store_option::StoreOption;
+use crate::cli::view::ViewArgs;
+use crate::cli::{CliResult, CommandError, Common, Output, fields, plural, quoted};
 use crate::inspect::table::{PartName, TableItem, read_table};
 
-use crate::Keyspace;
+use crate::vfs::File;
+use crate::{Keyspace, Level};
 use print::Printer;
 
 /// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries
 ///
-/// For a store directory, its live SSTables are shown. The dump continues past corrupt blocks, and
-/// the exit status is 3 if anything is corrupt. SSTables of LevelDB, RocksDB and Pebble are also
-/// supported, whatever their names, except with --layout, --block or `at`.
+/// On a terminal, a file is shown as a summary with its first entries, and a store directory as
+/// one row for each live SSTable. In a pipe, every block is listed.
+///
+/// The dump continues past corrupt blocks, and the exit status is 3 if anything is corrupt.
+/// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their names, except with
+/// --layout, --block or `at`.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
+#[command(mut_arg("db", |arg| arg.global(true)))]
+#[command(mut_arg("pretty", |arg| arg.conflicts_with_all(["entries", "layout", "block", "json"])))]
 pub(crate) struct TableArgs {
     /// SSTables or store directories
-    #[arg(required = true, value_name = "FILE|DIR")]
+    #[arg(value_name = "FILE|DIR")]
     pub paths: Vec<PathBuf>,
+    #[command(flatten)]
+    pub store: StoreOption,
+    #[command(flatten)]
+    pub view: ViewArgs,
     /// List the entries of each block
     #[arg(long)]
     pub entries: bool,
@@ -72,7 +87,7 @@ pub(crate) enum TableVerb {
     /// Show histograms of key sizes, value sizes, entries per block and entries per prefix
     Histogram {
         /// SSTables or store directories; all are counted together
-        #[arg(required = true, value_name = "FILE|DIR")]
+        #[arg(value_name = "FILE|DIR")]
         paths: Vec<PathBuf>,
         /// Group keys by their first N bytes
         #[arg(long, value_name = "N", default_value_t = 1)]
@@ -86,7 +101,7 @@ pub(crate) enum TableVerb {
     /// it is 0 if the copy is intact, and 6 if some corruption remains in the copy.
     Doctor {
         /// SSTables or store directories
-        #[arg(required = true, value_name = "FILE|DIR")]
+        #[arg(value_name = "FILE|DIR")]
         paths: Vec<PathBuf>,
         /// Write a fixed copy to this path, which must not exist yet. Accepts only one SSTable
         #[arg(long, value_name = "COPY")]
@@ -97,16 +112,24 @@ pub(crate) enum TableVerb {
 pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let Some(verb) = &args.verb else {
+        let paths = args.store.paths(&args.paths)?;
         return match args.block {
-            _ if args.layout => bytes::layout(dump, &args.paths),
-            Some(name) => bytes::block(dump, &args.paths, name, args.hex),
-            None => parts(dump, &args.paths, args.entries),
+            _ if args.layout => bytes::layout(dump, &paths),
+            Some(name) => bytes::block(dump, &paths, name, args.hex),
+            None if !args.entries && args.view.is_pretty(dump.out) => pretty::dump(dump, &paths),
+            None => parts(dump, &paths, args.entries),
         };
     };
-    if !args.paths.is_empty() || args.entries || args.layout || args.block.is_some() {
+    let has_view = args.entries || args.layout || args.view.pretty || args.view.physical;
+    if !args.paths.is_empty() || has_view || args.block.is_some() {
         return Err(CommandError::Usage(
             "FILE|DIR and dump options cannot be combined with a command".to_owned(),
         ));
+    }
+    if let TableVerb::At { file, .. } | TableVerb::Get { file, .. } = verb
+        && args.store.paths(std::slice::from_ref(file))?.len() > 1
+    {
+        return Err(CommandError::Usage("`at` and `get` take one path, and no --db".to_owned()));
     }
     match verb {
         TableVerb::At { file, offset } => bytes::at(&mut dump, file, *offset),
@@ -114,17 +137,43 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
             let key = keyspace.key(args.common.decode("KEY", key)?);
             get::get(dump, file, &key.into_stored())
         }
-        TableVerb::Histogram { paths, prefix } => histogram::histogram(dump, paths, *prefix),
-        TableVerb::Doctor { paths, write_fixed } => {
-            doctor::doctor(dump, paths, write_fixed.as_deref())
+        TableVerb::Histogram { paths, prefix } => {
+            histogram::histogram(dump, &args.store.paths(paths)?, *prefix)
         }
+        TableVerb::Doctor { paths, write_fixed } => {
+            doctor::doctor(dump, &args.store.paths(paths)?, write_fixed.as_deref())
+        }
+    }
+}
+
+/// A function that dumps an SSTable, given its level, and returns whether it is intact.
+type DumpTable<'f> = dyn FnMut(&mut Dump<'_>, &dyn File, Option<Level>) -> CliResult<bool> + 'f;
+
+impl Dump<'_> {
+    /// Dumps the SSTables at one path. Returns whether all of them could be read.
+    fn tables_at(&mut self, path: &Path, dump_file: &mut DumpTable<'_>) -> CliResult<bool> {
+        let was_incomplete = std::mem::take(&mut self.is_incomplete);
+        self.tables(&[path.to_owned()], dump_file)?;
+        let is_complete = !self.is_incomplete;
+        self.is_incomplete |= was_incomplete;
+        Ok(is_complete)
+    }
+
+    /// Returns the message for a store without SSTables.
+    fn no_tables_message(&self, dir: &Path) -> String {
+        let name = dir.to_string_lossy();
+        if self.is_foreign_store(dir) {
+            return format!("{name} has no SSTables");
+        }
+        let command = format!("beach flush --db {}", quoted(&name));
+        format!("{name} has no SSTables yet; to write one from the WAL, run: {command}")
     }
 }
 
 /// Dumps the parts of each SSTable.
 fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult {
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
-    dump.tables(paths, |dump, file, level| {
+    let dump_file: &mut DumpTable<'_> = &mut |dump, file, level| {
         let totals = if let Some(file) = foreign::open(dump, file) {
             foreign::parts(dump, &file, (level, with_entries))?
         } else {
@@ -146,7 +195,16 @@ fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult
         tombstones += totals.tombstones;
         damaged += totals.damaged;
         Ok(totals.damaged == 0)
-    })?;
+    };
+    for path in paths {
+        let files_before = dump.files;
+        let is_empty = dump.tables_at(path, dump_file)? && dump.files == files_before;
+        if is_empty && !dump.out.is_json() && !dump.is_foreign_store(path) {
+            let message = dump.no_tables_message(path);
+            dump.out.flush_stdout()?;
+            dump.out.hint(message);
+        }
+    }
     dump.end(fields!(blocks, entries, tombstones, damaged))
 }
 
@@ -163,7 +221,13 @@ mod tests {
             assert!(args.common.json);
             assert!(matches!(args.verb, Some(TableVerb::At { offset: 16, .. })), "{line}");
         }
-        for line in ["x", "x --hex f", "x --block x f", "x at f 0xg", "x --layout --entries f"] {
+        for line in [
+            "x --pretty --entries f",
+            "x --hex f",
+            "x --block x f",
+            "x at f 0xg",
+            "x --layout --entries f",
+        ] {
             assert!(TableArgs::try_parse_from(line.split(' ')).is_err(), "{line}");
         }
     }

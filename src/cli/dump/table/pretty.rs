@@ -1,0 +1,327 @@
+//! The terminal view of `beach-sstDump`: a summary of each file, and a row for each SSTable of a
+//! store.
+
+use std::path::{Path, PathBuf};
+
+use textwrap::core::display_width;
+
+use super::size_bar;
+use super::summary::{EntryRow, TableSummary};
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
+use crate::cli::view::{Rows, Width, ellipsis, print_labelled, print_wrapped, shorten};
+use crate::cli::{CliResult, Dump, Output, plural, quoted, size, waiting};
+use crate::inspect::{Finding, live_files};
+use crate::text::encode::printable;
+use crate::{Db, Level};
+
+/// The width of the labels in a file's summary.
+const LABEL_WIDTH: usize = 12;
+
+/// The number of spaces between two columns.
+const GAP_WIDTH: usize = 2;
+
+/// The state of the view across all path arguments.
+#[derive(Debug, Default)]
+struct View {
+    /// The directory whose keyspace names the output has.
+    named_dir: Option<PathBuf>,
+    /// Whether a blank line must precede the next heading.
+    has_output: bool,
+    /// Whether a file's summary has shortened or omitted anything.
+    is_abridged: bool,
+    /// The first SSTable that was listed as a row.
+    first_row: Option<PathBuf>,
+    /// The command that deals with the first corruption.
+    next_step: Option<String>,
+}
+
+/// The sums over the SSTables of a store.
+#[derive(Debug, Default)]
+struct StoreTotals {
+    tables: u64,
+    size: u64,
+    entries: u64,
+    tombstones: u64,
+    damaged: u64,
+}
+
+/// Prints the terminal view of SSTables and stores.
+pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
+    let mut view = View::default();
+    for path in paths {
+        if live_files::is_dir(&dump.vfs, path) {
+            view.store(&mut dump, path)?;
+        } else {
+            view.file(&mut dump, path)?;
+        }
+    }
+    dump.out.flush_stdout()?;
+    if let Some(path) = &view.first_row {
+        let path = quoted(&path.to_string_lossy());
+        dump.out.hint(format_args!(
+            "--entries shows everything; for one SSTable, run: beach-sstDump {path}"
+        ));
+    } else if view.is_abridged {
+        dump.out.hint("--entries shows every entry and every finding in full");
+    }
+    if let Some(command) = &view.next_step {
+        dump.out.hint(format_args!("to examine the corruption, run: {command}"));
+    }
+    Ok(dump.status)
+}
+
+impl View {
+    fn file(&mut self, dump: &mut Dump<'_>, path: &Path) -> CliResult<()> {
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        self.load_keyspace_names(dump.out, dir.unwrap_or(Path::new(".")));
+        dump.tables(&[path.to_owned()], |dump, file, _| {
+            let summary = TableSummary::read(dump, file, true)?;
+            self.print_heading(dump.out, path)?;
+            self.print_facts(dump.out, &summary)?;
+            if !summary.findings.is_empty() {
+                dump.out.line("")?;
+                self.print_findings(dump.out, &summary)?;
+            }
+            dump.out.line("")?;
+            size_bar::print(dump.out, &summary)?;
+            self.print_entries(dump.out, &summary)?;
+            dump.report_corrupt_file(path, summary.totals.damaged)?;
+            Ok(summary.totals.damaged == 0)
+        })
+    }
+
+    fn store(&mut self, dump: &mut Dump<'_>, dir: &Path) -> CliResult<()> {
+        self.load_keyspace_names(dump.out, dir);
+        let columns = vec![
+            ("level", Width::Text(5)),
+            // A file name is aligned like a number, so that it is never shortened.
+            ("file      ", Width::Number(10)),
+            ("size", Width::Number(10)),
+            ("entries", Width::Number(7)),
+            ("tombstones", Width::Number(10)),
+            ("first key", Width::Share(1)),
+            ("last key", Width::Share(1)),
+        ];
+        let (rows, mut totals) = (Rows::new(dump.out, columns), StoreTotals::default());
+        let is_complete = dump.tables_at(dir, &mut |dump, file, level| {
+            let summary = TableSummary::read(dump, file, false)?;
+            if totals.tables == 0 {
+                self.print_heading(dump.out, dir)?;
+                rows.print_headings(dump.out)?;
+            }
+            self.first_row.get_or_insert_with(|| file.path().to_owned());
+            print_row(dump.out, &rows, (file.path(), level), &summary)?;
+            self.print_findings(dump.out, &summary)?;
+            dump.out.flush_stdout()?;
+            totals.tables += 1;
+            totals.size += summary.size;
+            totals.entries += summary.totals.entries;
+            totals.tombstones += summary.totals.tombstones;
+            totals.damaged += summary.totals.damaged;
+            Ok(summary.totals.damaged == 0)
+        })?;
+        if totals.tables > 0 {
+            print_totals(dump.out, &totals, is_complete)?;
+        } else if is_complete {
+            let text = dump.no_tables_message(dir);
+            self.separate(dump.out)?;
+            print_wrapped(dump.out, PLAIN, &text)?;
+        }
+        dump.report_corrupt_file(dir, totals.damaged)
+    }
+
+    /// Looks up the keyspace names of the store in `dir`. If there is no store, or if it cannot be
+    /// opened, keyspaces appear by number.
+    fn load_keyspace_names(&mut self, out: &mut Output, dir: &Path) {
+        if self.named_dir.as_deref() == Some(dir) {
+            return;
+        }
+        let names = waiting::retry_while_moved(|| {
+            let db = Db::open_read_only(dir)?;
+            let snapshot = db.snapshot();
+            snapshot.keyspace_names()
+        });
+        out.keyspaces = names.unwrap_or_default();
+        self.named_dir = Some(dir.to_owned());
+    }
+
+    /// Prints a blank line between the output of two paths.
+    fn separate(&mut self, out: &mut Output) -> CliResult<()> {
+        if std::mem::replace(&mut self.has_output, true) { out.line("") } else { Ok(()) }
+    }
+
+    fn print_heading(&mut self, out: &mut Output, path: &Path) -> CliResult<()> {
+        self.separate(out)?;
+        print_wrapped(out, BOLD, &path.to_string_lossy())?;
+        out.line("")
+    }
+
+    fn print_facts(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
+        let fact = |out: &mut Output, label: &str, text: &str| {
+            print_labelled(out, (label, LABEL_WIDTH), text)
+        };
+        if let Some([first, last]) = &summary.keys {
+            let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);
+            let (first, last) = (self.fit(out, first, width), self.fit(out, last, width));
+            fact(out, "first key", &first)?;
+            fact(out, "last key", &last)?;
+        }
+        let totals = &summary.totals;
+        let readable = if totals.damaged > 0 { " readable" } else { "" };
+        let (tombstones, blocks) =
+            (plural(totals.tombstones, "tombstone"), plural(totals.blocks, "data block"));
+        let entries = format!("{}{readable}, including {tombstones}, in {blocks}", totals.entries);
+        fact(out, "entries", &entries)?;
+        if let Some((low, high)) = summary.seqnos {
+            let seqnos = if low == high { low.to_string() } else { format!("{low} to {high}") };
+            fact(out, "seqno", &seqnos)?;
+        }
+        fact(out, "size", &size(summary.size))?;
+        fact(out, "compression", &compression(summary))?;
+        fact(out, "Bloom filter", summary.filter.as_deref().unwrap_or("unknown"))?;
+        fact(out, "origin", summary.origin.as_deref().unwrap_or("unknown"))?;
+        fact(out, "format", &summary.format)?;
+        let label = format!("{:1$}", "integrity", LABEL_WIDTH + GAP_WIDTH);
+        let color = if totals.damaged > 0 { RED } else { PLAIN };
+        out.spans(&[(BOLD, label.as_str()), (color, integrity(totals.damaged).as_str())])
+    }
+
+    fn print_findings(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
+        for found in &summary.findings {
+            let (color, word) =
+                if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
+            let place = found.offset.map_or(String::new(), |at| format!(" at offset {at:#x}"));
+            let keys = self.affected_keys(out, found);
+            let text = format!("{word} {}{place}: {}{keys}", found.code, found.detail());
+            print_wrapped(out, color, &text)?;
+            if self.next_step.is_none() && found.is_damage() {
+                self.next_step = found.next_step();
+            }
+        }
+        if summary.omitted_findings == 0 {
+            return Ok(());
+        }
+        self.is_abridged = true;
+        let more = plural(summary.omitted_findings, "more finding");
+        print_wrapped(out, RED, &format!("and {more} in this SSTable"))
+    }
+
+    fn affected_keys(&mut self, out: &Output, found: &Finding) -> String {
+        let Some((first, last)) = &found.keys else { return String::new() };
+        let [first, last] =
+            [first, last].map(|key| self.fit(out, &out.key(key), out.view_width() / 2));
+        format!(" (keys {first} .. {last})")
+    }
+
+    fn print_entries(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
+        let entries = &summary.entries;
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let widest = |heading: &str, cell: fn(&EntryRow) -> &String| {
+            entries.iter().map(|row| display_width(cell(row))).fold(heading.len(), usize::max)
+        };
+        let (seqno, kind) = (widest("seqno", |row| &row.seqno), widest("kind", |row| &row.kind));
+        let (key, value) = (widest("key", |row| &row.key), widest("value", |row| &row.value));
+        let has_expiry = entries.iter().any(|row| !row.expires.is_empty());
+        let expires = has_expiry.then(|| widest("expires (UTC)", |row| &row.expires));
+        let fixed = seqno + kind + 3 * GAP_WIDTH + expires.map_or(0, |width| width + GAP_WIDTH);
+        let room = out.view_width().saturating_sub(fixed);
+        // Keys get at least half of the room if they need it, and all that the values leave.
+        let key_width = key.min(room - value.min(room / 2));
+        let mut columns = vec![
+            ("seqno", Width::Number(seqno)),
+            ("kind", Width::Text(kind)),
+            ("key", Width::Text(key_width)),
+            ("value", Width::Text(value.min(room - key_width))),
+        ];
+        columns.extend(expires.map(|width| ("expires (UTC)", Width::Text(width))));
+        let column_count = columns.len();
+        let rows = Rows::new(out, columns);
+        out.line("")?;
+        rows.print_headings(out)?;
+        for row in entries {
+            let cells = [
+                (DIM, row.seqno.as_str()),
+                (PLAIN, row.kind.as_str()),
+                (PLAIN, row.key.as_str()),
+                (PLAIN, row.value.as_str()),
+                (DIM, row.expires.as_str()),
+            ];
+            rows.print(out, &cells[..column_count])?;
+        }
+        let omitted = summary.totals.entries.saturating_sub(entries.len() as u64);
+        self.is_abridged |= omitted > 0 || key + value > room;
+        match omitted {
+            0 => Ok(()),
+            _ => print_wrapped(out, DIM, &format!("and {}", plural(omitted, "more entry"))),
+        }
+    }
+
+    /// Shortens text to `width` columns, and records whether anything was omitted.
+    fn fit(&mut self, out: &Output, text: &str, width: usize) -> String {
+        let text = printable(text);
+        self.is_abridged |= display_width(&text) > width;
+        shorten(&text, width, &ellipsis(out)).into_owned()
+    }
+}
+
+fn print_row(
+    out: &mut Output,
+    rows: &Rows,
+    (path, level): (&Path, Option<Level>),
+    summary: &TableSummary,
+) -> CliResult<()> {
+    let [first, last] = summary.keys.clone().unwrap_or_default();
+    let cells = [
+        level.map_or("?".to_owned(), |level| level.to_string()),
+        path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+        size(summary.size),
+        summary.totals.entries.to_string(),
+        summary.totals.tombstones.to_string(),
+        first,
+        last,
+    ];
+    let color = if summary.totals.damaged > 0 { RED } else { PLAIN };
+    rows.print(out, &cells.each_ref().map(|cell| (color, cell.as_str())))
+}
+
+fn print_totals(out: &mut Output, totals: &StoreTotals, is_complete: bool) -> CliResult<()> {
+    let verdict = match (totals.damaged, is_complete) {
+        (damaged, true) => integrity(damaged),
+        (0, false) => "some files are unreadable".to_owned(),
+        (damaged, false) => format!("{}, and some files are unreadable", integrity(damaged)),
+    };
+    let text = format!(
+        "total: {}, {}, {}, {}; {verdict}",
+        plural(totals.tables, "SSTable"),
+        size(totals.size),
+        plural(totals.entries, "entry"),
+        plural(totals.tombstones, "tombstone"),
+    );
+    out.line("")?;
+    print_wrapped(out, if totals.damaged == 0 && is_complete { BOLD } else { RED }, &text)
+}
+
+fn integrity(damaged: u64) -> String {
+    match damaged {
+        0 => "no corruption found".to_owned(),
+        _ => format!("corruption in {}", plural(damaged, "place")),
+    }
+}
+
+fn compression(summary: &TableSummary) -> String {
+    let (content, stored) = summary.block_sizes;
+    if summary.compressions.is_empty() {
+        let is_unknown = stored == 0 && summary.totals.damaged > 0;
+        return if is_unknown { "unknown" } else { "none" }.to_owned();
+    }
+    let names: Vec<&str> = summary.compressions.iter().map(String::as_str).collect();
+    format!(
+        "{}, {} of data stored in {} ({:.0} %)",
+        names.join(" and "),
+        size(content),
+        size(stored),
+        stored as f64 * 100.0 / content.max(1) as f64
+    )
+}

@@ -1,0 +1,335 @@
+//! Summarizes an SSTable of any engine for the terminal view.
+//!
+//! The whole file is read and verified, as in the physical view. Only its first entries and its
+//! first findings are kept.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::foreign;
+use crate::cli::view::{ellipsis, shorten};
+use crate::cli::{CliResult, CommandError, Dump, Output, plural};
+use crate::inspect::foreign::parts::{
+    ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind, read_foreign_table,
+};
+use crate::inspect::table::{EntryReport, TableItem, TableTotals, read_table};
+use crate::inspect::{Filter, Finding, Properties, utc};
+use crate::text::encode::printable;
+use crate::vfs::File;
+use crate::{Attributes, Keyspace, SeqNo, ValueKind};
+
+/// The number of entries that a summary keeps.
+const ENTRIES_KEPT: usize = 10;
+
+/// The number of findings that a summary keeps.
+const FINDINGS_KEPT: usize = 5;
+
+/// The facts about an SSTable. A fact is `None` if the file does not record it, or if corruption
+/// has destroyed it.
+#[derive(Debug, Default)]
+pub(super) struct TableSummary {
+    /// The engine and the format version.
+    pub(super) format: String,
+    /// The size of the file in bytes.
+    pub(super) size: u64,
+    pub(super) totals: TableTotals,
+    /// The first and the last key, formatted for output.
+    pub(super) keys: Option<[String; 2]>,
+    /// The lowest and the highest sequence number, if entries were requested.
+    pub(super) seqnos: Option<(SeqNo, SeqNo)>,
+    /// The compression algorithms that the data blocks use.
+    pub(super) compressions: BTreeSet<String>,
+    /// The total size of the readable data blocks: uncompressed, and in the file.
+    pub(super) block_sizes: (u64, u64),
+    pub(super) data_size: u64,
+    pub(super) index_size: u64,
+    pub(super) filter_size: u64,
+    /// A description of the Bloom filter.
+    pub(super) filter: Option<String>,
+    /// A description of why and when the SSTable was written.
+    pub(super) origin: Option<String>,
+    /// The first entries, if entries were requested.
+    pub(super) entries: Vec<EntryRow>,
+    /// The first findings.
+    pub(super) findings: Vec<Finding>,
+    /// The number of findings that were not kept.
+    pub(super) omitted_findings: u64,
+}
+
+/// An entry, formatted for output.
+#[derive(Debug)]
+pub(super) struct EntryRow {
+    pub(super) seqno: String,
+    pub(super) kind: String,
+    pub(super) key: String,
+    /// The value, or the end of a range tombstone.
+    pub(super) value: String,
+    /// The expiry time in UTC, or an empty string.
+    pub(super) expires: String,
+}
+
+impl TableSummary {
+    /// Reads and verifies an SSTable.
+    pub(super) fn read(
+        dump: &Dump<'_>,
+        file: &dyn File,
+        with_entries: bool,
+    ) -> CliResult<TableSummary> {
+        let mut summary = TableSummary { size: file.size()?, ..TableSummary::default() };
+        summary.totals = match foreign::open(dump, file) {
+            Some(file) => summary.read_foreign(&*dump.out, &file, with_entries)?,
+            None => summary.read_native(&*dump.out, file, with_entries)?,
+        };
+        Ok(summary)
+    }
+
+    fn read_native(
+        &mut self,
+        out: &Output,
+        file: &dyn File,
+        with_entries: bool,
+    ) -> CliResult<TableTotals> {
+        let (mut recorded_keys, mut distinct_keys) = (None, 0);
+        let totals = read_table::<CommandError>(file, with_entries, &mut |item| {
+            if let Some(found) = item.finding() {
+                self.add_finding(found);
+            }
+            match item {
+                TableItem::Footer(report) => {
+                    self.format = "BeachDB SSTable".to_owned();
+                    if let Some(footer) = &report.footer {
+                        self.format += &format!(", version {}", footer.version);
+                        self.index_size = u64::from(footer.index.size);
+                        self.filter_size = u64::from(footer.filter.size);
+                    }
+                }
+                TableItem::Properties(_, properties) => {
+                    let Properties { smallest, largest, .. } = properties;
+                    recorded_keys = Some([out.key(&smallest.user), out.key(&largest.user)]);
+                    distinct_keys = properties.distinct_keys;
+                    self.origin = Some(native_origin(properties));
+                }
+                TableItem::Filter(_, filter) => {
+                    self.filter = Some(native_filter(filter, distinct_keys));
+                }
+                TableItem::Root(handle, _) => self.index_size += u64::from(handle.size),
+                TableItem::Block(block) => {
+                    let content = block.stored.map(|(it, size)| (it.to_string(), u64::from(size)));
+                    self.add_block(u64::from(block.handle.size), content);
+                    if let Some((first, last)) = &block.bounds {
+                        self.extend_keys(out.key(&first.user), out.key(&last.user));
+                    }
+                }
+                TableItem::Entry(entry) => {
+                    self.add_entry(entry.trailer.seqno(), &|| native_row(out, &entry));
+                }
+                TableItem::Index(..) | TableItem::Damage(_) => {}
+            }
+            Ok(())
+        })?;
+        // If a block is unreadable, only the properties have the whole key range.
+        if totals.bounds.is_none() && recorded_keys.is_some() {
+            self.keys = recorded_keys;
+        }
+        Ok(totals)
+    }
+
+    fn read_foreign(
+        &mut self,
+        out: &Output,
+        file: &Arc<dyn File>,
+        with_entries: bool,
+    ) -> CliResult<TableTotals> {
+        let (mut metadata, mut prefix, mut data_end) = (None, String::new(), 0);
+        let totals = read_foreign_table::<CommandError>(file, (None, with_entries), &mut |item| {
+            match item {
+                ForeignItem::Head(head, findings) => {
+                    findings.iter().for_each(|found| self.add_finding(found));
+                    let family = head.properties.family_name().filter(|name| name != "default");
+                    prefix = family.map_or(String::new(), |name| format!("[{name}] "));
+                    metadata = Some(head.clone());
+                }
+                ForeignItem::Block(block) => {
+                    block.findings.iter().for_each(|found| self.add_finding(found));
+                    if block.position.is_some() {
+                        let content = block.packing.map(|(it, size)| (it.to_string(), size as u64));
+                        self.add_block(block.handle.end() - block.handle.offset, content);
+                        data_end = block.handle.end();
+                    }
+                    // Range deletions are sorted separately, so they give the key range only if the
+                    // SSTable has no other entries.
+                    if let Some([first, last]) = &block.bounds
+                        && (block.position.is_some() || self.keys.is_none())
+                    {
+                        let key = |key: &[u8]| format!("{prefix}{}", out.user_key(key));
+                        self.extend_keys(key(&first.0), key(&last.0));
+                    }
+                }
+                ForeignItem::Entry(entry) => {
+                    self.add_entry(entry.seqno, &|| foreign_row(out, &prefix, &entry));
+                }
+            }
+            Ok(())
+        })?;
+        if let Some(head) = &metadata {
+            self.describe_foreign(head, data_end, totals.damaged == 0);
+        }
+        Ok(totals)
+    }
+
+    /// Adds the facts in a foreign SSTable's metadata. The data blocks end at `data_end`.
+    fn describe_foreign(&mut self, head: &ForeignHead, data_end: u64, is_intact: bool) {
+        let engine = head.engine().map_or("LevelDB, RocksDB or Pebble", |it| it.name());
+        let version =
+            head.footer.map_or(String::new(), |it| format!(", version {}", it.format.version));
+        self.format = format!("{engine} SSTable{version}, checksum {}", head.format.checksum.kind);
+        self.origin = foreign_origin(head);
+
+        let blocks = head.meta_blocks();
+        // The partitions of an index or a filter lie between its top level and the previous block.
+        let size_of = |handle: ForeignHandle, is_partitioned: bool| {
+            let ends = blocks.iter().map(|it| it.0.end()).chain([data_end]);
+            let start = ends.filter(|end| is_partitioned && *end <= handle.offset).max();
+            handle.end() - start.unwrap_or(handle.offset)
+        };
+        let has_two_levels = head.properties.index_encoding().is_ok_and(|it| it.has_two_levels);
+        self.index_size = head.index().map_or(0, |handle| size_of(handle, has_two_levels));
+        self.filter = is_intact.then(|| "none".to_owned());
+        for &(handle, name) in &blocks {
+            let Some((layout, policy)) = name.split_once("filter.") else { continue };
+            self.filter_size = size_of(handle, layout == "partitioned");
+            let key_count = head.properties.number("rocksdb.num.filter_entries").unwrap_or(0);
+            self.filter = Some(format!("{}{policy}", bits_per_key(self.filter_size, key_count)));
+        }
+    }
+
+    fn add_finding(&mut self, found: &Finding) {
+        if self.findings.len() < FINDINGS_KEPT {
+            self.findings.push(found.clone());
+        } else {
+            self.omitted_findings += 1;
+        }
+    }
+
+    /// Counts a data block. `content` is its compression and uncompressed size, if it is readable.
+    fn add_block(&mut self, size: u64, content: Option<(String, u64)>) {
+        self.data_size = self.data_size.saturating_add(size);
+        let Some((compression, content_size)) = content else { return };
+        self.block_sizes.0 += content_size;
+        self.block_sizes.1 += size;
+        if compression != "none" {
+            self.compressions.insert(compression);
+        }
+    }
+
+    /// Extends the key range to the end of the next block.
+    fn extend_keys(&mut self, first: String, last: String) {
+        self.keys.get_or_insert([first, String::new()])[1] = last;
+    }
+
+    fn add_entry(&mut self, seqno: SeqNo, row: &dyn Fn() -> EntryRow) {
+        let (low, high) = self.seqnos.unwrap_or((seqno, seqno));
+        self.seqnos = Some((low.min(seqno), high.max(seqno)));
+        if self.entries.len() < ENTRIES_KEPT {
+            self.entries.push(row());
+        }
+    }
+}
+
+fn native_row(out: &Output, entry: &EntryReport<'_>) -> EntryRow {
+    let (kind, value, attributes) = match entry.trailer.kind() {
+        Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
+            let (attributes, value) = Attributes::of(kind, entry.value);
+            ("put", out.value(value), attributes)
+        }
+        Some(ValueKind::DeleteRange) => {
+            let end = Keyspace::split_end(entry.key, entry.value);
+            let end = end.map_or("to the end".to_owned(), |end| range_end(out, end));
+            ("del_range", end, Attributes::default())
+        }
+        Some(ValueKind::Delete) => ("del", String::new(), Attributes::default()),
+        None => ("unknown", String::new(), Attributes::default()),
+    };
+    EntryRow {
+        seqno: entry.trailer.seqno().to_string(),
+        kind: match attributes.tag {
+            0 => kind.to_owned(),
+            tag => format!("{kind} tag {tag}"),
+        },
+        key: cell(out, &out.key(entry.key)),
+        value: cell(out, &value),
+        expires: attributes.expires_ms.map_or(String::new(), time),
+    }
+}
+
+/// Formats a foreign entry. `prefix` names its column family.
+fn foreign_row(out: &Output, prefix: &str, entry: &ForeignEntry<'_>) -> EntryRow {
+    let value = match entry.kind {
+        ForeignKind::Deletion => String::new(),
+        ForeignKind::RangeDeletion => range_end(out, entry.value),
+        _ => out.value(entry.value),
+    };
+    EntryRow {
+        seqno: entry.seqno.to_string(),
+        kind: entry.kind.id().to_owned(),
+        key: cell(out, &format!("{prefix}{}", out.user_key(entry.key))),
+        value: cell(out, &value),
+        expires: String::new(),
+    }
+}
+
+fn range_end(out: &Output, end: &[u8]) -> String {
+    format!("up to {}", out.user_key(end))
+}
+
+/// Escapes a key or a value, and keeps no more of it than a line can show.
+fn cell(out: &Output, text: &str) -> String {
+    shorten(&printable(text), out.view_width(), &ellipsis(out)).into_owned()
+}
+
+fn native_filter(filter: &Filter, key_count: u64) -> String {
+    if filter.line_count() == 0 {
+        return "none".to_owned();
+    }
+    format!(
+        "{}{}, {:.1} % of bits set",
+        bits_per_key(filter.size(), key_count),
+        plural(u64::from(filter.probes()), "probe"),
+        filter.fill() * 100.0
+    )
+}
+
+/// Formats the start of a Bloom filter's description. It is empty if the key count is unknown.
+fn bits_per_key(size: u64, key_count: u64) -> String {
+    match key_count {
+        0 => String::new(),
+        _ => format!("{:.1} bits per key, ", size as f64 * 8.0 / key_count as f64),
+    }
+}
+
+fn native_origin(properties: &Properties) -> String {
+    let Properties { origin, job, level, inputs, created_ms, .. } = properties;
+    let inputs = match inputs.len() {
+        0 => String::new(),
+        count => format!(" of {}", plural(count as u64, "SSTable")),
+    };
+    format!("{origin}{inputs} into {level}, job {job}, {} UTC", time(*created_ms))
+}
+
+fn foreign_origin(head: &ForeignHead) -> Option<String> {
+    let properties = &head.properties;
+    let created = properties.number("rocksdb.file.creation.time").filter(|seconds| *seconds > 0);
+    let facts = [
+        properties.ingested().map(|_| "built for ingestion".to_owned()),
+        properties.family_name().map(|name| format!("column family {name}")),
+        created.map(|seconds| format!("{} UTC", time(seconds.saturating_mul(1000)))),
+    ];
+    let facts: Vec<String> = facts.into_iter().flatten().collect();
+    (!facts.is_empty()).then(|| facts.join(", "))
+}
+
+/// Formats a time in UTC, as in `2023-11-14 22:13:20`.
+fn time(time_ms: u64) -> String {
+    let text = utc(time_ms);
+    text[..text.len() - ".000Z".len()].replace('T', " ")
+}
