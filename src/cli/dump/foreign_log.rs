@@ -23,9 +23,16 @@ pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
 }
 
 /// Lists the engines that may have written the file, as in `LevelDB, RocksDB or Pebble`.
-fn engines(journal: &ForeignJournal) -> String {
+pub(super) fn engines(journal: &ForeignJournal) -> String {
     let names: Vec<_> = journal.engines.iter().map(|it| it.name()).collect();
     names.join(" or ").replacen(" or ", ", ", names.len().saturating_sub(2))
+}
+
+/// Adds an unreadable region to the totals.
+pub(super) fn count_hole(hole: &Hole, totals: &mut LogTotals) {
+    totals.damaged += u64::from(hole.is_damage());
+    totals.torn += u64::from(!hole.is_damage());
+    totals.ops_missing += hole.ops_missing().unwrap_or(0);
 }
 
 impl Dump<'_> {
@@ -122,9 +129,7 @@ impl Dump<'_> {
         hole: &Hole,
         totals: &mut LogTotals,
     ) -> CliResult<()> {
-        totals.damaged += u64::from(hole.is_damage());
-        totals.torn += u64::from(!hole.is_damage());
-        totals.ops_missing += hole.ops_missing().unwrap_or(0);
+        count_hole(hole, totals);
         self.hole(hole)?;
         self.finding(Some(&hole.finding))
     }

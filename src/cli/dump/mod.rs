@@ -6,6 +6,7 @@
 
 mod foreign_log;
 mod manifest;
+mod store_option;
 mod table;
 mod wal;
 

@@ -2,29 +2,42 @@
 
 mod follow;
 mod foreign;
+mod keyspace_names;
 mod print;
+mod printer;
+mod rows;
+mod terminal;
 mod window;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use super::foreign_log;
+use super::store_option::StoreOption;
 use crate::cli::dump::parse_offset;
 use crate::cli::dump::wal::print::RecordFilter;
+use crate::cli::dump::wal::printer::LogPrinter;
 use crate::cli::dump::wal::window::LogWindow;
+use crate::cli::view::ViewArgs;
 use crate::cli::{
     ByteString, CliResult, CommandError, Common, Dump, Output, Status, fields, plural,
 };
 use crate::inspect::FileKind;
+use crate::inspect::foreign::journal::ForeignJournals;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::live_files;
+use crate::inspect::log_history::old_logs;
 use crate::inspect::region::{Purpose, Region};
 use crate::inspect::salvage::{self, Salvaged};
+use crate::inspect::view::StoreView;
 use crate::inspect::wal::{LogItem, LogTotals, read_log};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
 
-/// Show a write-ahead log (WAL) record by record, including corruption
+/// Show the operations in a write-ahead log (WAL), and any corruption
+///
+/// On a terminal, each operation is one row, and a bracket joins the rows of a batch. In a pipe,
+/// every record is printed with its offset, and the operations follow their batch.
 ///
 /// For a store directory, its live WALs are shown. Flushed WALs are retained for a while; see --old
 /// and --since. The exit status is 3 if anything is corrupt. A torn tail, which a crash may leave,
@@ -36,13 +49,18 @@ use crate::vfs::{Access, File, Vfs};
 #[command(
     name = "beach-walDump",
     args_conflicts_with_subcommands = true,
-    subcommand_negates_reqs = true
+    mut_arg("pretty", |pretty| pretty.conflicts_with_all(["ops", "json"]))
 )]
 pub(crate) struct WalArgs {
     /// WAL files or store directories
-    #[arg(required = true, value_name = "FILE|DIR")]
+    #[arg(value_name = "FILE|DIR")]
     pub paths: Vec<PathBuf>,
-    /// List the operations of each batch
+    #[command(flatten)]
+    pub store: StoreOption,
+    #[command(flatten)]
+    pub view: ViewArgs,
+    /// Print every record and, in full, the operations of each batch. This is the default in a
+    /// pipe, except with --json or --physical
     #[arg(long)]
     pub ops: bool,
     #[command(flatten)]
@@ -115,32 +133,29 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         None => {}
     }
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
-    let mut filter = RecordFilter::new(args.window, key, args.ops);
+    let paths = args.store.paths(&args.paths)?;
+    let mut printer = LogPrinter::new(args, key, out);
     if args.window.since.or(args.window.until).is_some() {
-        args.paths
-            .iter()
-            .try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
+        paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
     }
     if args.follow || args.tail {
         if cfg!(not(unix)) {
             return Err(CommandError::needs_the_program());
         }
-        args.paths
-            .iter()
-            .try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;
-        return follow::follow(args, &mut filter, out);
+        paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;
+        return follow::follow(args, &paths, &mut printer, out);
     }
     let mut dump = Dump::new(out);
     let mut all = LogTotals::default();
     let mut missing_upto = None;
     let mut open = foreign::OpenTransactions::new();
-    for path in &args.paths {
+    for path in &paths {
         if dump.dump_foreign_files(
             path,
             (FileKind::Wal, args.wants_old_logs()),
             |dump, log, store| {
                 let totals =
-                    foreign::dump(dump, (log, store.state.as_ref()), &mut filter, &mut open)?;
+                    foreign::dump(dump, (log, store.state.as_ref()), &mut printer, &mut open)?;
                 add(&mut all, &totals);
                 Ok(totals.damaged == 0)
             },
@@ -148,7 +163,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
             continue;
         }
         let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation| {
-            dump_log(dump, (file, &expect), &mut filter, &mut all)
+            dump_log(dump, (file, &expect), &mut printer, &mut all)
         };
         if !args.wants_old_logs() || !live_files::is_dir(&dump.vfs, path) {
             dump.dump_paths(std::slice::from_ref(path), |live| live.logs, dump_file)?;
@@ -161,7 +176,21 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
             dump.count_file(is_intact);
         }
     }
-    let shown = filter.shown();
+    let is_live_only =
+        !args.wants_old_logs() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
+    if let Some(view) = &mut printer.view {
+        view.summary(&mut dump, &all, is_live_only)?;
+    }
+    if is_live_only
+        && all.ops == 0
+        && !dump.is_incomplete
+        && args.has_default_view(dump.out)
+        && paths.iter().any(|dir| has_retained_logs(dir).unwrap_or(false))
+    {
+        dump.out.flush_stdout()?;
+        dump.out.hint("the earlier writes were flushed to SSTables; --old shows the retained WALs");
+    }
+    let shown = printer.filter.shown();
     dump.end(fields!(..all, shown, missing_upto))
 }
 
@@ -169,22 +198,37 @@ impl WalArgs {
     fn wants_old_logs(&self) -> bool {
         self.old || self.window != LogWindow::default()
     }
+
+    /// Whether none of `--ops`, `--physical` and `--json` was given.
+    fn has_default_view(&self, out: &Output) -> bool {
+        !(self.ops || self.view.physical || out.is_json())
+    }
+}
+
+/// Whether a store of any engine has WALs that only `--old` shows.
+fn has_retained_logs(dir: &Path) -> crate::Result<bool> {
+    Ok(match ForeignJournals::of(&OsVfs, dir)? {
+        Some(store) => store.files.iter().any(|it| it.source.is_log && !it.is_live),
+        None => !old_logs(&OsVfs, &StoreView::take(&OsVfs, dir)?)?.is_empty(),
+    })
 }
 
 /// Dumps a WAL file, adds it to the totals, and returns whether it is intact.
 fn dump_log(
     dump: &mut Dump<'_>,
     (file, expect): (&dyn File, &FileExpectation),
-    filter: &mut RecordFilter,
+    printer: &mut LogPrinter,
     all: &mut LogTotals,
 ) -> CliResult<bool> {
     let mut bar = dump.out.reading_bar("dump", Some(file.size()?));
-    let totals = read_log(file, expect, &mut |item| {
+    let read = read_log(file, expect, &mut |item| {
         bar.set(item.extent().0);
-        print::item(dump, &item, filter)
-    })?;
+        printer.item(dump, &item)
+    });
     drop(bar);
-    print::end_of_file(dump, file.path(), &totals)?;
+    printer.flush(dump.out)?;
+    let totals = read?;
+    printer.end_of_file(dump, file.path(), &totals)?;
     add(all, &totals);
     Ok(totals.damaged == 0)
 }
@@ -296,10 +340,11 @@ mod tests {
         }
     }
 
-    /// Command lines that lack an argument are refused.
+    /// Command lines that lack an argument or select two views are refused.
     #[test]
     fn wrong_usage_is_refused() {
-        for wrong in [&["salvage", "a.wal"][..], &[], &["at", "a.wal"], &["--follow"]] {
+        for wrong in [&["salvage", "a.wal"][..], &["at", "a.wal"], &["--pretty", "--ops", "a.wal"]]
+        {
             let words = std::iter::once("beach-walDump").chain(wrong.iter().copied());
             assert!(WalArgs::try_parse_from(words).is_err(), "{wrong:?}");
         }

@@ -314,6 +314,24 @@ fn every_item_of_a_batch_is_shown() {
     );
 }
 
+/// The terminal view has no column for times, which these WALs do not record.
+#[test]
+fn the_terminal_view_shows_merges_column_families_and_transactions() {
+    let shown = |store: &StoreCopy, line: &str| {
+        let (status, out, _) = store.tool("beach-walDump", line, "");
+        assert!(!out.contains("UTC") && !out.contains("TTL"), "{out}");
+        (status, out.split_whitespace().collect::<Vec<_>>().join(" "))
+    };
+    let store = StoreCopy::of("../rocksdb/families");
+    let parts = ["(WAL of RocksDB)", "1277 merge default m00001", "up to k00210", " blobs "];
+    assert_output(shown(&store, "--pretty db"), 0, &parts);
+    let records = [batch(1, 2, "9 1 p v 0 q 10 tx"), batch(1, 0, "11 tx")];
+    fs::write(store.path("../it"), encode_log(PLAIN, 0, &records)).expect("a file");
+    let rows = "┌ begin │ put p v prepared │ del q prepared └ prepare tx \
+        ─ commit tx as seqno 1 to 2 2 operations in 2 batches, no corruption.";
+    assert_output(shown(&store, "--pretty it"), 0, &[rows]);
+}
+
 /// The expected content is the same as `ldb manifest_dump` shows.
 #[test]
 fn the_manifests_of_the_fixtures_are_dumped() {

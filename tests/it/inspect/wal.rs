@@ -5,3 +5,4 @@ mod dump;
 mod follow;
 mod hostile;
 mod layout;
+mod views;

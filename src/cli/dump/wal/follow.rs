@@ -3,12 +3,12 @@
 //! Output is flushed before each poll of the WAL, so no output is lost when a signal ends the
 //! process immediately.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{WalArgs, add, dump_log, print};
+use super::printer::LogPrinter;
+use super::{WalArgs, add, dump_log};
 use crate::Error;
-use crate::cli::dump::wal::print::RecordFilter;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::FileExpectation;
@@ -19,15 +19,20 @@ use crate::vfs::open_if_exists;
 /// The interval between polls of the WAL.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output) -> CliResult {
-    let [path] = args.paths.as_slice() else {
+pub(super) fn follow(
+    args: &WalArgs,
+    paths: &[PathBuf],
+    printer: &mut LogPrinter,
+    out: &mut Output,
+) -> CliResult {
+    let [path] = paths else {
         return Err(CommandError::Usage(
             "--follow takes one WAL file or one store directory".to_owned(),
         ));
     };
     let mut following = Following {
         dump: Dump::new(out),
-        filter,
+        printer,
         all: LogTotals::default(),
         skips_existing: args.tail,
     };
@@ -36,13 +41,16 @@ pub(super) fn follow(args: &WalArgs, filter: &mut RecordFilter, out: &mut Output
     } else {
         following.log(path, FileExpectation::default(), None)?;
     }
-    let (shown, all) = (following.filter.shown(), following.all);
+    let (shown, all) = (following.printer.filter.shown(), following.all);
+    if let Some(view) = &mut following.printer.view {
+        view.summary(&mut following.dump, &all, false)?;
+    }
     following.dump.end(fields!(..all, shown))
 }
 
 struct Following<'a, 'o> {
     dump: Dump<'o>,
-    filter: &'a mut RecordFilter,
+    printer: &'a mut LogPrinter,
     all: LogTotals,
     /// Whether the next poll skips intact frames. With `--tail`, this is true for the first poll,
     /// so that the existing content is not printed.
@@ -66,7 +74,7 @@ impl Following<'_, '_> {
         if args.wants_old_logs() {
             let (logs, _) = args.window.logs(dir, &mut self.dump)?;
             for log in logs.iter().filter(|log| log.number < live_files::number_of(&path)) {
-                dump_log(&mut self.dump, (&*log.file, &log.expect), self.filter, &mut self.all)?;
+                dump_log(&mut self.dump, (&*log.file, &log.expect), self.printer, &mut self.all)?;
             }
         }
         loop {
@@ -94,12 +102,17 @@ impl Following<'_, '_> {
         let file = open_log(&self.dump.vfs, path)?;
         let mut follower = Follower::begin(&*file, &expect);
         loop {
-            let (dump, filter) = (&mut self.dump, &mut *self.filter);
+            let (dump, printer) = (&mut self.dump, &mut *self.printer);
             let skips = std::mem::take(&mut self.skips_existing);
-            let has_new_data = follower.poll::<CommandError>(&mut |item| match item {
+            let polled = follower.poll::<CommandError>(&mut |item| match item {
                 LogItem::Frame(frame) if skips && frame.finding.is_none() => Ok(()),
-                item => print::item(dump, &item, filter),
-            })?;
+                item => printer.item(dump, &item),
+            });
+            if let Some(view) = &mut self.printer.view {
+                view.flush(self.dump.out)?;
+                view.hint_if_shortened(self.dump.out)?;
+            }
+            let has_new_data = polled?;
             self.dump.out.flush_stdout()?;
             if has_new_data {
                 continue;
@@ -112,10 +125,12 @@ impl Following<'_, '_> {
             }
             self.dump.out.pause(POLL_INTERVAL)?;
         }
-        let (dump, filter) = (&mut self.dump, &mut *self.filter);
-        follower.finish::<CommandError>(&mut |item| print::item(dump, &item, filter))?;
+        let (dump, printer) = (&mut self.dump, &mut *self.printer);
+        let finished = follower.finish::<CommandError>(&mut |item| printer.item(dump, &item));
+        self.printer.flush(self.dump.out)?;
+        finished?;
         let totals = follower.totals();
-        print::end_of_file(&mut self.dump, path, &totals)?;
+        self.printer.end_of_file(&mut self.dump, path, &totals)?;
         self.dump.out.flush_stdout()?;
         self.dump.count_file(totals.damaged == 0);
         add(&mut self.all, &totals);

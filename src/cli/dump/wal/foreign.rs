@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 
-use super::print::{self, RecordFilter};
+use super::printer::LogPrinter;
+use super::rows::Row;
+use super::terminal::{or_empty, range_end};
 use crate::SeqNo;
-use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, plural};
+use crate::cli::dump::foreign_log::{count_hole, engines};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, Output, fields, plural};
 use crate::inspect::foreign::journal::{
     self, BatchItem, ForeignBatch, ForeignFamily, ForeignJournal, ForeignKind, ForeignOp,
     ForeignState, PieceRole,
@@ -22,7 +25,7 @@ pub(super) type OpenTransactions = HashMap<Vec<u8>, (u64, bool)>;
 pub(super) struct ForeignLogDump<'a> {
     journal: &'a ForeignJournal,
     state: Option<&'a ForeignState>,
-    filter: &'a mut RecordFilter,
+    printer: &'a mut LogPrinter,
     open: &'a mut OpenTransactions,
     totals: LogTotals,
     /// The size of the timestamp suffix of keys, in bytes, by column family.
@@ -37,7 +40,7 @@ pub(super) struct ForeignLogDump<'a> {
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     (journal, state): (&ForeignJournal, Option<&ForeignState>),
-    filter: &mut RecordFilter,
+    printer: &mut LogPrinter,
     open: &mut OpenTransactions,
 ) -> CliResult<LogTotals> {
     let families = state.iter().flat_map(|state| &state.families);
@@ -47,16 +50,26 @@ pub(super) fn dump(
     let mut log = ForeignLogDump {
         journal,
         state,
-        filter,
+        printer,
         open,
         totals,
         timestamp_sizes,
         hole: None,
         has_warned: false,
     };
-    let size = dump.journal_header(journal)?;
+    let size = match &mut log.printer.view {
+        Some(view) => {
+            let (path, old) = (journal.file.path(), if journal.is_live { "" } else { "retained " });
+            view.title(
+                dump.out,
+                &format!("{} ({old}WAL of {})", path.display(), engines(journal)),
+            )?;
+            journal.file.size()?
+        }
+        None => dump.journal_header(journal)?,
+    };
     let mut bar = dump.out.reading_bar("dump", Some(size));
-    journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
+    let walked = journal.source.walk::<CommandError>(&*journal.file, size, &mut |part| {
         if let ForeignPart::Record(record) = &part {
             bar.set(record.offset);
             return log.record(dump, record);
@@ -67,13 +80,17 @@ pub(super) fn dump(
                 return log.print_control_record(dump, role, &record);
             }
             ForeignPart::Hole(hole) if hole.class != HoleClass::FlippedBit => log.hole = Some(hole),
+            ForeignPart::Hole(hole) => log.print_hole(dump, &hole)?,
+            _ if log.printer.view.is_some() => {}
             part => dump.print_non_record(&part, &mut log.totals)?,
         }
         Ok(())
-    })?;
+    });
     drop(bar);
+    log.printer.flush(dump.out)?;
+    walked?;
     log.print_pending_hole(dump, None)?;
-    print::end_of_file(dump, journal.file.path(), &log.totals)?;
+    log.printer.end_of_file(dump, journal.file.path(), &log.totals)?;
     Ok(log.totals)
 }
 
@@ -81,7 +98,15 @@ impl ForeignLogDump<'_> {
     fn print_pending_hole(&mut self, dump: &mut Dump<'_>, after: Option<SeqNo>) -> CliResult<()> {
         let Some(mut hole) = self.hole.take() else { return Ok(()) };
         (hole.seqno_before, hole.seqno_after) = (self.totals.last_seqno, after);
-        dump.count_and_print_hole(&hole, &mut self.totals)
+        self.print_hole(dump, &hole)
+    }
+
+    fn print_hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
+        let Some(view) = &mut self.printer.view else {
+            return dump.count_and_print_hole(hole, &mut self.totals);
+        };
+        count_hole(hole, &mut self.totals);
+        view.hole(dump.out, hole)
     }
 
     fn print_control_record(
@@ -113,7 +138,7 @@ impl ForeignLogDump<'_> {
             _ => ("setup", "of a later version, and may be skipped".to_owned()),
         };
         self.totals.frames += 1;
-        if self.filter.shown().is_some() {
+        if self.printer.filter.shown().is_some() || self.printer.view.is_some() {
             return Ok(());
         }
         dump.record(
@@ -131,6 +156,9 @@ impl ForeignLogDump<'_> {
         let Some(mut batch) = batch else {
             self.totals.damaged += 1;
             let damage = journal.source.unreadable(&*journal.file, record);
+            if let Some(view) = &mut self.printer.view {
+                return view.finding(dump.out, &damage);
+            }
             return dump.record(
                 (record, Some(&damage)),
                 format_args!("batch"),
@@ -139,12 +167,13 @@ impl ForeignLogDump<'_> {
         };
         let (first, ops) = (batch.first, u64::from(batch.count));
         (self.totals.batches, self.totals.ops) = (self.totals.batches + 1, self.totals.ops + ops);
-        let mut is_announced = false;
-        let mut announce = |dump: &mut Dump<'_>, filter: &mut RecordFilter| {
+        // The terminal view has no line for the batch itself.
+        let mut is_announced = self.printer.view.is_some();
+        let mut announce = |dump: &mut Dump<'_>, printer: &mut LogPrinter| {
             if std::mem::replace(&mut is_announced, true) {
                 return Ok(());
             }
-            filter.shown += 1;
+            printer.filter.shown += 1;
             let frame = ("frame", fields!(kind: "batch", seqno: first, ops));
             dump.record(
                 (record, None),
@@ -152,14 +181,16 @@ impl ForeignLogDump<'_> {
                 frame,
             )
         };
-        if self.filter.shown().is_none() {
-            announce(dump, self.filter)?;
+        if self.printer.filter.shown().is_none() {
+            announce(dump, self.printer)?;
         }
         // `preparing` holds the operation count of the transaction being prepared, and whether it
         // matched the key filter. `is_numbered` is whether sequence numbers are still known. It
         // becomes false at the commit of a transaction whose prepare record was not seen.
         let (mut preparing, mut is_numbered) = ((0, false), true);
+        let mut is_next_first = true;
         while let Some(item) = batch.next() {
+            let is_first = std::mem::take(&mut is_next_first);
             // Determine how many sequence numbers the item uses, its first sequence number, and
             // whether it affects the requested key.
             let (count, seqno, has_key) = match item {
@@ -195,12 +226,18 @@ impl ForeignLogDump<'_> {
                 self.totals.first_seqno.get_or_insert(seqno);
                 self.totals.last_seqno = Some(last);
             }
-            if self.filter.window.overlaps_seqnos(seqno, last)
-                && (has_key || self.filter.key.is_none())
+            if self.printer.filter.window.overlaps_seqnos(seqno, last)
+                && (has_key || self.printer.filter.key.is_none())
             {
-                announce(dump, self.filter)?;
+                announce(dump, self.printer)?;
                 match item {
-                    _ if !self.filter.with_ops => {}
+                    _ if !self.printer.filter.with_ops => {}
+                    _ if self.printer.view.is_some() => {
+                        let batch_edges = (is_first, batch.clone().next().is_none());
+                        let state = if record.is_skipped { "skipped" } else { "" };
+                        let row = Row { batch_edges, state, ..Row::default() };
+                        self.print_row(dump.out, item, numbers, row)?;
+                    }
                     BatchItem::Op(op) => self.op(dump, &op, numbers.map(|it| it.0))?,
                     _ => marker(dump, item, numbers)?,
                 }
@@ -216,7 +253,7 @@ impl ForeignLogDump<'_> {
     /// Whether an operation may change the requested key. If the comparator is not bytewise, every
     /// range delete is assumed to cover the key.
     fn has_key(&self, op: &ForeignOp<'_>) -> bool {
-        let Some(key) = self.filter.key.as_deref() else { return false };
+        let Some(key) = self.printer.filter.key.as_deref() else { return false };
         let time = self.timestamp_sizes.get(&op.family).copied().unwrap_or(0);
         let [from, to] = [op.key, op.value].map(|key| &key[..key.len().saturating_sub(time)]);
         let order = self.family(op).and_then(|it| it.comparator.as_deref());
@@ -227,14 +264,56 @@ impl ForeignLogDump<'_> {
             || op.kind == ForeignKind::RangeDeletion && (!is_bytewise || (from..to).contains(&key))
     }
 
-    fn op(&self, dump: &mut Dump<'_>, op: &ForeignOp<'_>, seqno: Option<SeqNo>) -> CliResult<()> {
-        let (family, number) = (self.family(op), self.journal.source.number);
-        let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
-        let is_old = self.state.is_some_and(|state| {
-            family.is_none_or(|it| {
+    /// Whether recovery ignores an operation, because its column family was flushed or dropped.
+    fn is_old(&self, op: &ForeignOp<'_>) -> bool {
+        let number = self.journal.source.number;
+        self.state.is_some_and(|state| {
+            self.family(op).is_none_or(|it| {
                 !op.is_prepared && number < it.log && number != Some(state.previous_log)
             })
-        });
+        })
+    }
+
+    /// Adds an item to the terminal view. `row` already holds the facts about the item's batch.
+    fn print_row(
+        &mut self,
+        out: &mut Output,
+        item: BatchItem<'_>,
+        numbers: Option<(SeqNo, SeqNo)>,
+        mut row: Row,
+    ) -> CliResult<()> {
+        let BatchItem::Op(op) = item else {
+            let (kind, transaction, value) = marker_parts(item);
+            let range = numbers.map(|(first, last)| match first == last {
+                true => format!("as seqno {first}"),
+                false => format!("as seqno {first} to {last}"),
+            });
+            let parts: Vec<_> = range.into_iter().chain(value.map(|it| out.encode(it))).collect();
+            row.key = transaction.map_or(String::new(), |name| out.encode(name));
+            (row.op, row.value, row.is_secondary) = (kind, parts.join(", "), true);
+            return self.printer.view.as_mut().map_or(Ok(()), |view| view.marker(out, &row));
+        };
+        let family = self.family(&op);
+        row.seqno = numbers.map(|it| it.0);
+        row.keyspace = (op.family > 0)
+            .then(|| family.map_or_else(|| format!("family {}", op.family), |it| it.name.clone()));
+        row.key = or_empty(out.user_key(op.key));
+        (row.op, row.value) = match op.kind {
+            ForeignKind::Deletion => ("del", String::new()),
+            ForeignKind::RangeDeletion => ("del range", range_end(out, Some(op.value))),
+            kind => (kind.id(), or_empty(out.value(op.value))),
+        };
+        if self.is_old(&op) {
+            row.state = if family.is_some() { "flushed" } else { "dropped" };
+        } else if op.is_prepared && row.state.is_empty() {
+            row.state = "prepared";
+        }
+        self.printer.view.as_mut().map_or(Ok(()), |view| view.operation(out, &row))
+    }
+
+    fn op(&self, dump: &mut Dump<'_>, op: &ForeignOp<'_>, seqno: Option<SeqNo>) -> CliResult<()> {
+        let (family, is_old) = (self.family(op), self.is_old(op));
+        let keyspace = family.filter(|_| op.family > 0).map(|it| &it.name);
         let (value, to) = match op.kind {
             ForeignKind::Deletion => (None, None),
             ForeignKind::RangeDeletion => (None, Some(op.value)),
@@ -288,13 +367,7 @@ fn marker(
     item: BatchItem<'_>,
     numbers: Option<(SeqNo, SeqNo)>,
 ) -> CliResult<()> {
-    let (kind, transaction, value) = match item {
-        BatchItem::Note(note) => ("note", None, Some(note)),
-        BatchItem::Prepared(name) => ("prepare", Some(name), None),
-        BatchItem::Commit(name, time) => ("commit", Some(name), time),
-        BatchItem::Rollback(name) => ("rollback", Some(name), None),
-        BatchItem::Begin { .. } | BatchItem::Op(_) => ("begin", None, None),
-    };
+    let (kind, transaction, value) = marker_parts(item);
     dump.out.report(fields!(
         "marker",
         kind,
@@ -308,4 +381,15 @@ fn marker(
     let numbers = numbers.map(|(first, last)| format!(", seqno {first}..{last}"));
     let line: String = quoted.chain(numbers).collect();
     dump.out.line(format!("    {kind}{line}"))
+}
+
+/// Returns a marker's kind, the name of its transaction, and its data.
+fn marker_parts(item: BatchItem<'_>) -> (&'static str, Option<&[u8]>, Option<&[u8]>) {
+    match item {
+        BatchItem::Note(note) => ("note", None, Some(note)),
+        BatchItem::Prepared(name) => ("prepare", Some(name), None),
+        BatchItem::Commit(name, time) => ("commit", Some(name), time),
+        BatchItem::Rollback(name) => ("rollback", Some(name), None),
+        BatchItem::Begin { .. } | BatchItem::Op(_) => ("begin", None, None),
+    }
 }

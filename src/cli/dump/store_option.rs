@@ -1,0 +1,29 @@
+//! `--db DIR` and `$BEACH_DB`, which the dump programs accept in place of a path argument.
+
+use std::path::PathBuf;
+
+use crate::cli::{CliResult, CommandError};
+
+/// The `--db DIR` option of a dump program.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct StoreOption {
+    /// The store's directory, in place of the path argument [default: $BEACH_DB]
+    #[arg(long, value_name = "DIR")]
+    db: Option<PathBuf>,
+}
+
+impl StoreOption {
+    /// Returns the given paths, followed by `--db`. If there are none, returns `$BEACH_DB`. An
+    /// empty `BEACH_DB` counts as unset.
+    pub(super) fn paths(&self, given: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
+        let paths: Vec<_> = given.iter().chain(&self.db).cloned().collect();
+        if !paths.is_empty() {
+            return Ok(paths);
+        }
+        let named = std::env::var_os("BEACH_DB").filter(|name| !name.is_empty());
+        named.map(|dir| vec![PathBuf::from(dir)]).ok_or_else(|| {
+            let what = "no file or store named; give FILE|DIR or --db DIR, or set BEACH_DB=DIR";
+            CommandError::Usage(what.to_owned())
+        })
+    }
+}

@@ -1,0 +1,69 @@
+//! Finds the names of the keyspaces that a WAL refers to by number.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::cli::waiting;
+use crate::inspect::frames::FileHeader;
+use crate::inspect::{Header, Op, live_files};
+use crate::vfs::os::OsVfs;
+use crate::{Db, Keyspace};
+
+/// The keyspace names of the store whose WAL is being read.
+///
+/// Names come from the WAL's own operations. The store in the WAL's directory is opened only when a
+/// name is missing, because opening it replays its WALs.
+#[derive(Debug, Default)]
+pub(super) struct KeyspaceNames {
+    names: BTreeMap<Keyspace, String>,
+    dir: PathBuf,
+    header: Option<Header>,
+    has_read_store: bool,
+}
+
+impl KeyspaceNames {
+    /// Starts a WAL. The names so far are kept only if it belongs to the same store.
+    pub(super) fn begin_file(&mut self, file: &FileHeader) {
+        let dir = file.path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        let dir = dir.unwrap_or(Path::new("."));
+        let stores = [&self.header, &file.header].map(|it| it.as_ref().map(|it| it.store));
+        if self.dir != dir || stores[0] != stores[1] {
+            *self = KeyspaceNames::default();
+            self.dir = dir.to_owned();
+            self.header = file.header;
+        }
+    }
+
+    /// Records the name that an operation assigns, if it assigns one.
+    pub(super) fn learn(&mut self, op: Op<'_>) {
+        self.names.extend(Db::keyspace_named(op));
+    }
+
+    /// Returns a keyspace's name, or its number if the name is unknown. The default keyspace gives
+    /// `None`.
+    pub(super) fn name(&mut self, keyspace: Keyspace) -> Option<String> {
+        if keyspace == Keyspace::DEFAULT {
+            return None;
+        }
+        if keyspace == Keyspace::SYSTEM {
+            return Some("internal".to_owned());
+        }
+        if !self.names.contains_key(&keyspace) && !self.has_read_store {
+            self.has_read_store = true;
+            let names = self.read_store().unwrap_or_default();
+            self.names.extend(names);
+        }
+        Some(self.names.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string()))
+    }
+
+    /// Returns `None` if the directory holds no readable store, or the WAL is from another store.
+    fn read_store(&self) -> Option<BTreeMap<Keyspace, String>> {
+        let state = live_files::live(&OsVfs, &self.dir).ok()?.state?;
+        let store = state.store.as_ref()?.id;
+        if self.header.as_ref().is_some_and(|header| header.store != store) {
+            return None;
+        }
+        let db = waiting::retry_while_moved(|| Db::open_read_only(&self.dir)).ok()?;
+        db.snapshot().keyspace_names().ok()
+    }
+}

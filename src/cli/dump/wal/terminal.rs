@@ -1,0 +1,287 @@
+//! The terminal view of WALs: one row per operation, with corruption in place, and a summary.
+
+use super::keyspace_names::KeyspaceNames;
+use super::print::RecordFilter;
+use super::rows::{OpTable, Row};
+use crate::cli::dump::attributes_text;
+use crate::cli::output::{BOLD, PLAIN, RED, YELLOW};
+use crate::cli::view::print_wrapped;
+use crate::cli::{CliResult, Dump, Output, Status, finding, plural};
+use crate::inspect::frames::{Hole, HoleClass};
+use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
+use crate::inspect::{Finding, Op};
+use crate::{Attributes, Keyspace};
+
+/// The state of the terminal view, over all files of a dump.
+#[derive(Debug)]
+pub(super) struct TerminalView {
+    table: OpTable,
+    names: KeyspaceNames,
+    has_title: bool,
+    has_hinted: bool,
+    ops_shown: u64,
+    torn_tails: u64,
+}
+
+impl TerminalView {
+    pub(super) fn new(out: &Output, is_following: bool) -> TerminalView {
+        TerminalView {
+            table: OpTable::new(out, is_following),
+            names: KeyspaceNames::default(),
+            has_title: false,
+            has_hinted: false,
+            ops_shown: 0,
+            torn_tails: 0,
+        }
+    }
+
+    /// Shows one item of a BeachDB WAL.
+    pub(super) fn item(
+        &mut self,
+        out: &mut Output,
+        item: &LogItem<'_>,
+        filter: &mut RecordFilter,
+    ) -> CliResult<()> {
+        match item {
+            LogItem::Header(header) => {
+                self.names.begin_file(header);
+                self.title(out, &header.path.display().to_string())?;
+                header.damage.as_ref().map_or(Ok(()), |found| self.finding(out, found))
+            }
+            LogItem::Frame(frame) => self.frame(out, frame, filter),
+            LogItem::Hole(hole) => self.hole(out, hole),
+            LogItem::Unused { .. } => Ok(()),
+        }
+    }
+
+    /// Starts a file.
+    pub(super) fn title(&mut self, out: &mut Output, title: &str) -> CliResult<()> {
+        self.table.restart(out)?;
+        if std::mem::replace(&mut self.has_title, true) {
+            out.line("")?;
+        }
+        print_wrapped(out, BOLD, title)
+    }
+
+    fn frame(
+        &mut self,
+        out: &mut Output,
+        frame: &LogFrame<'_>,
+        filter: &mut RecordFilter,
+    ) -> CliResult<()> {
+        if let Some(found) = &frame.finding {
+            let label = if matches!(frame.content, LogRecord::Gap(_)) { "Gap" } else { "Notice" };
+            self.describe(out, label, found, "")?;
+        }
+        let is_shown = filter.shows(frame);
+        let LogRecord::Batch(_, count) = frame.content else { return Ok(()) };
+        let written_ms = frame.written.map(|period| period.from_ms);
+        for (position, (seqno, op)) in (1..=count).zip(frame.content.ops()) {
+            self.names.learn(op);
+            if is_shown && filter.shows_op(seqno, &op) {
+                let batch_edges = (position == 1, position == count);
+                let row = self.row_of(out, op, written_ms);
+                self.operation(out, &Row { batch_edges, seqno: Some(seqno), ..row })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn row_of(&mut self, out: &Output, op: Op<'_>, written_ms: Option<u64>) -> Row {
+        let (keyspace, key) = Keyspace::split(op.key());
+        let mut ttl = String::new();
+        let (name, value) = match op {
+            Op::Delete { .. } => ("del", String::new()),
+            Op::DeleteRange { from, to } => {
+                ("del range", range_end(out, Keyspace::split_end(from, to)))
+            }
+            Op::Put { .. } | Op::PutWith { .. } => {
+                let (mut attributes, value) = Attributes::of(op.kind(), op.value());
+                // Without a write time the TTL is unknown, so the expiry time follows the value.
+                if let Some(written_ms) = written_ms
+                    && let Some(expires_ms) = attributes.expires_ms.take()
+                {
+                    ttl = ttl_text(expires_ms.saturating_sub(written_ms));
+                }
+                let mut text = raft_entry(out, op).unwrap_or_else(|| or_empty(out.value(value)));
+                if attributes != Attributes::default() {
+                    text += &format!(" ({})", attributes_text(attributes).trim_start());
+                }
+                ("put", text)
+            }
+        };
+        Row {
+            written_ms,
+            op: name,
+            keyspace: self.names.name(keyspace),
+            key: or_empty(out.user_key(key)),
+            value,
+            ttl,
+            is_secondary: keyspace == Keyspace::SYSTEM,
+            ..Row::default()
+        }
+    }
+
+    /// Shows an operation, and counts it for the summary.
+    pub(super) fn operation(&mut self, out: &mut Output, row: &Row) -> CliResult<()> {
+        self.ops_shown += 1;
+        self.table.row(out, row)
+    }
+
+    /// Shows an item of a batch that is not an operation.
+    pub(super) fn marker(&mut self, out: &mut Output, row: &Row) -> CliResult<()> {
+        self.table.row(out, row)
+    }
+
+    pub(super) fn hole(&mut self, out: &mut Output, hole: &Hole) -> CliResult<()> {
+        let is_torn_tail = hole.class == HoleClass::TornTail && !hole.is_damage();
+        self.torn_tails += u64::from(is_torn_tail);
+        let mut missing =
+            finding::missing((hole.seqno_before, hole.seqno_after), hole.ops_missing());
+        missing += if hole.ops_missing().is_some() { " missing" } else { "" };
+        let found = hole.finding.clone().at(hole.offset, hole.size);
+        self.describe(out, if is_torn_tail { "Torn tail" } else { "Hole" }, &found, &missing)
+    }
+
+    pub(super) fn finding(&mut self, out: &mut Output, found: &Finding) -> CliResult<()> {
+        self.describe(out, "Notice", found, "")
+    }
+
+    /// Shows a finding with its code and offset. `label` names it, unless it is corruption.
+    fn describe(
+        &mut self,
+        out: &mut Output,
+        label: &str,
+        found: &Finding,
+        suffix: &str,
+    ) -> CliResult<()> {
+        let (color, label) = if found.is_damage() { (RED, "Corruption") } else { (YELLOW, label) };
+        let size = found.size.filter(|size| *size > 0);
+        let size = size.map_or(String::new(), |size| format!(" ({})", plural(size, "byte")));
+        let (code, offset, detail) = (found.code, found.offset.unwrap_or(0), found.detail());
+        let text = format!("{label} {code} at offset {offset:#x}{size}: {detail}{suffix}");
+        self.table.text(out, color, text)
+    }
+
+    /// Prints the lines that were held back.
+    pub(super) fn flush(&mut self, out: &mut Output) -> CliResult<()> {
+        self.table.flush(out)
+    }
+
+    /// Names the option that shows everything, the first time that something was shortened.
+    pub(super) fn hint_if_shortened(&mut self, out: &mut Output) -> CliResult<()> {
+        if self.table.is_shortened && !std::mem::replace(&mut self.has_hinted, true) {
+            out.flush_stdout()?;
+            out.hint("some rows are shortened to fit; --ops shows every operation in full");
+        }
+        Ok(())
+    }
+
+    /// Prints the summary line. `is_live_only` is whether the dump read just the live WALs of
+    /// stores.
+    pub(super) fn summary(
+        &mut self,
+        dump: &mut Dump<'_>,
+        all: &LogTotals,
+        is_live_only: bool,
+    ) -> CliResult<()> {
+        if dump.is_incomplete && !self.has_title {
+            return Ok(());
+        }
+        let counts =
+            format!("{} in {}", plural(all.ops, "operation"), plural(all.batches, "batch"));
+        let mut parts = vec![match all.ops {
+            _ if dump.is_incomplete => {
+                format!("The dump is incomplete: {} shown", plural(self.ops_shown, "operation"))
+            }
+            0 if is_live_only => "The live WALs have no operations".to_owned(),
+            0 => "No operations".to_owned(),
+            ops if ops == self.ops_shown => counts,
+            _ => format!("Showing {} of {counts}", self.ops_shown),
+        }];
+        let problems = [
+            (all.damaged, "corrupt region"),
+            (all.ops_missing, "missing operation"),
+            (all.gaps, "gap"),
+            (self.torn_tails, "torn tail"),
+            (all.torn.saturating_sub(self.torn_tails), "hole"),
+        ];
+        let problems = problems.into_iter().filter(|(count, _)| *count > 0);
+        parts.extend(problems.map(|(count, word)| plural(count, word)));
+        let is_corrupt = matches!(dump.status, Status::Damage);
+        if is_corrupt && all.damaged == 0 {
+            parts.push("corruption elsewhere in the store".to_owned());
+        } else if !is_corrupt && !dump.is_incomplete {
+            parts.push("no corruption".to_owned());
+        }
+        if self.has_title {
+            dump.out.line("")?;
+        }
+        let color = if is_corrupt { RED } else { PLAIN };
+        print_wrapped(dump.out, color, &format!("{}.", parts.join(", ")))?;
+        self.hint_if_shortened(dump.out)
+    }
+}
+
+/// Makes an empty key or value visible.
+pub(super) fn or_empty(text: String) -> String {
+    if text.is_empty() { "\"\"".to_owned() } else { text }
+}
+
+/// Describes the exclusive end of a range delete.
+pub(super) fn range_end(out: &Output, end: Option<&[u8]>) -> String {
+    match end {
+        Some(end) => format!("up to {}", or_empty(out.user_key(end))),
+        None => "to the end".to_owned(),
+    }
+}
+
+/// If this operation stores a Raft log entry, describes the writes in that entry.
+#[cfg(feature = "server")]
+fn raft_entry(out: &Output, op: Op<'_>) -> Option<String> {
+    let Op::Put { key, value } = op else { return None };
+    let entry = crate::cluster::ShownEntry::read(key, value)?;
+    Some(crate::cli::raft_log::line(&entry, out))
+}
+
+#[cfg(not(feature = "server"))]
+fn raft_entry(_: &Output, _: Op<'_>) -> Option<String> {
+    None
+}
+
+/// Formats the time from a write's time mark to its expiry in its two largest units, as in `1h30m`.
+///
+/// A writer computes the expiry time up to a second after the mark, or just before it. So a
+/// remainder of nearly a second fits two TTLs, and the rounder one is shown.
+fn ttl_text(length_ms: u64) -> String {
+    const UNITS: [(u64, &str); 5] =
+        [(365 * 86_400, "y"), (86_400, "d"), (3600, "h"), (60, "m"), (1, "s")];
+    if length_ms == 0 {
+        return "expired".to_owned();
+    }
+    let seconds = length_ms / 1000;
+    let rounds_up = length_ms % 1000 >= 900 && !seconds.is_multiple_of(5);
+    let mut left = (seconds + u64::from(rounds_up)).max(1);
+    let first = UNITS.iter().position(|(unit, _)| left >= *unit).unwrap_or(0);
+    let mut text = String::new();
+    for &(unit, name) in UNITS.iter().skip(first).take(2) {
+        if left >= unit {
+            text += &format!("{}{name}", left / unit);
+        }
+        left %= unit;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_ttl_is_shown_exactly_wherever_the_time_mark_lies() {
+        for length_ms in [5_399_990, 5_400_000, 5_400_999] {
+            assert_eq!(ttl_text(length_ms), "1h30m");
+        }
+        assert_eq!([0, 998, 1998, 86_400_000].map(ttl_text), ["expired", "1s", "2s", "1d"]);
+    }
+}
