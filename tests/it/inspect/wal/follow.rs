@@ -153,7 +153,8 @@ fn half_a_frame_is_waited_for() {
         file.write_all_at(&whole[from..to], from as u64).expect("a write");
     };
     beach.damage(&name, |bytes| bytes[frames[1]..].fill(0));
-    let following = FollowProcess::spawn(&beach, &["--follow", &format!("sand/{name}")]);
+    let following =
+        FollowProcess::spawn(&beach, &["--follow", "--physical", &format!("sand/{name}")]);
     following.read_until("seqno 1,");
     put(frames[1], frames[1] + 30);
     assert!(following.is_silent());
@@ -164,6 +165,20 @@ fn half_a_frame_is_waited_for() {
     assert!(printed[0].contains("zero-filled"), "{printed:?}");
     assert_eq!(printed.len(), 2, "{printed:?}");
     assert!(following.is_silent());
+}
+
+/// The keyspace is created while the WAL is followed, so its column appears under new headings.
+#[test]
+fn the_terminal_view_prints_each_row_as_it_is_written() {
+    let beach = Beach::new();
+    let db = Db::open(beach.store()).expect("open");
+    put_buffered(&db, "first");
+    let following = FollowProcess::spawn(&beach, &["--follow", "--pretty", "sand"]);
+    assert!(!following.read_until("first").concat().contains("keyspace"));
+    db.put(db.keyspace("users").expect("a keyspace").key("ada"), "1").expect("put");
+    let lines = following.read_until(" ada ");
+    assert!(lines[0].contains("op   keyspace"), "{lines:?}");
+    assert!(lines[lines.len() - 1].contains("put  users"), "{lines:?}");
 }
 
 /// The WAL is read between two writes, of which the later one became visible first. The gap is not
