@@ -2,6 +2,7 @@
 //! the response to the request that caused them.
 
 use std::io::Write;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use percent_encoding::percent_decode_str;
@@ -14,11 +15,14 @@ use crate::live::practice::{
 use crate::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::runtime::Runtime;
 use crate::runtime::host::{HostRuntime, HostStream};
-use crate::text::json::{fields, object};
+use crate::text::json::{ByteString, fields, line, object};
 use crate::vfs::sim::SimVfs;
-use crate::{Db, Error, Options, Result};
+use crate::{Db, Error, Key, Keyspace, Options, Result};
 
 const KEYS: &str = "/v1/keys/";
+
+/// The most keys in one response to `GET /v1/keys`.
+const LISTED_MAX: usize = 1000;
 
 /// The interval at which the page requests new gauge values, in microseconds.
 const TICK_US: u64 = 250_000;
@@ -56,7 +60,45 @@ fn emit(line: &[u8]) {
 }
 
 fn key_in(address: &str, path: &str) -> Option<Vec<u8>> {
-    Some(percent_decode_str(address.strip_prefix(path)?).collect())
+    Some(percent_decode_str(address.split('?').next()?.strip_prefix(path)?).collect())
+}
+
+/// Returns a query parameter of `address`, still percent-encoded.
+fn parameter<'a>(address: &'a str, name: &str) -> Option<&'a str> {
+    address.split_once('?')?.1.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Returns the name of the keyspace that `address` selects.
+fn keyspace_name(address: &str) -> String {
+    percent_decode_str(parameter(address, "in").unwrap_or("default"))
+        .decode_utf8_lossy()
+        .into_owned()
+}
+
+/// Returns the keyspace that `address` selects, without creating it.
+fn keyspace_to_read(db: &Db, address: &str) -> Result<Keyspace> {
+    db.snapshot().keyspace(&keyspace_name(address))
+}
+
+/// Answers `GET /v1/keys` with the keys that have the `prefix` and follow the key `after`. The web
+/// UI never asks for their values.
+fn list_keys(db: &Db, address: &str) -> Result<Vec<u8>> {
+    let bytes =
+        |name| parameter(address, name).map(|it| percent_decode_str(it).collect::<Vec<u8>>());
+    let prefix = bytes("prefix").unwrap_or_default();
+    let after = bytes("after").map(|key| [&key[..], &[0]].concat()).unwrap_or_default();
+    let limit = parameter(address, "limit").and_then(|it| it.parse().ok()).unwrap_or(LISTED_MAX);
+    let from = keyspace_to_read(db, address)?.key(after.max(prefix.clone()));
+    let mut lines = Vec::new();
+    for pair in db.range((Bound::Included(from), Bound::Unbounded)).take(LISTED_MAX.min(limit)) {
+        let (key, _) = pair?;
+        if !key.starts_with(&prefix) {
+            break;
+        }
+        lines.extend(line(&fields!("entry", key: ByteString(&key))));
+    }
+    lines.extend(line(&fields!("summary", complete: true)));
+    Ok(lines)
 }
 
 impl SimProcess {
@@ -133,7 +175,7 @@ impl PracticeStore {
         body: &[u8],
     ) -> Result<Option<Vec<u8>>> {
         let (path, query) = address.split_once('?').unwrap_or((address, ""));
-        let param = |name| query.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        let param = |name| parameter(address, name);
         if body.len() > VALUE_SIZE_MAX {
             return Err(Error::InvalidArgument(format!(
                 "the value is too large: the practice store's limit is {VALUE_SIZE_MAX} bytes"
@@ -141,26 +183,27 @@ impl PracticeStore {
         }
         let db = &self.process.db;
         if let Some(key) = key_in(path, "/v1/explain/") {
+            let key = keyspace_to_read(db, address)?.key(key);
             let (trace, value) = db.get_traced(&key);
-            return Ok(Some(trace_line(
-                &crate::Key::stored(&key),
-                None,
-                &trace,
-                Some(value?.as_deref()),
-            )));
+            return Ok(Some(trace_line(&Key::stored(&key), None, &trace, Some(value?.as_deref()))));
         }
         if let Some(name) = path.strip_prefix("/v1/files/") {
             return self.process.files.explain(name, param("part"), param("at")).map(Some);
         }
         match (method, key_in(path, KEYS), path) {
-            ("GET", Some(key), _) => return Ok(db.get(key)?.map(|value| value.to_vec())),
+            ("GET", Some(key), _) => {
+                let value = db.get(keyspace_to_read(db, address)?.key(key))?;
+                return Ok(value.map(|value| value.to_vec()));
+            }
+            ("GET", None, "/v1/keys") => return list_keys(db, address).map(Some),
             ("PUT" | "DELETE", Some(key), _) => {
+                let key = db.keyspace(&keyspace_name(address))?.key(key);
                 let value = (method == "PUT").then(|| body.to_vec());
                 match &value {
                     Some(value) => db.put(key, value)?,
                     None => db.delete(key)?,
                 };
-                self.ledger.acknowledge((path.to_owned(), value));
+                self.ledger.acknowledge((address.to_owned(), value));
             }
             ("GET", None, "/v1/events") => self.process.emit_state()?,
             ("GET", None, "/practice/files") => {
@@ -200,7 +243,8 @@ impl PracticeStore {
         emit(&object(&fields!("killed", acked: self.ledger.acked(), power)));
         self.process = SimProcess::begin(self.earlier, disk)?;
         let found = self.ledger.keys().into_iter().map(|path| {
-            let value = self.process.db.get(key_in(&path, KEYS).unwrap_or_default())?;
+            let (db, key) = (&self.process.db, key_in(&path, KEYS).unwrap_or_default());
+            let value = db.get(keyspace_to_read(db, &path)?.key(key))?;
             Ok((path, value.map(|value| value.to_vec())))
         });
         let verdict = self.ledger.compare(&found.collect::<Result<_>>()?);

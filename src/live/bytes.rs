@@ -5,11 +5,13 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::json::entries;
 use crate::format::filename::{self, FileName};
 use crate::format::header::FileKind;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::region::Region;
 use crate::inspect::table;
+use crate::inspect::versions::{KeyRange, Versions};
 use crate::text::fields;
 use crate::text::json::line;
 use crate::vfs::os::OsVfs;
@@ -18,6 +20,9 @@ use crate::{Error, Result};
 
 /// The most fields to report for a part or record.
 const REGIONS_MAX: usize = 1000;
+
+/// How many entries of an SSTable are listed.
+const ENTRIES_MAX: u64 = 64;
 
 /// How many bytes of a region are shown.
 const SHOWN_MAX: usize = 64;
@@ -46,7 +51,8 @@ impl ShownFiles {
     }
 
     /// Describes a `part` of an SSTable, or the WAL record that contains the offset `at`, with one
-    /// line of JSON per field. There are no fields if the file no longer exists.
+    /// line of JSON per field. There are no fields if the file no longer exists. The part
+    /// `entries` has one line for each of the SSTable's first entries instead.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the file is neither an SSTable nor a WAL; an I/O error if it
@@ -58,6 +64,7 @@ impl ShownFiles {
         at: Option<&str>,
     ) -> Result<Vec<u8>> {
         let lines = match (filename::parse(name), part, at) {
+            (FileName::Table(_), Some("entries"), None) => self.open(name).and_then(first_entries),
             (FileName::Table(_), Some(part), None) => {
                 let part = part.parse().map_err(Error::InvalidArgument)?;
                 self.open(name).and_then(|file| table_part(&*file, part))
@@ -92,6 +99,16 @@ fn table_part(file: &dyn File, name: table::PartName) -> Result<Vec<u8>> {
     let mut lines: Vec<u8> =
         regions.iter().flat_map(|region| region_line(region, part.bytes_of(region))).collect();
     lines.extend(summary_line(regions.len()));
+    Ok(lines)
+}
+
+fn first_entries(file: Arc<dyn File>) -> Result<Vec<u8>> {
+    let found = entries(Versions::of_table(file, KeyRange::default())?, ENTRIES_MAX)?;
+    let mut lines = Vec::new();
+    for entry in found.values().flatten() {
+        lines.extend(line(&fields!("entry", ..entry)));
+    }
+    lines.extend(summary_line(0));
     Ok(lines)
 }
 

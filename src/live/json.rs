@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::axis::{DrawnTable, KeyAxis, keyspace_of};
 use super::bytes::ShownFiles;
 use super::feed::{EventFeed, FeedItem, WRITES_SHOWN};
+use super::keyspaces::ReportedKeyspaces;
 use crate::format::batch::Op;
 use crate::format::filename;
 use crate::format::table::TableMeta;
@@ -39,6 +40,7 @@ const VALUE_SHOWN: usize = 100;
 pub(crate) struct ObserverState {
     files: ShownFiles,
     axis: KeyAxis,
+    keyspaces: ReportedKeyspaces,
     /// The jobs that were running when the full state was last sent.
     running: BTreeSet<u64>,
     /// The jobs that had recently finished when the full state was last sent.
@@ -75,7 +77,7 @@ struct TableFields<'a> {
 }
 
 #[derive(Clone, Debug, Serialize)]
-struct EntryFields {
+pub(super) struct EntryFields {
     keyspace: Option<String>,
     #[serde(serialize_with = "crate::types::bytes")]
     key: Vec<u8>,
@@ -130,10 +132,14 @@ fn value_preview(value: &[u8]) -> String {
     }
 }
 
-/// All entries that a read may see, by file.
-fn entries(mut versions: Versions) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>> {
+/// The entries that a read may see, by file. Only the first `limit` versions are read.
+pub(super) fn entries(
+    mut versions: Versions,
+    limit: u64,
+) -> Result<BTreeMap<PathBuf, Vec<EntryFields>>> {
     let mut entries: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    while let Some(version) = versions.next()? {
+    for _ in 0..limit {
+        let Some(version) = versions.next()? else { break };
         if version.dead.is_some() {
             continue;
         }
@@ -184,7 +190,7 @@ impl ObserverState {
         let mut lists = match is_small {
             true => {
                 let query = VersionQuery { values: true, ..VersionQuery::default() };
-                Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?)?)
+                Some(entries(Versions::of_store(&*self.files.vfs, &view, query)?, u64::MAX)?)
             }
             false => None,
         };
@@ -223,6 +229,7 @@ impl ObserverState {
             levels: levels,
             jobs: jobs,
             edits: edits,
+            keyspaces: self.keyspaces.all(db),
         );
         let missed = Some(std::mem::take(&mut self.missed)).filter(|missed| *missed > 0);
         Ok(object(&fields!("hello", missed, state)))
@@ -261,7 +268,11 @@ impl ObserverState {
                     return Vec::new();
                 }
                 let place = (log.0, *offset, *size);
-                (first.0..).zip(excerpt.ops()).map(|(seq, op)| write_line(seq, op, place)).collect()
+                let names =
+                    self.keyspaces.add(excerpt.ops().filter_map(Db::keyspace_named).collect());
+                let writes =
+                    (first.0..).zip(excerpt.ops()).map(|(seq, op)| write_line(seq, op, place));
+                names.into_iter().chain(writes).collect()
             }
             Event::Synced { log, upto, seqno, us } => {
                 vec![object(&fields!("synced", log: log.0, upto, seq: seqno.0, us))]
@@ -352,6 +363,10 @@ impl ObserverState {
             has_no_axis || fullest > self.axis.total.saturating_mul(2).max(LISTED_SIZE_MAX);
         let mut lines: Vec<_> =
             is_stale.then(|| self.hello(db, feed)).transpose()?.into_iter().collect();
+        if untold {
+            // One of the writes that were not shown may have created a keyspace.
+            lines.extend(self.keyspaces.refresh(db));
+        }
         let sync_ms = feed.sync_ms();
         lines.push(object(&fields!(
             "tick",
@@ -401,7 +416,9 @@ impl ObserverState {
             // The file may already be gone.
             let file = self.files.open(&filename::table(table.number)).ok()?;
             let path = file.path().to_owned();
-            entries(Versions::of_table(file, KeyRange::default()).ok()?).ok()?.remove(&path)
+            entries(Versions::of_table(file, KeyRange::default()).ok()?, u64::MAX)
+                .ok()?
+                .remove(&path)
         });
         TableFields { list: list.flatten(), ..self.table(table, Some(from.to_owned())) }
     }

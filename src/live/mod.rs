@@ -17,6 +17,8 @@ mod feed;
 #[cfg(any(feature = "server", feature = "browser"))]
 mod json;
 #[cfg(any(feature = "server", feature = "browser"))]
+mod keyspaces;
+#[cfg(any(feature = "server", feature = "browser"))]
 pub(crate) mod practice;
 
 pub(crate) use axis::KeyAxis;

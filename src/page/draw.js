@@ -64,7 +64,7 @@ export function draw(s, view, motion) {
 
 /** A new version comes from the client, a replayed one from the log; what is flushed falls through the line. */
 function appear(element, i, p, speed) {
-  const from = i.isAgain ? [p.slim ? p.left : 60, p.logs] : i.isFrame || i.isVersion ? p.slim ? [p.width / 2, -30] : [118, 62] : null;
+  const from = i.isAgain ? [p.slim ? p.left : 60, p.logs] : i.isFrame || i.isVersion ? p.slim ? [p.width / 2, -30] : [118, 91] : null;
   const to = `translate(${i.x}px,${i.y}px)`;
   if (from) element.animate([{transform: `translate(${from[0]}px,${from[1]}px) scale(.3)`, opacity: .4}, {transform: to, opacity: 1}], {duration: 480 / speed, easing: EASE});
   else if (i.isFlushed && !p.hasCells) element.animate([{transform: `translate(${i.x}px,${p.shelves[1]}px)`}, {transform: to}], {duration: 500 / speed, easing: 'ease-in'});
@@ -121,19 +121,19 @@ function words(p, view) {
     side('above', p.left, p.water - 19, html`<b>Memory</b> is gone when the process dies`);
     side('below', p.left, p.water + 4, html`<b>Disk</b> stays`);
   }
-  if (p.s.logs.length) side('log', 16, p.water + 10, html`<b>Log</b><br>every write, in order of arrival`);
+  if (p.s.logs.length) side('log', 16, p.water + 10, html`<b>WAL</b> (write-ahead log)<br>every write, in order of arrival`);
   const edits = p.s.edits.slice(0, 5).map((e) => html`<button data-job="${e.job}" title="Go back to it">${e.job ? `job ${e.job}: ` : ''}${e.text}</button>`);
   side('manifest', 16, p.logs + (p.s.logs.length ? 158 : -30), html`<div id="edits"><button data-manifest><b>Manifest</b></button>${edits.length ? 'what changed the tree, newest first' : 'no change since it was opened'}${edits}</div>`);
   put(one('legend'), `left:${p.left}px;top:auto;bottom:9px`, 'side', p.hasCells ? CELLS : BARS(p, view));
 }
 
 const sample = (kind, text, meaning) => html`<span><span class="${kind}">${text}</span>${meaning}</span>`;
-const CELLS = html`<div id="legend"><span class="wide">Across is the key, down is the age:</span>${[sample('v', '9', 'newest version'), sample('v old', '12', 'hidden by a newer one'), sample('v del', 'del', 'tombstone'), sample('frame unsynced', '', 'not synced yet')]}</div>`;
-const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Across is the key, down is the age.</span>${p.paths.length > 0 && html`<span>Height: how much data is there. Scroll or press + for single tables.</span>`}${b - a < 1 && html`<button data-whole>Whole store</button>`}</div>`;
+const CELLS = html`<div id="legend"><span class="wide">Across is the key, down is the age:</span>${[sample('v', '9', 'newest version'), sample('v old', '12', 'hidden by a newer one'), sample('v del', 'del', 'tombstone'), sample('frame unsynced', '', 'not fsynced yet')]}</div>`;
+const BARS = (p, {zoom: [a, b]}) => html`<div id="legend"><span class="wide">Across is the key, down is the age.</span>${p.paths.length > 0 && html`<span>Height: how much data is there. Scroll or press + for single SSTables.</span>`}${b - a < 1 && html`<button data-whole>Whole store</button>`}</div>`;
 
 // ── A read is a line dropped at its key: it ends at the first version it meets ───────────────────
 
-const OUTCOMES = {range: 'key range: skipped', new: 'newer than this read: skipped', filter: 'filter: not here', absent: 'not there', maybe: 'filter said maybe: not there', failed: 'could not be read'};
+const OUTCOMES = {range: 'key range: skipped', new: 'newer than this read: skipped', filter: 'Bloom filter: not here', absent: 'not there', maybe: 'Bloom filter said maybe: not there', failed: 'could not be read'};
 
 function trace(p, view) {
   const {trace: t, trace: {steps}} = p.s, x = p.hasCells ? p.at(t.key) + p.cell / 2 : p.at(t.p), isLeft = x < p.left + p.width / 2, room = (isLeft ? view.width - x : x - p.left) - 10, gap = 6;
@@ -145,9 +145,9 @@ function trace(p, view) {
     const y = p.hasCells ? row + TAG / 2 : row + (item?.h ?? p.u) / 2;
     end = goal ? goal.y : y;
     const found = step.outcome === 'found', words = found ? t.found ? `found ${t.found}` : t.expired ? 'found: expired' : 'tombstone: deleted' : OUTCOMES[step.outcome];
-    const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the table' : ' to open the table' : ''), isAbsent = i === steps.length - 1 && !found;
+    const spent = step.from ? ` · block ${step.block} from ${step.from}, ${time(step.us)}` : step.us > 100 ? ` · ${time(step.us)}` : '', cost = p.slim ? '' : spent + (step.opened && spent ? step.from ? ' with opening the SSTable' : ' to open the SSTable' : ''), isAbsent = i === steps.length - 1 && !found;
     const css = `--i:${i};${isLeft ? `left:${x + gap}px` : `left:auto;right:${view.width - x + gap}px`};top:${y - 8}px;max-width:${room}px`;
-    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `table ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
+    put(one(`tag ${t.id} ${i}`), css, `tag ${found ? 'yes' : 'skip'}`, html`<span class="spoken">${step.n ? `SSTable ${step.n}` : step.place === 'level' ? `L${step.level}` : step.place}: </span>${words}${cost}${isAbsent ? ' · so it is absent' : ''}`);
   });
   put(one(`read ${t.id}`), `left:${x - 1}px;top:${p.head - 4}px;height:${Math.max(0, end - p.head + 4)}px;--n:${steps.length}`, 'read', html``);
   one(`read ${t.id}`).title = `get ${name(t.key)}`;

@@ -9,11 +9,11 @@ const ms = (n) => (n < 10 ? n.toFixed(2) : n.toFixed(0));
 /** Title, what it means, the figure of a tick, and how it is written. */
 export const GAUGES = {
   writes: ['writes/s', 'How many writes are acknowledged per second.', (t) => t.writes, (t) => digits(t.writes)],
-  sync: ['sync p50 / p99', 'How long it takes to sync the log to disk, so that it survives a power cut. Every durable write waits for a sync.', (t) => t.p99, (t) => `${ms(t.p50)} / ${ms(t.p99)} ms`],
-  write: ['write amp.', 'How many bytes have been written to tables for each byte of keys and values, since the store was created: first by a flush, then again by each merge. Compression makes it smaller, even less than 1.', (t) => t.wa, (t) => t.wa.toFixed(2)],
-  read: ['read amp.', 'How many sorted runs a get may have to check. Filters rule out most of them without reading them.', (t) => t.ra, (t) => t.ra],
-  space: ['space amp.', 'About how much is stored in tables for each byte that a read can still return. The rest is older versions and tombstones.', (t) => t.sa, (t) => t.sa.toFixed(2)],
-  debt: ['debt', 'How much data compactions still have to read to catch up. If it keeps growing, writers are slowed down.', (t) => t.debt, (t) => bytes(t.debt)],
+  sync: ['fsync p50 / p99', 'How long an fsync of the WAL takes: the median and the 99th percentile. An fsync forces data to disk, so that it survives a power cut. Every durable write waits for an fsync.', (t) => t.p99, (t) => `${ms(t.p50)} / ${ms(t.p99)} ms`],
+  write: ['write amp.', 'Write amplification: how many bytes have been written to SSTables for each byte of keys and values, since the store was created: first by a flush, then again by each compaction. Compression makes it smaller, even less than 1.', (t) => t.wa, (t) => t.wa.toFixed(2)],
+  read: ['read amp.', 'Read amplification: how many sorted runs a get may have to check. Bloom filters rule out most of them without reading them.', (t) => t.ra, (t) => t.ra],
+  space: ['space amp. max', 'Space amplification: the size of the SSTables, divided by their size after a full compaction. This figure is an estimated upper bound, because it assumes that every entry outside the largest sorted run replaces or deletes an entry in that run. If those entries are new keys, the true figure is close to 1. Changes in compression are not counted. The command "beach du" measures how much space older versions and tombstones really take.', (t) => t.sa, (t) => t.sa.toFixed(2)],
+  debt: ['debt', 'Compaction debt: how much data compactions still have to read to catch up. If it keeps growing, writers are slowed down.', (t) => t.debt, (t) => bytes(t.debt)],
   cache: ['cache hits', 'How many of the blocks that reads needed were already in memory. The others came from disk; with more memory, there are fewer of them.', (t) => t.hits, (t) => `${t.hits.toFixed(t.hits < 100 ? 1 : 0)} %`],
 };
 
@@ -30,8 +30,8 @@ function latest(s) {
 /** The sum behind the write amplification, and why it begins below or far above 1. */
 function written({user_bytes: user, flushed_bytes: flushed, compacted_bytes: merged}) {
   if (!user) return html`<p class="dim">Nothing has been flushed yet.</p>`;
-  const why = flushed < user ? `Compression has shrunk your data to ${Math.round(100 * flushed / user)} %.` : flushed > 2 * user && 'These tables are so small that their filters, indexes and footers outweigh the data.';
-  return html`<h3>The sum</h3><dl><dt>keys and values</dt><dd>${bytes(user)}</dd><dt>flushes wrote</dt><dd>${bytes(flushed)}</dd><dt>merges wrote</dt><dd>${bytes(merged)}</dd></dl><p class="dim watch">${why} The log is not counted.</p>`;
+  const why = flushed < user ? `Compression has shrunk your data to ${Math.round(100 * flushed / user)} %.` : flushed > 2 * user && 'These SSTables are so small that their Bloom filters, indexes and footers outweigh the data.';
+  return html`<h3>The sum</h3><dl><dt>keys and values</dt><dd>${bytes(user)}</dd><dt>flushes wrote</dt><dd>${bytes(flushed)}</dd><dt>compactions wrote</dt><dd>${bytes(merged)}</dd></dl><p class="dim watch">${why} The WAL is not counted.</p>`;
 }
 
 function reading(tick, id) {

@@ -4,15 +4,16 @@ import {answer, draw} from './draw.js';
 import {Film, recording} from './film.js';
 import {showGauges} from './gauges.js';
 import {neighbour} from './keyboard.js';
+import {KeyspaceSelector, keysPage, readKeys, turned} from './keys.js';
 import {explain, partsShown, summary} from './panels.js';
 import {Parts} from './parts.js';
 import {Player} from './player.js';
 import {PLUG, plugPage} from './plug.js';
 import {LESSONS, Script, run} from './practice.js';
-import {contents, isListed} from './state.js';
+import {TICKS_KEPT, contents, isListed} from './state.js';
 import * as store from './store.js';
 import {showTimeline} from './timeline.js';
-import {download, fill, html, time, typed} from './words.js';
+import {download, fill, html, inKeyspace, isInternal, name, partsOf, time, typed, useNames} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
@@ -23,6 +24,7 @@ const isPractice = MODE === 'practice', isFilm = MODE === 'film', canWrite = isP
 const player = isFilm ? new Film(JSON.parse($('film').textContent)) : new Player(), {recorded} = player;
 const view = {zoom: [0, 1], entries: recorded?.entries ?? +ENTRIES, canAsk: !isFilm, hasMemory: !isFilm || !!recorded};
 const parts = new Parts(store.regions, recorded?.parts);
+const keyspace = new KeyspaceSelector($('keyspace'), $('new-keyspace'), canWrite);
 if (recorded) document.documentElement.dataset.mode = 'recording';
 
 /** What is explained beside the picture: something in it, or a lesson. `opener` has had the focus before. */
@@ -38,8 +40,17 @@ function measure() {
   view.time = $('time').clientWidth;
 }
 
+/** Whether the picture is paused on a get, so that its steps can be read. */
+const isHeld = () => !isFilm && player.isFrozen && player.position === null && !!player.state.trace?.holds;
+
+/** The state that is shown. While the picture is paused on a get, it still has the newest figures for the gauges. */
+const withLiveGauges = () => (isHeld() ? {...player.state, ticks: [...player.state.ticks, ...player.waitingTicks].slice(-TICKS_KEPT)} : player.current);
+
 function show(motion = 0) {
-  const s = player.current;
+  const s = withLiveGauges();
+  useNames(s.keyspaces);
+  keyspace.show((isFilm ? s : player.state).keyspaces);
+  $('held').hidden = !isHeld();
   plan = draw(s, view, motion);
   if ($('say').textContent !== s.say) $('say').textContent = s.say;
   $('store').textContent = `${recorded ? 'a recording of ' : ''}${view.entries ? 'a practice store' : s.name}`;
@@ -57,14 +68,14 @@ function show(motion = 0) {
 
 /** A get that has found something leads to the whole value. */
 function callLine(call, index) {
-  const words = html`<span>${call.text}</span><span>${call.waits ? 'syncing …' : call.answer}</span>`;
+  const words = html`<span>${call.text}</span><span>${call.waits ? 'fsync …' : call.answer}</span>`;
   return html`<li>${call.found !== undefined && view.canAsk ? html`<button type="button" data-call="${index}">${words}</button>` : words}</li>`;
 }
 
 function refresh() {
   if (!chosen) return;
   const hadFocus = $('explained').contains(document.activeElement);
-  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.lesson === undefined ? explain(player.current, chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
+  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.lesson === undefined ? explain(withLiveGauges(), chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
   if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus();
 }
 
@@ -117,7 +128,7 @@ function redraw(played) {
   show(played.some((e) => e.t === 'hello') ? 0 : player.speed);
   if (view.slim && !chosen && !isBusy && played.some((e) => e.asked)) [...$('scene').querySelectorAll('.tag')].at(-1)?.scrollIntoView({block: 'nearest'});
   if (played.some((e) => e.t === 'synced')) answer(plan, player.current.seq, player.speed);
-  if (isFilm || !played.some((e) => e.holds)) return;
+  if (isFilm || !trace?.holds || !played.some((e) => e.holds)) return;
   player.isFrozen = true;
   show();
 }
@@ -140,12 +151,23 @@ let hasEnded = null;
 /** Subscribes to the store's events. A page that was hidden for long, or refused, starts over. */
 function connect() {
   retry = performance.now() + RETRY_MS;
-  hasEnded = store.watch(hear, ({error}) => player.take({t: 'silent', why: error?.message}));
+  hasEnded = store.watch(hear, ({error}) => {
+    if (isHeld()) player.goOn();
+    player.take({t: 'silent', why: error?.message});
+  });
 }
 
 function hear(event) {
   if (event.t === 'hello') greeted?.();
-  return player.take(event);
+  const isTaken = player.take(event);
+  if (!isHeld()) return isTaken;
+  // Too many events are waiting. The page reconnects only while it plays, and the gauges would stop until then.
+  if (!isTaken) player.goOn();
+  else if (event.t === 'tick') {
+    showGauges($('gauges'), withLiveGauges());
+    refresh();
+  }
+  return isTaken;
 }
 
 /** Runs a request to the store, and says so if it fails. */
@@ -163,26 +185,31 @@ async function act(what) {
 function get(key) {
   if (!view.canAsk) return isListed(player.current) && choose({key});
   isBusy = false;
+  if (isInternal(key)) return act(() => player.show({t: 'note', say: `${name(key)} is the store's own metadata, which clients cannot get.`}));
   return act(() => store.get(key, !isPractice));
 }
 
+const listKeys = (query) => act(async () => choose({keys: await readKeys(query)}));
+
 function ask(what) {
+  if (!keyspace.name) return $('new-keyspace').focus();
   const key = $('key').value.trim();
+  if (what === 'list') return listKeys({keyspace: keyspace.name, prefix: typed(key), ends: []});
   if (!key) return $('key').focus();
-  const bytes = typed(key), {value} = $('value');
+  const bytes = inKeyspace(keyspace.name, typed(key)), {value} = $('value');
   if (what === 'get') return get(bytes);
   isBusy = false;
   noteOwnWrites(true);
-  $('client').reset();
+  $('key').value = $('value').value = '';
   if (document.activeElement === $('value')) $('key').focus();
-  player.expect((event) => event.t === 'write' && event.key === bytes);
+  player.expect((event) => event.t === 'write' && partsOf(event.key).bytes === typed(key));
   return act(async () => {
     await (what === 'put' ? store.put(bytes, value) : store.remove(bytes)).catch((error) => {
       if (!$('key').value) [$('key').value, $('value').value] = [key, value];
       throw error;
     });
     // The picture of a large store does not show each write.
-    if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${key}=${value}` : `delete ${key}`}.`});
+    if (!isListed(player.state)) player.take({t: 'note', say: `Done: ${what === 'put' ? `put ${name(bytes)}=${value}` : `delete ${name(bytes)}`}.`});
   });
 }
 
@@ -236,7 +263,7 @@ function begin(which) {
 function lessonPage(i) {
   const l = LESSONS[i], next = (i + 1) % LESSONS.length;
   return html`<h2>${l.title}</h2><p class="plain">${l.text}</p><div class="steps">${LESSONS.map((_, j) => html`<i class="${j <= i ? 'on' : ''}"></i>`)}</div>
-    <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next, on a fresh store' : 'From the start'}</button></p><p class="dim watch">${l.watch}</p>`;
+    <p><button class="main" data-do>${l.button}</button> <button data-lesson="${next}">${next ? 'Next lesson' : 'First lesson'}</button></p><p class="dim watch">${l.watch}</p>`;
 }
 
 function lesson(i) {
@@ -289,6 +316,11 @@ $('client').onsubmit = (event) => {
 $('put').onclick = () => ask('put');
 $('get').onclick = () => ask('get');
 $('delete').onclick = () => ask('remove');
+$('list').onclick = () => ask('list');
+$('resume').onclick = () => {
+  $('play').click();
+  $('play').focus();
+};
 $('play').onclick = () => {
   if (player.isFrozen) goOn();
   else player.isFrozen = true;
@@ -346,7 +378,9 @@ $('panel').onclick = (event) => {
   const button = event.target.closest('button');
   if (button && 'close' in button.dataset) choose(null);
   else if (button?.dataset.table) choose({table: +button.dataset.table});
-  else if (button?.dataset.key !== undefined) choose({key: button.dataset.key});
+  else if (button?.dataset.key !== undefined && isListed(player.current)) choose({key: decodeURIComponent(button.dataset.key)});
+  else if ((button?.dataset.get ?? button?.dataset.key) !== undefined) get(decodeURIComponent(button.dataset.get ?? button.dataset.key));
+  else if (button?.dataset.turn) listKeys(turned(chosen.keys, button.dataset.turn));
   else if (button?.dataset.lesson) lesson(+button.dataset.lesson);
   else if (button && 'pull' in button.dataset) act(pullThePlug);
   else if (button && 'do' in button.dataset) perform(LESSONS[chosen.lesson].lines);
@@ -373,7 +407,7 @@ addEventListener('keydown', (event) => {
   if (event.key.startsWith('Arrow') && here.parentElement === $('scene')) {
     neighbour($('scene'), here, event.key)?.focus();
     event.preventDefault();
-  } else if (event.key === ' ' && here.tagName !== 'BUTTON') {
+  } else if (event.key === ' ' && !here.matches('button, summary')) {
     $('play').click();
     event.preventDefault();
   } else if (event.key === '.') $('step').click();

@@ -31,7 +31,7 @@ pub mod site;
 /// The JavaScript modules, each listed after the modules that it imports.
 const MODULES: &[(&str, &str)] = modules!(
     "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "plug"
-    "keyboard" "main"
+    "keyboard" "keys" "main"
 );
 
 /// The additional modules of the cluster page.

@@ -2,12 +2,12 @@
 
 import {BOTTOM, keysOf} from './axis.js';
 import {gaugePage} from './gauges.js';
-import {contents, entriesOf, isDeleted, newest, said, tables} from './state.js';
+import {contents, entriesOf, readEntry, isDeleted, newest, said, tables} from './state.js';
 import {bytes, count, file, html, name, percent} from './words.js';
 
 const facts = (list) => html`<dl>${list.filter(Boolean).map(([what, it]) => html`<dt>${what}</dt><dd>${it}</dd>`)}</dl>`;
 const entry = (v) => `"${name(v.key)}" #${v.seq}${isDeleted(v) ? ', DEL' : ''}`;
-const list = (entries) => html`<div class="rows">${entries.slice(0, 64).map((v) => html`<button data-key="${v.key}"><span>${entry(v)}</span><span>${v.value ?? ''}</span></button>`)}</div>`;
+const list = (entries) => html`<div class="rows">${entries.slice(0, 64).map((v) => html`<button data-key="${encodeURIComponent(v.key)}"><span>${entry(v)}</span><span>${v.value ?? ''}</span></button>`)}</div>`;
 
 /** Bytes of a file and what they mean, once they have arrived. */
 function hex(regions) {
@@ -18,63 +18,71 @@ function hex(regions) {
   return html`<div class="hex">${regions.map(row)}</div>`;
 }
 
+/** The first entries of an SSTable. Those of a large SSTable are read from its file. */
+function firstEntries(t, read) {
+  const entries = t.list ?? (read && read(file(t.n), 'part=entries')?.map(readEntry));
+  if (!entries?.length) return null;
+  const shown = Math.min(entries.length, 64);
+  return html`<h3>${shown < t.entries ? `The first ${count(shown, 'entry', 'entries')}` : 'Entries'}</h3>${list(entries)}`;
+}
+
 /** The explanation of each part of the picture. `read` returns regions of a file, undefined until they have arrived, or null if they never will. */
 const PAGES = {
   table(s, n, read) {
     const t = tables(s).find((it) => it.n === n), level = s.levels.findIndex((it) => it.includes(t));
-    if (!t) return [`Table ${n}`, 'This table is gone: a merge moved what was still needed to newer tables.'];
-    return [`Table ${file(n)}`, `A file of ${count(t.entries, 'entry', 'entries')} in key order, written once and never changed.`,
+    if (!t) return [`SSTable ${n}`, 'This SSTable is gone: a compaction moved the entries that were still needed to newer SSTables.'];
+    return [`SSTable ${file(n)}`, `An SSTable (sorted string table) is a file that is written once and never changed. This SSTable has ${count(t.entries, 'entry', 'entries')} in key order.`,
       facts([['level', `L${level}${level === BOTTOM ? ', the bottom' : ''}`], ['size', `${bytes(t.size)} (${t.size.toLocaleString('en')} bytes)`],
         ['entries', `${t.entries.toLocaleString('en')}, including ${count(t.tombstones, 'tombstone')}`], ['keys', `${name(t.first)} … ${name(t.last)}`], t.from && ['made by', t.from]]),
-      t.list && html`<h3>Entries</h3>${list(t.list)}`,
-      read && html`<h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}`];
+      firstEntries(t, read),
+      read && html`<details><summary>Show the bytes</summary><h3>Block 0, byte by byte</h3>${hex(read(file(n), 'part=0'))}<h3>Footer, which says where the rest is</h3>${hex(read(file(n), 'part=footer'))}</details>`];
   },
   frame(s, seq, read) {
     const f = s.logs.flatMap((log) => log.frames ?? []).find((it) => it.seq === seq);
-    if (!f) return [`Log frame #${seq}`, 'This part of the log is gone: its entries are in a table now.'];
+    if (!f) return [`WAL frame #${seq}`, 'This part of the WAL is gone: its entries are in an SSTable now.'];
     const name = file(f.log, 'wal'), batch = s.logs.find((log) => log.n === f.log).frames.filter((it) => it.at === f.at).length;
-    return [`Log frame #${seq}`, f.synced ? 'One write, synced to the log before it was acknowledged as durable.' : 'One write that is in the file, but not synced yet. It has not been acknowledged as durable.',
-      facts([['operation', said(f)], ['file', name], ['offset', `0x${f.at.toString(16)}`], ['size', `${f.size} bytes${batch > 1 ? `, for a batch of ${batch} writes` : ''}`], ['state', f.synced ? 'synced' : 'written, not synced']]),
+    return [`WAL frame #${seq}`, f.synced ? 'One write, fsynced to the WAL before it was acknowledged as durable.' : 'One write that is in the file, but not fsynced yet. It has not been acknowledged as durable.',
+      facts([['operation', said(f)], ['file', name], ['offset', `0x${f.at.toString(16)}`], ['size', `${f.size} bytes${batch > 1 ? `, for a batch of ${batch} writes` : ''}`], ['state', f.synced ? 'fsynced' : 'written, not fsynced']]),
       read && html`<h3>Byte by byte</h3>${hex(read(name, `at=${f.at}`))}`];
   },
   key(s, key) {
-    const places = [['memtable', s.mem], ...s.waiting.map((m) => ['immutable memtable', m]), ...s.levels.flatMap((level, i) => level.map((t) => [`L${i}, table ${t.n}`, t]))];
+    const places = [['memtable', s.mem], ...s.waiting.map((m) => ['immutable memtable', m]), ...s.levels.flatMap((level, i) => level.map((t) => [`L${i}, SSTable ${t.n}`, t]))];
     const versions = places.flatMap(([where, {list: all}]) => (all ?? []).filter((v) => v.key === key).map((v) => ({...v, where}))).sort((a, b) => b.seq - a.seq), top = versions[0];
     const isGone = top && newest(s).get(key) > top.seq;
     const plain = !top ? 'No version of this key is left.' : isGone ? 'Deleted, with a whole range of keys: a read returns none of its versions.' : isDeleted(top) ? 'Deleted: the newest version is a tombstone, which hides everything below it.'
-      : versions.length > 1 ? `A read returns ${top.value}, the newest of ${versions.length} versions. The others wait for a merge to drop them.` : `A read returns ${top.value}. No other version of the key is left.`;
+      : versions.length > 1 ? `A read returns ${top.value}, the newest of ${versions.length} versions. The others wait for a compaction to drop them.` : `A read returns ${top.value}. No other version of the key is left.`;
     return [name(key), plain, html`<h3>All versions, newest first</h3>${versions.map((v, i) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${i || isGone ? 'hidden' : 'returned'}</span><small>${v.where}</small></p>`)}`];
   },
   value: (s, [key, text]) => [name(key), 'What this key holds now:', html`<p class="value">${text}</p>`],
   level(s, level) {
     const sum = (field) => s.levels[level].reduce((n, t) => n + t[field], 0);
-    return [`Level ${level}`, level === BOTTOM ? 'The bottom level: where all data ends up, as one run in key order.' : level ? 'One sorted run, waiting to be merged into a deeper one.'
-      : 'Memtables as they were written to disk, the newest on top. Their keys overlap, so a read may have to check each of them: reads get slower with every table, until a compaction merges them.',
-      facts([['tables', s.levels[level].length.toLocaleString('en')], ['size', bytes(sum('size'))], ['entries', sum('entries').toLocaleString('en')], ['tombstones', sum('tombstones').toLocaleString('en')]]),
-      !s.levels[level].every((t) => t.list) && html`<p class="dim watch">The height of the profile shows how much data there is around a key. Scroll or press + to see single tables.</p>`,
+    return [`Level ${level}`, level === BOTTOM ? 'The bottom level: where all data ends up, as one run in key order.' : level ? 'One sorted run, which a compaction will merge into a deeper level.'
+      : 'Memtables as they were written to disk, the newest on top. Their keys overlap, so a read may have to check each of them: reads get slower with every SSTable, until a compaction merges them.',
+      facts([['SSTables', s.levels[level].length.toLocaleString('en')], ['size', bytes(sum('size'))], ['entries', sum('entries').toLocaleString('en')], ['tombstones', sum('tombstones').toLocaleString('en')]]),
+      !s.levels[level].every((t) => t.list) && html`<p class="dim watch">The height of the profile shows how much data there is around a key. Scroll or press + to see single SSTables.</p>`,
       html`<div class="rows">${s.levels[level].slice(0, 64).map((t) => html`<button data-table="${t.n}"><span>${file(t.n)}</span><span>${name(t.first)} … ${name(t.last)}</span></button>`)}</div>`];
   },
   log(s, n, read) {
     const log = s.logs.find((it) => it.n === n), isLast = log === s.logs.at(-1);
-    if (!log) return [`Log ${file(n, 'wal')}`, 'This log is gone: its entries are in a table now.'];
-    return [`Log ${file(n, 'wal')}`, 'Every write is appended here first, so that a crash cannot lose it. Once its memtable is a table on disk, the log is no longer needed.',
+    if (!log) return [`WAL ${file(n, 'wal')}`, 'This WAL is gone: its entries are in an SSTable now.'];
+    return [`WAL ${file(n, 'wal')}`, 'Every write is appended to the write-ahead log (WAL) first, so that a crash cannot lose it. Once its memtable is an SSTable on disk, this WAL is no longer needed.',
       facts([log.frames && ['writes', log.frames.length], ['belongs to', isLast || !s.waiting.length ? 'the memtable' : 'an immutable memtable']]), read && html`<h3>It begins with its header</h3>${hex(read(file(n, 'wal'), 'at=0'))}`];
   },
   memory(s, which) {
-    if (which !== 'memtable') return ['Immutable memtable', 'A full memtable. It takes no more writes and waits to be written as a table.', s.waiting.every((m) => m.list) && list(s.waiting.flatMap((m) => m.list))];
+    if (which !== 'memtable') return ['Immutable memtable', 'A full memtable. It takes no more writes and waits to be written as an SSTable.', s.waiting.every((m) => m.list) && list(s.waiting.flatMap((m) => m.list))];
     const {mem} = s, keys = keysOf(mem);
-    return ['Memtable', 'The newest writes, sorted by key, in memory. Reads look here first. Once it is full, it is written to disk as a table.',
+    return ['Memtable', 'The newest writes, sorted by key, in memory. Reads look here first. Once it is full, it is written to disk as an SSTable.',
       s.logs.length > 0 && facts([['entries', entriesOf(mem).toLocaleString('en')], !mem.list && ['size', `${bytes(mem.size)} of ${bytes(mem.full)}`],
-        keys.length && ['keys', `${name(keys[0])} … ${name(keys.at(-1))}`], ['safe because', 'all of it is in the log too']]),
+        keys.length && ['keys', `${name(keys[0])} … ${name(keys.at(-1))}`], ['safe because', 'all of it is in the WAL too']]),
       mem.list && list([...mem.list].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : b.seq - a.seq)))];
   },
   job(s, job) {
     const j = s.jobs.find((it) => it.job === job), isFlush = j?.kind === 'flush';
-    return [`Job ${job}${j ? `: ${j.kind}` : ''}`, isFlush ? 'A memtable is written as a table: its entries are sorted already.' : 'Tables are merged in key order. Only the newest version of each key is written again.',
-      !j ? html`<p>It is done.</p>` : !isFlush && facts([['inputs', j.inputs.length > 12 ? count(j.inputs.length, 'table') : j.inputs.map((n) => file(n)).join(', ')], ['into', `L${j.output}`], j.cause && ['because', j.cause],
+    return [`Job ${job}${j ? `: ${j.kind}` : ''}`, isFlush ? 'A memtable is written as an SSTable: its entries are sorted already.' : 'A compaction merges SSTables in key order. Only the newest version of each key is written again.',
+      !j ? html`<p>It is done.</p>` : !isFlush && facts([['inputs', j.inputs.length > 12 ? count(j.inputs.length, 'SSTable') : j.inputs.map((n) => file(n)).join(', ')], ['into', `L${j.output}`], j.cause && ['because', j.cause],
         ['merged up to', j.upto === undefined ? 'nothing yet' : name(j.upto)], ['older versions', `${j.older.toLocaleString('en')} dropped`], ['tombstones', `${j.tombstones.toLocaleString('en')} dropped`]])];
   },
-  manifest: () => ['Manifest', 'The file that lists the tables and logs of the store. A flush or a compaction takes effect once its edit is in this file; a crash before that leaves the store as it was.'],
+  manifest: () => ['Manifest', 'The file that lists the SSTables and WALs of the store. A flush or a compaction takes effect once its edit is in this file; a crash before that leaves the store as it was.'],
   gauge: gaugePage,
 };
 
@@ -84,11 +92,11 @@ export function summary(s, {entries: full, hasMemory, canAsk}) {
   const it = contents(s), entries = count(it.entries, 'entry', 'entries');
   // Its place stands for the key, since an attribute cannot hold every byte.
   const key = (end) => (canAsk ? html`<button data-ask="${end}" aria-label="get ${name(it[end])}">${name(it[end])}</button>` : html`<b>${name(it[end])}</b>`);
-  if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No tables'}</b>`;
-  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'table')} (${bytes(it.size)})`;
+  if (!it.entries) return html`<b>${hasMemory ? 'No keys yet' : 'No SSTables'}</b>`;
+  const range = it.first !== undefined && (it.first === it.last ? html`, ${key('first')}` : html` from ${key('first')} to ${key('last')}`), disk = `${count(it.tables, 'SSTable')} (${bytes(it.size)})`;
   const memory = `${it.tables ? it.inMemory.toLocaleString('en') : 'all'} in memory (memtable ${full ? percent(entriesOf(s.mem), full) : percent(s.mem.size, s.mem.full)} full)`;
-  const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the log`;
-  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b title="An expired key counts until a merge drops it">${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
+  const where = !hasMemory || !it.inMemory ? `all in ${disk}` : it.tables ? `${memory}, the rest in ${disk}` : `${memory} and in the WAL`;
+  return it.keys === null ? html`<b title="Older versions and tombstones count too">${entries}</b>${range}: ${where}` : html`<b title="An expired key counts until a compaction drops it">${count(it.keys, 'key')}</b>${range}. ${entries}: ${where}`;
 }
 
 /** The parts of files that the explanations of a store show. */

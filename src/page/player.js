@@ -66,6 +66,8 @@ export class Player {
 
   get current() { return this.position === null ? this.state : this.#seen; }
   get waiting() { return this.#front.queue.length + this.#jobs.queue.length; }
+  /** The ticks that have arrived but have not been played. */
+  get waitingTicks() { return this.#front.queue.map((it) => it.event).filter((event) => event.t === 'tick'); }
   /** Whether everything has been played, and shown for long enough. */
   get isIdle() { return !this.waiting && this.#front.wait <= 0 && !this.state.jobs.length; }
 

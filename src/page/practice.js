@@ -27,16 +27,16 @@ export class Script {
 
 /** Each starts with a small store; in `full`, L0 has room for one more table. */
 export const LESSONS = [
-  {title: 'One write, two places', text: 'A put goes to the end of the log on disk, so that it cannot be lost, and into the memtable, so that it is found quickly.',
-    button: 'Put kiwi=29', lines: ['put kiwi=29'], watch: 'Watch the answer: it comes only when the log is synced.'},
-  {title: 'A full memtable becomes a table', text: 'The memtable is kept sorted. When it is full, it is written to disk as one sorted file, which never changes.',
+  {title: 'One write, two places', text: 'A put is appended to the WAL (write-ahead log) on disk, so that it cannot be lost. It also goes into the memtable, so that it is found quickly.',
+    button: 'Put kiwi=29', lines: ['put kiwi=29'], watch: 'Watch the answer: it comes only after the WAL\'s fsync.'},
+  {title: 'A full memtable becomes an SSTable', text: 'The memtable is kept sorted. When it is full, a flush writes it to disk as an SSTable: a sorted file that never changes.',
     button: 'Put two more', lines: ['put apple=115', 'put plum=68'], watch: 'Each value stays in its column: across is the key, down is the age.'},
   {title: 'A read stops at the newest version', text: 'A get drops a line at its key. The first version it meets is the answer; everything below is older.',
-    button: 'Get fig', lines: ['get fig'], watch: 'A table is skipped if its key range, or its filter (a small summary of its keys), rules the key out.'},
-  {title: 'A delete is a write', text: 'Tables never change, so nothing can be removed from them. A delete writes a tombstone, which hides the older versions below.',
+    button: 'Get fig', lines: ['get fig'], watch: 'An SSTable is skipped if its key range or its Bloom filter (a summary of its keys) rules the key out.'},
+  {title: 'A delete is a write', text: 'SSTables never change, so nothing can be removed from them. A delete writes a tombstone, which hides the older versions below.',
     button: 'Delete pear', lines: ['del pear', 'get pear'], watch: 'Watch both older versions of pear stay on disk, crossed out.'},
-  {title: 'A compaction drops what is hidden', text: 'Each full memtable adds a table to L0, and a read may have to check them all, so reads get slower. A compaction merges L0 into the bottom level, and keeps only the newest version of each key.',
-    button: 'Fill L0', store: 'full', lines: ['put grape=58', 'put lemon=22'], watch: 'The line moving right is the merge. Tombstones vanish along with what they hid.'},
-  {title: 'A crash loses no write', text: 'Memory is lost when the process dies. The log is not: it is replayed, write by write.',
-    button: 'Put kiwi=29, then kill', lines: ['put kiwi=29', 'kill'], watch: 'Watch memory go dark, and kiwi come back from the log.'},
+  {title: 'A compaction drops what is hidden', text: 'Each flush adds an SSTable to L0, and a read may have to check them all, so reads get slower. A compaction merges L0 into the bottom level, and keeps only the newest version of each key.',
+    button: 'Fill L0', store: 'full', lines: ['put grape=58', 'put lemon=22'], watch: 'The moving line is the compaction. Tombstones vanish along with what they hid.'},
+  {title: 'A crash loses no write', text: 'Memory is lost when the process dies. The WAL survives, and recovery replays it, write by write.',
+    button: 'Put kiwi=29, then kill', lines: ['put kiwi=29', 'kill'], watch: 'Watch memory go dark, and kiwi come back from the WAL. Then close the lessons and try your own keys.'},
 ];

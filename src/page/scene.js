@@ -2,7 +2,7 @@
 
 import {BOTTOM, keyAt, keysOf} from './axis.js';
 import {entriesOf, isDeleted, isListed, newest, said, tables, title, versions} from './state.js';
-import {bytes, count, cut, file, html, name, percent} from './words.js';
+import {bytes, count, cut, file, html, name, partsOf, percent} from './words.js';
 
 /** Tables of L0 that are merged together. */
 const RUNS = 4;
@@ -60,12 +60,12 @@ function rows(p, {height, isTight}) {
   const entries = entriesOf(s.mem), unknown = !p.hasMemory && 'not in a manifest';
   p.shelves[0] = row('memtable', 'memtable', unknown || (p.full ? `${entries} of ${p.full} entries` : s.mem.full ? `${percent(s.mem.size, s.mem.full)} of ${bytes(s.mem.full)}` : ''), p.u * 1.2, {memory: 'memtable'});
   y += 5;
-  p.shelves[1] = row('immutable', 'immutable', unknown || (s.waiting.length ? `${s.waiting.length > 1 ? `${s.waiting.length} wait` : 'waits'} for ${s.waiting.length > 1 ? 'their' : 'its'} flush` : 'none waits'), p.u * 1.2, {memory: 'immutable'});
+  p.shelves[1] = row('immutable', 'immutable', unknown || (s.waiting.length ? `${s.waiting.length > 1 ? `${s.waiting.length} wait` : 'waits'} for ${s.waiting.length > 1 ? 'their' : 'its'} flush` : 'empty'), p.u * 1.2, {memory: 'immutable'});
   p.water = y + (slim ? 9 : 22);
   y = p.water + (slim ? 5 : 26);
-  p.logs = slim ? row('log', 'log', 'in order of arrival', 30) : p.water + 48;
+  p.logs = slim ? row('log', 'WAL', 'in order of arrival', 30) : p.water + 48;
   y += slim ? 8 : 0;
-  const note = (level) => [count(s.levels[level].length, 'table'), slim ? ', ' : html`<br>`, bytes(s.levels[level].reduce((n, t) => n + t.size, 0))];
+  const note = (level) => [count(s.levels[level].length, 'SSTable'), slim ? ', ' : html`<br>`, bytes(s.levels[level].reduce((n, t) => n + t.size, 0))];
   p.rows[0] = row('L0', 'L0', note(0), tops * p.step + 6, {level: 0});
   let next = 1;
   for (const level of p.used) {
@@ -91,7 +91,7 @@ function cell(p, v, [y, height], place, where, isOut = false) {
     id: `v${v.seq}`, what: {key: v.key}, x: p.at(v.key) + gap, y, w: p.cell - 2 * gap, h: height, isAgain: v.again, isVersion: true,
     kind: ['v', place, dead && 'del', v.wait ? 'wait' : isOld && 'old', isOut && 'out', p.hit?.seq === v.seq && 'hit'].filter(Boolean).join(' '),
     content: html`<span>${p.cell < 20 ? '' : words}</span>${height > 30 && html`<small>#${v.seq}</small>`}`,
-    label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not synced yet' : isOld ? ', hidden by a newer version' : ''}`,
+    label: `${words} #${v.seq}: ${said(v)}, in ${where}${v.wait ? ', not fsynced yet' : isOld ? ', hidden by a newer version' : ''}`,
   });
 }
 
@@ -129,13 +129,13 @@ function bar(p, t, level, y, height) {
   if (b < p.left || a > p.right) return;
   const x = Math.max(a, p.left), w = Math.min(b, p.right) - x, tall = p.hasCells || !level ? height : Math.max(3, height * t.thick);
   p.items.push({
-    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `table ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
-    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'table '}${t.n}` : undefined,
+    id: `t${t.n}`, what: {table: t.n}, x: x + 1, y: y + height - tall, w: Math.max(1, w - 2), h: tall, label: `SSTable ${p.hasCells ? title(t) : `${t.n}, ${bytes(t.size)}`}, in L${level}, ${name(t.first)} … ${name(t.last)}`, isFlushed: !level,
+    kind: ['bar', `l${level}`, !p.hasCells && 'many', isOut && 'out', isInput && 'input'].filter(Boolean).join(' '), content: p.hasCells ? p.s.trace ? undefined : caption(p, t) : w > 44 && tall > 13 ? html`${w > 90 && 'SSTable '}${t.n}` : undefined,
   });
   if (!p.hasCells) return;
   const seen = new Set();
   for (const v of t.list) {
-    if (!(isInput && p.merge.upto >= v.key) && !seen.has(v.key)) cell(p, v, inside(p, level ? `L${level}` : t.n, y, height, edge(p)), `l${level}`, `table ${t.n} of L${level}`, isOut);
+    if (!(isInput && p.merge.upto >= v.key) && !seen.has(v.key)) cell(p, v, inside(p, level ? `L${level}` : t.n, y, height, edge(p)), `l${level}`, `SSTable ${t.n} of L${level}`, isOut);
     seen.add(v.key);
   }
 }
@@ -153,13 +153,13 @@ function caption(p, t) {
 function disk(p) {
   const {s, u, step} = p, top = p.rows[0], flying = p.flush && p.hasCells && s.waiting[0]?.list.length ? 1 : 0, left = RUNS - s.levels[0].length - flying;
   for (let i = RUNS - left; i < p.runs; i++) {
-    const words = i === RUNS - left && p.hasCells ? html`<span>${count(left, left === RUNS ? 'table' : 'more table')} until L0 is merged</span>` : undefined;
+    const words = i === RUNS - left && p.hasCells ? html`<span>${count(left, left === RUNS ? 'SSTable' : 'more SSTable')} until L0 is compacted</span>` : undefined;
     p.items.push({id: `free${i}`, x: p.left + 1, y: top + i * step, w: p.width - 2, h: step - 5, kind: 'bar free', content: words});
   }
   if (flying) {
     const list = s.waiting[0].list, places = list.map((v) => p.at(v.key)), x = Math.min(...places);
-    p.items.push({id: `job${p.flush.job}`, what: {job: p.flush.job}, label: 'a table that is being written', x: x + 1, y: top, w: Math.max(...places) + p.cell - x - 2, h: step - 5, kind: 'bar ghost'});
-    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, inside(p, null, top, step - 5, edge(p)), 'l0', 'a table that is being written');
+    p.items.push({id: `job${p.flush.job}`, what: {job: p.flush.job}, label: 'an SSTable that is being written', x: x + 1, y: top, w: Math.max(...places) + p.cell - x - 2, h: step - 5, kind: 'bar ghost'});
+    for (const v of list) if (!list.some((other) => other.key === v.key && other.seq > v.seq)) cell(p, v, inside(p, null, top, step - 5, edge(p)), 'l0', 'an SSTable that is being written');
   }
   s.levels[0].forEach((t, i) => bar(p, t, 0, top + (i + flying) * step, step - 5));
   for (const level of p.used) {
@@ -179,7 +179,7 @@ function profile(p, level, seen, height) {
   let path = `M${p.left} ${y + height}`;
   for (const part of high) path += `V${(y + height * (1 - part)).toFixed(1)}h2`;
   p.paths.push(html`<path class="depth" d="${path}V${y + height}z"/>`);
-  p.items.push({id: `level${level}`, what: {level}, x: p.left, y, w: p.width, h: height, kind: 'whole', label: `level ${level}, ${count(seen.length, 'table')}`});
+  p.items.push({id: `level${level}`, what: {level}, x: p.left, y, w: p.width, h: height, kind: 'whole', label: `level ${level}, ${count(seen.length, 'SSTable')}`});
 }
 
 function compaction(p) {
@@ -189,14 +189,14 @@ function compaction(p) {
   if (!inputs.length) return;
   const a = Math.min(...inputs.map((t) => p.span(t)[0])), b = Math.max(...inputs.map((t) => p.span(t)[1]));
   if (!p.hasCells) {
-    const done = merge.p === undefined ? a : Math.max(a, Math.min(b, p.at(merge.p))), isLate = b > p.left + p.width * .8, words = `${count(inputs.length, 'table')} into L${merge.output}`;
+    const done = merge.p === undefined ? a : Math.max(a, Math.min(b, p.at(merge.p))), isLate = b > p.left + p.width * .8, words = `${count(inputs.length, 'SSTable')} into L${merge.output}`;
     p.items.push({id: 'window', what: {job: merge.job}, x: a, y, w: b - a, h: end - y, kind: 'window', label: words}, {id: 'done', x: a, y, w: done - a, h: end - y, kind: 'done'});
     p.paths.push(html`<text x="${isLate ? a - 6 : b + 6}" text-anchor="${isLate ? 'end' : 'start'}" y="${p.rows[BOTTOM] - 12}">${a < p.left + 90 && isLate ? '' : words}</text>`);
     return;
   }
   const front = merge.upto === undefined ? a : p.at(merge.upto) + p.cell;
   p.items.push({id: 'output', what: {job: merge.job}, x: a + 1, y: p.rows[BOTTOM] + u + 2, w: Math.max(4, front - a - 2), h: u - 3, kind: 'bar ghost', label: 'what the compaction has written'});
-  for (const v of merge.kept) cell(p, v, inside(p, null, p.rows[BOTTOM] + u + 2, u - 3, edge(p)), 'l6', 'a table that is being written');
+  for (const v of merge.kept) cell(p, v, inside(p, null, p.rows[BOTTOM] + u + 2, u - 3, edge(p)), 'l6', 'an SSTable that is being written');
   if (merge.upto !== undefined) p.items.push({id: 'front', x: front - 1, y: y - 6, w: 1.5, h: end - y + 6, kind: 'front'});
 }
 
@@ -206,12 +206,12 @@ function logs(p) {
   // Each recovery begins a log; those that stayed empty make room for those that hold the memtable.
   s.logs.filter((log) => log === s.logs.at(-1) || log.frames?.length !== 0).reverse().slice(0, slim ? 2 : 3).forEach((log, i) => {
     const x = slim ? p.left + i * (p.width / 2 + 3) : 16, w = slim ? p.width / 2 - 3 : 212, y = slim ? p.logs : p.logs + i * 50, frames = log.frames ?? [], each = (w - 4) / Math.max(4, frames.length);
-    p.items.push({id: `log${log.n}`, what: {log: log.n}, x, y, w, h: 28, kind: 'bar logbar', label: `log ${file(log.n, 'wal')}`});
-    const safe = frames.filter((f) => f.synced).at(-1), state = !log.frames ? s.logs.length === 1 && count(entriesOf(s.mem), 'write') : !frames.length ? 'empty' : safe?.size ? `synced to 0x${(safe.at + safe.size).toString(16)}` : 'not synced';
+    p.items.push({id: `log${log.n}`, what: {log: log.n}, x, y, w, h: 28, kind: 'bar logbar', label: `WAL ${file(log.n, 'wal')}`});
+    const safe = frames.filter((f) => f.synced).at(-1), state = !log.frames ? s.logs.length === 1 && count(entriesOf(s.mem), 'write') : !frames.length ? 'empty' : safe?.size ? `fsynced to 0x${(safe.at + safe.size).toString(16)}` : 'not fsynced';
     if (!slim) p.labels.push({id: `name of log ${log.n}`, note: `${file(log.n, 'wal')}${state ? `, ${state}` : ''}`, x: 16, y: y + 29});
     if (!log.frames || each < 3) p.items.push({id: `fill${log.n}`, x: x + 2, y: y + 2, w: Math.max(s.mem.size ? 3 : 0, (w - 4) * (i || !s.mem.full ? 1 : Math.min(1, s.mem.size / s.mem.full))), h: 24, kind: 'frame fill'});
     else frames.forEach((f, j) => p.items.push({
-      id: `f${f.seq}`, what: {frame: f.seq}, x: x + 2 + j * each, y: y + 2, w: each - 1, h: 24, isFrame: true, label: `#${f.seq}: log frame of ${said(f)}`,
+      id: `f${f.seq}`, what: {frame: f.seq}, x: x + 2 + j * each, y: y + 2, w: each - 1, h: 24, isFrame: true, label: `#${f.seq}: WAL frame of ${said(f)}`,
       kind: ['frame', !f.synced && 'unsynced', s.replaying === f.seq && 'read'].filter(Boolean).join(' '), content: each > 24 ? html`#${f.seq}` : undefined,
     }));
   });
@@ -230,8 +230,9 @@ function alike(a, b) {
 export function heads(p, zoom) {
   if (p.hasCells) return p.keys.map((key, i) => ({id: `key ${key}`, key, words: name(key), x: p.left + i * p.cell, w: p.cell}));
   const marks = p.slim ? 3 : 5, width = Math.min(150, p.width / marks - 8);
-  const keys = Array.from({length: marks}, (_, i) => keyAt(p.s, zoom[0] + (zoom[1] - zoom[0]) * i / (marks - 1))), same = alike(keys[0] ?? '', keys.at(-1) ?? '');
+  const keys = Array.from({length: marks}, (_, i) => keyAt(p.s, zoom[0] + (zoom[1] - zoom[0]) * i / (marks - 1))), [first, last] = [keys[0] ?? '', keys.at(-1) ?? ''].map(partsOf);
+  const same = first.keyspace === last.keyspace ? alike(first.bytes, last.bytes) : 0;
   return keys.map((key, i) => {
-    return key === undefined || key === keys[i - 1] ? null : {id: `axis ${i}`, key, words: same ? `…${name(key.slice(same))}` : name(key), x: p.left + (p.width - width) * i / (marks - 1), w: width, align: !i ? 'left' : i === marks - 1 ? 'right' : 'center'};
+    return key === undefined || key === keys[i - 1] ? null : {id: `axis ${i}`, key, words: same ? `…${name(partsOf(key).bytes.slice(same))}` : name(key), x: p.left + (p.width - width) * i / (marks - 1), w: width, align: !i ? 'left' : i === marks - 1 ? 'right' : 'center'};
   }).filter(Boolean);
 }

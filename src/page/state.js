@@ -1,15 +1,16 @@
 // What the page knows about the store: a function of the events so far.
 
 import {BOTTOM, keysOf, placeOf} from './axis.js';
-import {bytes, count, cut, endIn, file, isInternal, keyIn, name, time} from './words.js';
+import {bytes, count, cut, endIn, file, isInternal, keyIn, name, time, useNames} from './words.js';
 
-const TICKS_KEPT = 240, EDITS_KEPT = 40, CALLS_KEPT = 3;
+export const TICKS_KEPT = 240;
+const EDITS_KEPT = 40, CALLS_KEPT = 3;
 
 const GROUND = 'Memory is above the line, disk is below it.';
 const RUSH = 'Writes come too fast to be shown one by one, so they are only counted.';
 
 export const blank = () => ({
-  seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [],
+  seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {},
   trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', say: 'An empty store: put something into it.',
 });
 
@@ -32,6 +33,7 @@ export const isListed = (s) => [s.mem, ...s.waiting, ...tables(s)].every((it) =>
 // ── Events as the server tells them ──────────────────────────────────────────────────────────────
 
 const entry = (v) => ({key: keyIn(v), to: endIn(v), value: v.value ?? null, seq: v.seq, at: v.at, size: v.size});
+export const readEntry = entry;
 const table = (t) => ({...t, first: keyIn({...t, keyspace: t.first_in}, 'first'), last: keyIn({...t, keyspace: t.last_in}, 'last'), list: t.list?.map(entry) ?? null});
 
 const outline = (m) => ({entries: m.entries, size: m.entries && m.bytes, keys: m.keys.map((it) => keyIn(it))});
@@ -80,14 +82,20 @@ function merge(s, {job, gone, tables: made}) {
 
 // ── What each event changes ──────────────────────────────────────────────────────────────────────
 
-export const apply = (s, e) => ({...s, ...changes[e.t]?.(s, e)});
+export function apply(s, e) {
+  useNames(s.keyspaces);
+  return {...s, ...changes[e.t]?.(s, e)};
+}
+
+/** The name for each keyspace number in an event's list. */
+const namesIn = (list = []) => Object.fromEntries(list.map((it) => [it.keyspace, it.name]));
 
 /** What a merge has done when it begins. */
 const BEGUN = {kept: [], older: 0, tombstones: 0};
 
 const call = (s, ...some) => [...some, ...s.calls].slice(0, CALLS_KEPT);
 const moves = (gone, made) => made.length > 0 && made.every((n) => gone.includes(n));
-const mergeText = (gone, made) => (moves(gone, made) ? `move of ${count(made.length, 'table')}` : `compaction − ${count(gone.length, 'table')} + ${made.length}`);
+const mergeText = (gone, made) => (moves(gone, made) ? `move of ${count(made.length, 'SSTable')}` : `compaction of ${gone.length} into ${made.length}`);
 const edit = (s, one) => [one, ...s.edits].slice(0, EDITS_KEPT);
 
 const changes = {
@@ -100,9 +108,9 @@ const changes = {
       const end = Math.max(0, logs.length - i), list = listOf(logs.slice(i === all.length - 1 ? 0 : Math.max(0, end - 1), end));
       return {...memtable(list?.length === m.entries ? list : null, h.memtable.full), ...m};
     });
-    const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? `flush + ${made.join(' ')}` : mergeText(gone, made)}));
+    const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
-      ...blank(), name: h.name, seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
       say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
     };
@@ -113,7 +121,7 @@ const changes = {
     const log = last && {...last, frames: last.frames && [...last.frames, {...v, at: e.at, size: e.size, log: e.log, synced: false}]};
     return {
       seq: e.seq, trace: null, mem: {...s.mem, list: s.mem.list && [...s.mem.list, v]}, logs: log ? [...s.logs.slice(0, -1), log] : s.logs, calls: call(s, {seq: e.seq, text: said(v), waits: true}),
-      say: isDeleted(v) ? `A delete is a write too: a tombstone for ${name(v.key)} goes to the end of the log and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the log, and into the memtable.`,
+      say: isDeleted(v) ? `A delete is a write too: a tombstone for ${name(v.key)} goes to the end of the WAL and into memory.` : `${name(v.key)}=${short(v.value)} goes to the end of the WAL, and into the memtable.`,
     };
   },
 
@@ -123,7 +131,7 @@ const changes = {
     return {
       mem: calm(s.mem), waiting: s.waiting.map(calm), logs: s.logs.map((log) => ({...log, frames: log.frames?.map((f) => (isDone(f) ? {...f, synced: true} : f)) ?? null})),
       calls: s.calls.map((c) => (c.waits && c.seq <= e.seq ? {...c, waits: false, answer: `✓ ${time(e.us)}`} : c)),
-      say: done.length ? `The log is synced: ${done.length === 1 ? said(done[0]) : count(done.length, 'write')} would survive a power cut, so the client gets its answer.` : s.say,
+      say: done.length ? `The WAL is fsynced: ${done.length === 1 ? said(done[0]) : count(done.length, 'write')} would survive a power cut, so the client gets its answer.` : s.say,
     };
   },
 
@@ -133,15 +141,15 @@ const changes = {
   }),
 
   flush_begun: (s, e) => ({
-    jobs: [...s.jobs, {...e, kind: 'flush'}], say: `${e.entries === undefined ? 'The memtable becomes' : `${count(e.entries, 'entry becomes', 'entries become')}`} a sorted table in L0, written in one go.`,
+    jobs: [...s.jobs, {...e, kind: 'flush'}], say: `${e.entries === undefined ? 'The memtable becomes' : `${count(e.entries, 'entry becomes', 'entries become')}`} an SSTable in L0, written in one go.`,
   }),
 
   flush_ended(s, e) {
     const waiting = s.waiting.slice(1), logs = s.logs.slice(-1 - waiting.length), gone = s.logs.filter((log) => !logs.includes(log)).map((log) => log.n);
     return {
       waiting, logs, trace: null, jobs: s.jobs.filter((j) => j.job !== e.job), levels: e.table ? exchanged(s.levels, {gone: [], tables: [e.table], output: 0}) : s.levels,
-      edits: edit(s, {job: e.job, text: e.n ? `flush + ${e.n}` : 'flush'}),
-      say: e.n ? `Table ${e.n} is safe on disk${gone.length ? `, so log ${gone.join(' and ')} is no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
+      edits: edit(s, {job: e.job, text: e.n ? `flush to SSTable ${e.n}` : 'flush'}),
+      say: e.n ? `SSTable ${e.n} is safe on disk${gone.length ? `, so WAL ${gone.join(' and ')} is no longer needed` : ''}.` : 'Nothing in the memtable was still needed.',
     };
   },
 
@@ -152,8 +160,8 @@ const changes = {
     const merged = `${top === all ? 'them' : `${top} of them`}${deeper ? ` and ${deeper} from below` : ''}`;
     return {
       trace: null, jobs: [...s.jobs, {...e, ...BEGUN, kind: 'compaction'}],
-      say: top && all > 1 ? `L0 has ${count(all, 'table')}, and a read may have to check them all: a compaction merges ${merged} into L${e.output}, key by key.`
-        : `A compaction takes ${count(e.inputs.length, 'table')} into L${e.output}.`,
+      say: top && all > 1 ? `L0 has ${count(all, 'SSTable')}, and a read may have to check them all: a compaction merges ${merged} into L${e.output}, key by key.`
+        : `A compaction takes ${count(e.inputs.length, 'SSTable')} into L${e.output}.`,
     };
   },
 
@@ -174,13 +182,13 @@ const changes = {
     return {
       levels: exchanged(s.levels, e), trace: null, jobs: s.jobs.filter((j) => j.job !== e.job),
       edits: edit(s, {job: e.job, text: mergeText(e.gone, e.tables.map((t) => t.n))}),
-      say: isMove ? `${count(e.tables.length, 'table')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `${count(e.gone.length, 'table')} became ${e.tables.length}; ${dropped} are gone.`,
+      say: isMove ? `${count(e.tables.length, 'SSTable')} went down to L${e.output} as ${e.tables.length > 1 ? 'they are' : 'it is'}: nothing there is in the way.` : `${count(e.gone.length, 'SSTable')} became ${e.tables.length}; ${dropped} are gone.`,
     };
   },
 
   /** An edit of a manifest: all that is left of what once happened. */
   changed(s, e) {
-    const more = e.levels.flat().length, less = e.gone.length, change = [less && `− ${count(less, 'table')}`, more && `+ ${more}`].filter(Boolean).join(' ');
+    const more = e.levels.flat().length, less = e.gone.length, change = [less && `− ${count(less, 'SSTable')}`, more && `+ ${more}`].filter(Boolean).join(' ');
     const when = e.ms ? `${new Date(e.ms).toISOString().replace('T', ' ').slice(0, 19)}: ` : '';
     return {
       levels: e.levels.reduce((levels, made, output) => exchanged(levels, {gone: [], tables: made, output}), exchanged(s.levels, {gone: e.gone, tables: []})),
@@ -188,6 +196,7 @@ const changes = {
     };
   },
 
+  keyspaces: (s, e) => ({keyspaces: {...s.keyspaces, ...namesIn(e.keyspaces)}}),
   note: (s, {say}) => ({say}),
   recorded: (s, e) => e.state,
   looked: (s) => ({trace: null, say: isListed(s) ? s.say : GROUND}),
@@ -201,18 +210,18 @@ const changes = {
     const answer = found ? `is ${found}` : e.expired ? 'has expired' : isThere ? 'is absent: the newest version is a tombstone' : 'is absent';
     return {
       trace: {...e, found, p: e.p ?? placeOf(s, e.key)}, calls: call(s, {text: `get ${name(e.key)} → ${found || 'absent'}`, answer: us, found: found ? e.key : undefined}),
-      say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. ${passed ? `${count(passed, 'table')} ruled out; ` : ''}${count(read.length, 'block')} read, ${us}.`,
+      say: e.us > 1000 && !isListed(s) ? `${name(e.key)} ${answer}. This get took ${us}${cause(e)}.` : `${name(e.key)} ${answer}. ${passed ? `${count(passed, 'SSTable')} ruled out; ` : ''}${count(read.length, 'block')} read, ${us}.`,
     };
   },
 
   killed: (s, e) => ({
     mem: memtable([], s.mem.full), waiting: [], jobs: [], trace: null, down: true, lost: [s.mem, ...s.waiting].flatMap((m, i) => (m.list ?? []).map((v) => ({...v, shelf: Math.min(i, 1)}))),
     calls: s.calls.map((c) => (c.waits ? {...c, waits: false, answer: 'no answer'} : c)),
-    say: e.power ? 'The power is gone: all that was in memory, and perhaps what was not synced.' : 'Kill −9: the process is gone, and everything in its memory. The log is still there.',
+    say: e.power ? 'The power is gone: all that was in memory, and perhaps what was not fsynced.' : 'Kill −9: the process is gone, and everything in its memory. The WAL is still there.',
   }),
 
   replayed: (s, {entry: v}) => ({
-    mem: {...s.mem, list: [...s.mem.list, {...v, again: true}]}, replaying: v.seq, say: `The log is read back, frame by frame: ${said(v)} is in memory again.`,
+    mem: {...s.mem, list: [...s.mem.list, {...v, again: true}]}, replaying: v.seq, say: `The WAL is replayed, frame by frame: ${said(v)} is in memory again.`,
   }),
 
   opened(s, e) {
@@ -260,9 +269,9 @@ function cause({us, steps, beside = []}) {
   const longest = steps.reduce((a, b) => (b.us > a.us ? b : a), {us: 0}), isMost = longest.us > us / 2, from = isMost ? longest.from : null, part = longest.us > us * .9 ? 'nearly all of it' : `${time(longest.us)} of it`;
   const other = beside.length ? `, while a ${[...new Set(beside)].join(' and a ')} kept the disk busy` : '';
   const more = steps.filter((step) => step.from === 'disk').length, wrong = steps.find((step) => step.outcome === 'maybe' && step.from === 'disk');
-  if (isMost && longest.opened) return `, ${part} to open table ${longest.n}, whose filter and index were not in memory${other}`;
-  if (from === 'disk') return `, ${part} to read a block of table ${longest.n} from the disk${longest === wrong ? ', which a filter had not ruled out' : ''}${other}`;
-  if (more > 1) return `: ${count(more, 'block')} came from the disk${wrong ? `, one of them because a filter in L${wrong.level} was wrong` : ''}${other}`;
+  if (isMost && longest.opened) return `, ${part} to open SSTable ${longest.n}, whose Bloom filter and index were not in memory${other}`;
+  if (from === 'disk') return `, ${part} to read a block of SSTable ${longest.n} from the disk${longest === wrong ? ', which a Bloom filter had not ruled out' : ''}${other}`;
+  if (more > 1) return `: ${count(more, 'block')} came from the disk${wrong ? `, one of them because of a false positive of a Bloom filter in L${wrong.level}` : ''}${other}`;
   return ': hardly any of it was spent reading, so it probably waited for a CPU';
 }
 

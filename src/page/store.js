@@ -1,6 +1,6 @@
 // The HTTP client for the store behind the page.
 
-import {addressOf} from './words.js';
+import {addressOf, partsOf, percentEncoded} from './words.js';
 
 /** A page without a server has its store nearby, in a worker. */
 const {fetch, EventSource} = globalThis.nearby ?? globalThis;
@@ -19,7 +19,7 @@ let reading = new AbortController();
 export const put = (key, value) => ask(addressOf('/v1/keys', key), {method: 'PUT', body: value});
 export const remove = (key) => ask(addressOf('/v1/keys', key), {method: 'DELETE'});
 
-const VALUE_SIZE_MAX = 65536;
+const VALUE_SIZE_MAX = 65536, NO_KEYSPACE = `#${2 ** 31 - 2}`;
 
 /** A key's value as text, or its beginning. */
 export async function value(key) {
@@ -31,8 +31,22 @@ export async function value(key) {
 }
 
 /** A get with all its steps. `holds`: the picture pauses on it. */
-export const get = async (key, holds) => ({...await (await ask(addressOf('/v1/explain', key))).json(), asked: true, holds, id: ++asked});
+export async function get(key, holds) {
+  const trace = await (await ask(addressOf('/v1/explain', key))).json();
+  // A keyspace that does not exist has only a placeholder for a number, so the name that was typed is shown.
+  const keyspace = trace.keyspace === NO_KEYSPACE ? partsOf(key).keyspace : trace.keyspace;
+  return {...trace, keyspace, asked: true, holds, id: ++asked};
+}
 export const again = (trace) => ({...trace, asked: true, holds: true, id: ++asked});
+
+const objectsIn = async (answer) => (await answer.text()).trim().split('\n').map((line) => JSON.parse(line));
+
+/** The first `limit` entries, without values, whose keys have a prefix and follow the key `after`, if that is given. */
+export async function list(keyspace, prefix, after, limit) {
+  const from = after === undefined ? '' : `&after=${percentEncoded(after)}`;
+  const lines = await objectsIn(await ask(`/v1/keys?in=${encodeURIComponent(keyspace)}&prefix=${percentEncoded(prefix)}${from}&limit=${limit}&keys_only`));
+  return lines.filter((it) => it.t === 'entry');
+}
 
 /** Starts a new practice store. What is still being read of the old one is of no use. */
 export async function begin(store) {
@@ -59,8 +73,8 @@ export function watch(take, lost) {
 /** The page of a film without events. */
 export const emptyFilm = async () => (await ask('/page/film.html')).text();
 
-/** The decoded regions of a part of a file; none if the file is gone. */
+/** The decoded regions of a part of a file, or the entries for `part=entries`; none if the file is gone. */
 export async function regions(name, query) {
-  const lines = await (await ask(`/v1/files/${name}?${query}`, {signal: reading.signal})).text();
-  return lines.trim().split('\n').map((line) => JSON.parse(line)).filter((it) => it.t === 'region');
+  const lines = await objectsIn(await ask(`/v1/files/${name}?${query}`, {signal: reading.signal}));
+  return lines.filter((it) => it.t !== 'summary');
 }

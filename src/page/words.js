@@ -46,7 +46,8 @@ export const file = (n, kind = 'sst') => `${String(n).padStart(6, '0')}.${kind}`
 
 // ── Keys ─────────────────────────────────────────────────────────────────────────────────────────
 // A key is a string with one character per byte, so that keys sort here as they do in the store.
-// Outside the default keyspace, it begins with the keyspace's name between two marks.
+// Outside the default keyspace, it begins with the keyspace between two marks: its number (#2) if the key comes from
+// an event, and its name if the key was typed or listed.
 
 const MARK = '\u0100';
 const utf8 = new TextEncoder(), text = new TextDecoder('utf-8', {fatal: true});
@@ -67,14 +68,24 @@ export function endIn({keyspace, to, to_b64}) {
 
 /** The keyspace and the bytes of a key. */
 export function partsOf(key) {
-  const [, keyspace = null, rest] = key[0] === MARK ? key.split(MARK) : [];
-  return keyspace === null ? {keyspace, bytes: key} : {keyspace, bytes: rest};
+  const end = key.lastIndexOf(MARK); // a name may contain the mark, but bytes cannot
+  return end > 0 ? {keyspace: key.slice(1, end), bytes: key.slice(end + 1)} : {keyspace: null, bytes: key};
 }
 
 /** Whether a key is one of the store's own, like those that name keyspaces. */
 export const isInternal = (key) => partsOf(key).keyspace === '#1';
 
 const shown = new Map();
+let names = {};
+
+/** Sets the names that are shown for keyspace numbers, such as `{'#2': 'users'}`. */
+export function useNames(keyspaces) {
+  if (keyspaces !== names) shown.clear();
+  names = keyspaces;
+}
+
+/** The name of a keyspace, or its number if the name is unknown. */
+export const keyspaceName = (keyspace) => (keyspace === '#1' ? 'internal' : keyspace[0] === '#' && names[keyspace] || keyspace);
 
 /** A key for display: bytes that are not text are written as \xff. */
 export function name(key) {
@@ -87,20 +98,26 @@ export function name(key) {
     words = bytes.replace(/[^ -~]/g, hex);
   }
   words = cut(words, 60);
-  if (keyspace !== null) words = `${keyspace}: ${words}`;
+  if (keyspace !== null) words = `[${cut(keyspaceName(keyspace), 30)}] ${words}`;
   if (shown.size > 5000) shown.clear();
   shown.set(key, words);
   return words;
 }
 const hex = (c) => `\\x${c.charCodeAt(0).toString(16).padStart(2, '0')}`;
 
+/** Percent-encodes the bytes of a key. */
+export const percentEncoded = (bytes) => bytes.replace(/[^A-Za-z0-9_-]/g, (c) => `%${c.charCodeAt(0).toString(16).padStart(2, '0')}`);
+
 /** The URL of a key below a path. */
 export function addressOf(path, key, query = '') {
   const {keyspace, bytes} = partsOf(key);
-  const escapes = bytes.replace(/[^A-Za-z0-9_-]/g, (c) => `%${c.charCodeAt(0).toString(16).padStart(2, '0')}`);
-  const words = [keyspace !== null && `in=${encodeURIComponent(keyspace)}`, query].filter(Boolean).join('&');
+  const escapes = percentEncoded(bytes);
+  const words = [keyspace !== null && `in=${encodeURIComponent(isInternal(key) ? keyspace : keyspaceName(keyspace))}`, query].filter(Boolean).join('&');
   return `${path}/${escapes}${words && `?${words}`}`;
 }
 
 /** The key for a text that was typed in. */
 export const typed = ofText;
+
+/** The key with these bytes in the keyspace with this name. */
+export const inKeyspace = (keyspace, bytes) => (keyspace === 'default' ? bytes : MARK + keyspace + MARK + bytes);

@@ -53,32 +53,32 @@ async function soon(compare) {
 }
 
 async function compareLog(store) {
-  const logs = (await labels('.logbar')).sort().map((it) => path.join(store, it.slice('log '.length)));
+  const logs = (await labels('.logbar')).sort().map((it) => path.join(store, it.slice('WAL '.length)));
   const ops = logs.flatMap((log) => lines(`${BEACH}-walDump`, '--ops', log)).filter((it) => it.t === 'op');
   const frames = await page.$$eval('#scene > button.frame:not([inert])', (all) => all.sort((a, b) => a.getBoundingClientRect().x - b.getBoundingClientRect().x).map((e) => e.ariaLabel));
   assert(ops.some((op, i) => op.key < ops[i - 1]?.key), 'the keys have arrived in their order');
-  assert.deepEqual(frames, ops.map((op) => `#${op.seqno}: log frame of put ${op.key}=${op.value}`));
+  assert.deepEqual(frames, ops.map((op) => `#${op.seqno}: WAL frame of put ${op.key}=${op.value}`));
 }
 
 async function compareTree(store) {
   const all = lines(BEACH, '--db', store, 'lsm'), tables = all.filter((it) => it.t === 'table'), summary = all.at(-1);
-  const shown = (await labels('.bar')).filter((it) => it.startsWith('table '));
-  assert.deepEqual(shown.sort(), tables.map((t) => `table ${String(t.number).padStart(6, '0')}.sst, ${t.bytes} B, in L${t.level}, ${t.smallest} … ${t.largest}`).sort());
+  const shown = (await labels('.bar')).filter((it) => it.startsWith('SSTable '));
+  assert.deepEqual(shown.sort(), tables.map((t) => `SSTable ${String(t.number).padStart(6, '0')}.sst, ${t.bytes} B, in L${t.level}, ${t.smallest} … ${t.largest}`).sort());
   const gauges = await Promise.all(['write', 'read', 'space'].map(async (it) => +await text(`[data-gauge=${it}] b`)));
   [summary.write_amplification, summary.read_amplification, summary.space_amplification_max].forEach((figure, i) => assert(Math.abs(gauges[i] - figure) < .011, `${gauges}: ${figure}`));
   const keys = lines(BEACH, '--db', store, 'scan').flatMap((it) => it.key ?? []);
   const holds = await text('#holds');
-  assert(holds.startsWith(`${keys.length} keys from ${keys[0]} to ${keys.at(-1)}.`) && holds.includes(` in ${tables.length} tables`), holds);
+  assert(holds.startsWith(`${keys.length} keys from ${keys[0]} to ${keys.at(-1)}.`) && holds.includes(` in ${tables.length} SSTables`), holds);
 }
 
-const OUTCOMES = {absent: 'not there', out_of_range: 'key range: skipped', filter_negative: 'filter: not here', false_positive: 'filter said maybe', found: 'found'};
+const OUTCOMES = {absent: 'not there', out_of_range: 'key range: skipped', filter_negative: 'Bloom filter: not here', false_positive: 'Bloom filter said maybe', found: 'found'};
 
 async function compareGet(store, key) {
   await type(key, '');
   await click('#get');
   await says(`^${key} is `);
   const steps = lines(BEACH, '--db', store, 'explain', 'get', key).filter((it) => it.t === 'step');
-  const wanted = steps.map((it) => `${it.path ? `table ${+path.parse(it.path).name}` : it.where === 'level' ? `L${it.level}` : it.where}: ${OUTCOMES[it.outcome]}`);
+  const wanted = steps.map((it) => `${it.path ? `SSTable ${+path.parse(it.path).name}` : it.where === 'level' ? `L${it.level}` : it.where}: ${OUTCOMES[it.outcome]}`);
   const tags = await page.$$eval('#scene .tag', (all) => all.map((e) => e.textContent));
   assert.deepEqual(tags.map((it, i) => it.slice(0, wanted[i]?.length)), wanted);
   const covered = await page.evaluate(() => {
@@ -177,7 +177,7 @@ export async function memory() {
   await click('#put');
   await holds('^5,501 entries from word0000 to zebra');
   lines(BEACH, '--db', path.join(BEACH_STORES, 'words'), 'flush');
-  await holds('^5,501 entries from word0000 to zebra: all in 1 table');
+  await holds('^5,501 entries from word0000 to zebra: all in 1 SSTable');
   await until('a table as wide as its keys', () => document.querySelector('#scene .bar.many:not([inert])')?.offsetWidth > 800);
   const {write_amplification: figure} = lines(BEACH, '--db', path.join(BEACH_STORES, 'words'), 'lsm').at(-1);
   assert(figure < 1);

@@ -5,6 +5,7 @@ import fs from 'node:fs';
 import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
 import {facts, memory} from './page-facts.mjs';
+import {keyspaces, newKeyspace} from './page-keyspaces.mjs';
 import {siteVisits} from './site.mjs';
 
 /** The picture is a function of the events: here are some that seldom come. */
@@ -24,8 +25,8 @@ async function checkPicture() {
     [hello, begun, {t: 'flush_ended', job: 7, n: 7, table: table(7)}].forEach((event) => player.take(event));
     player.finish();
     const truths = {
-      'a compaction begins with all its tables': player.state.levels[0].length === 2 && player.state.say.startsWith('L0 has 2 tables'),
-      'its caption counts those that are still to be reported': play(hello, begun).say.startsWith('L0 has 2 tables'),
+      'a compaction begins with all its tables': player.state.levels[0].length === 2 && player.state.say.startsWith('L0 has 2 SSTables'),
+      'its caption counts those that are still to be reported': play(hello, begun).say.startsWith('L0 has 2 SSTables'),
       'a beginning during a merge is drawn': layout(play(hello), view).items.length > 3,
       'a thousand tables are one shape': layout(play({t: 'changed', gone: [], levels: none.with(6, many)}), view).paths.some((path) => path.raw.includes('depth')),
       'a table that moves stays': moved.levels[5].length === 1 && tables(moved).length === 1,
@@ -50,6 +51,8 @@ async function checkLesson() {
 const visits = {
   facts,
   memory,
+  keyspaces,
+  newKeyspace,
   ...siteVisits,
 
   async practice() {
@@ -59,10 +62,10 @@ const visits = {
     await page.select('#speed', '4');
     await type('fig', '10');
     await click('#put');
-    await says('The log is synced: put fig=10');
+    await says('The WAL is fsynced: put fig=10');
     await type('<img src=x onerror=alert(1)>', '<b>bold</b>');
     await click('#put');
-    await says('Table \\d+ is safe on disk');
+    await says('SSTable \\d+ is safe on disk');
     for (const fruit of ['kiwi', 'lemon', 'melon', 'plum']) { // the fourth table of L0
       await type(fruit, '1');
       await click('#put');
@@ -75,7 +78,7 @@ const visits = {
     await showAll('get');
     await type('fig', '');
     await click('#delete');
-    await says('The log is synced: delete fig');
+    await says('The WAL is fsynced: delete fig');
 
     // A panel has the bytes of the real files.
     for (const [thing, part] of [['button.frame', 'key "fig"'], ['button.bar.l6', 'magic']]) {
@@ -110,7 +113,7 @@ const visits = {
       await says('Memory is above the line');
       await click('#panel [data-do]');
       if (end) await says(end);
-      else await until('an empty L0', () => [...document.querySelectorAll('.label')].some((e) => e.textContent.startsWith('L00 tables')));
+      else await until('an empty L0', () => [...document.querySelectorAll('.label')].some((e) => e.textContent.startsWith('L00 SSTables')));
       await until('a still picture', () => !document.getAnimations().some((it) => it.playState === 'running'));
       await checkLesson();
       if (i < 5) await click('#panel [data-lesson]');
@@ -164,10 +167,10 @@ const visits = {
     if (await page.$eval('#kill', (e) => e.checkVisibility())) throw new Error('a store in use can be killed');
     await type('tide', 'low');
     await click('#put');
-    await says('The log is synced: put tide=low');
+    await says('The WAL is fsynced: put tide=low');
     await type('dune', '');
     await click('#delete');
-    await says('The log is synced: delete dune');
+    await says('The WAL is fsynced: delete dune');
     await show('write');
   },
 

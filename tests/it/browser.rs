@@ -81,6 +81,11 @@ fn the_practice_store_works_without_a_server() {
 }
 
 #[test]
+fn a_put_creates_a_keyspace_without_a_server() {
+    visit("newKeyspace");
+}
+
+#[test]
 fn a_power_loss_shows_the_surviving_bytes_and_loses_no_acknowledged_write() {
     visit("plug");
 }

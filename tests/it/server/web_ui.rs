@@ -129,6 +129,36 @@ fn a_server_can_allow_writes_from_the_web_ui() {
     }
 }
 
+/// The web UI gets a key in a named keyspace and lists keys by prefix. Its gauges stay live while
+/// the picture is paused on the get.
+#[test]
+fn the_web_ui_finds_a_key_in_a_named_keyspace() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("shop");
+    let db = Db::open(&dir).expect("open");
+    let mut batch = WriteBatch::new();
+    for (name, noun) in [("users", "user"), ("orders", "order")] {
+        let keyspace = db.keyspace(name).expect("a keyspace");
+        for number in 0..1000 {
+            batch.put(keyspace.key(format!("{noun}:{number:04}")), format!("value {number}"));
+        }
+    }
+    db.write(batch, beachdb::Durability::Buffered).expect("written");
+    db.flush().expect("flushed");
+    db.close().expect("closed");
+    let server = ServerProcess::start(&dir, &["--http", "127.0.0.1:0"]);
+    visit("keyspaces", &format!("http://127.0.0.1:{}/", server.http.expect("HTTP")), home.path());
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_put_creates_a_keyspace_in_a_practice_store() {
+    let home = tempfile::tempdir().expect("a directory");
+    let play = WebUiProcess::start(&["play"], home.path());
+    visit("newKeyspace", &play.address, home.path());
+    play.stop(home.path());
+}
+
 /// Creates a store with thousands of small SSTables, most of them in one sorted run.
 fn many_tables(dir: &Path, keys: u32) {
     let open = |memtable| Options::new().table_size(8 << 10).memtable_size(memtable).open(dir);
@@ -215,7 +245,7 @@ fn the_web_ui_shows_a_store_under_load_accurately() {
     }
     let tables = |label: &Value| -> Option<f64> {
         let (_, rest) = label.as_str()?.strip_prefix('L')?.split_at(1);
-        rest.split(" table").next()?.replace(',', "").parse().ok()
+        rest.split(" SSTable").next()?.replace(',', "").parse().ok()
     };
     let shown: f64 = report["levels"].as_array().expect("labels").iter().filter_map(tables).sum();
     assert_eq!(shown, figure("tables"), "{report}");

@@ -1,0 +1,91 @@
+// The keyspace selector, and the list of keys with a prefix.
+
+import * as store from './store.js';
+import {fill, html, inKeyspace, keyIn, name} from './words.js';
+
+/** The number of keys on a page of the list. */
+const PAGE_KEYS = 50;
+
+/**
+ * @typedef {object} KeyQuery
+ * @property {string} keyspace The name of the keyspace.
+ * @property {string} prefix The bytes with which the keys begin.
+ * @property {string[]} ends The last key of each earlier page.
+ */
+
+/** @typedef {KeyQuery & {keys: string[], hasMore: boolean}} KeyPage */
+
+/** Lets the user choose a keyspace, or name a new keyspace that the next put creates. */
+export class KeyspaceSelector {
+  /** @type {Record<string, string> | null} */
+  #shown = null;
+
+  /**
+   * @param {HTMLSelectElement} select
+   * @param {HTMLInputElement} input The field for a new name.
+   * @param {boolean} canCreate
+   */
+  constructor(select, input, canCreate) {
+    this.select = select;
+    this.input = input;
+    this.canCreate = canCreate;
+    select.onchange = () => {
+      input.hidden = select.value !== '';
+      if (!input.hidden) input.focus();
+    };
+  }
+
+  /** The name of the selected keyspace. It is empty while a new keyspace has no name yet. */
+  get name() { return this.select.value || this.input.value.trim(); }
+
+  /**
+   * Offers these keyspaces, and keeps the selection if it is among them.
+   * @param {Record<string, string>} keyspaces The name for each keyspace number.
+   */
+  show(keyspaces) {
+    if (keyspaces === this.#shown) return;
+    this.#shown = keyspaces;
+    const selected = this.name, names = ['default', ...Object.values(keyspaces).sort()];
+    const options = names.map((it) => html`<option value="${it}">${it}</option>`);
+    fill(this.select, html`${options}${this.canCreate && html`<option value="">New keyspace …</option>`}`);
+    this.select.value = names.includes(selected) ? selected : this.input.hidden ? 'default' : '';
+    this.input.hidden = this.select.value !== '';
+    if (this.input.hidden) this.input.value = '';
+  }
+}
+
+/**
+ * Reads one page of keys from the store.
+ * @param {KeyQuery} query
+ * @returns {Promise<KeyPage>}
+ */
+export async function readKeys({keyspace, prefix, ends}) {
+  // One extra key shows whether another page follows.
+  /** @type {object[]} */
+  const entries = await store.list(keyspace, prefix, ends.at(-1), PAGE_KEYS + 1);
+  return {keyspace, prefix, ends, keys: entries.slice(0, PAGE_KEYS).map((it) => keyIn(it)), hasMore: entries.length > PAGE_KEYS};
+}
+
+/**
+ * Returns the query for the next or the previous page.
+ * @param {KeyPage} page
+ * @param {string} direction `next` or `previous`.
+ * @returns {KeyQuery}
+ */
+export function turned({keyspace, prefix, ends, keys}, direction) {
+  return {keyspace, prefix, ends: direction === 'next' ? [...ends, ...keys.slice(-1)] : ends.slice(0, -1)};
+}
+
+/**
+ * Returns the panel for a page of keys.
+ * @param {KeyPage} page
+ */
+export function keysPage({keyspace, prefix, ends, keys, hasMore}) {
+  const before = ends.length * PAGE_KEYS, matching = prefix && ` that begin with "${name(prefix)}"`;
+  const range = `${(before + 1).toLocaleString('en')} to ${(before + keys.length).toLocaleString('en')}`;
+  const plain = keys.length ? `These are numbers ${range} of the keys${matching}. Click a key to get it.` : `This keyspace has no ${before ? 'more ' : ''}keys${matching}.`;
+  // An attribute cannot hold every byte, so the key is percent-encoded.
+  const rows = keys.map((key) => html`<button data-get="${encodeURIComponent(inKeyspace(keyspace, key))}">${name(key) || 'the empty key'}</button>`);
+  return html`<h2>Keys in ${keyspace}</h2><p class="plain">${plain}</p>
+    <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p><div class="rows" id="keys">${rows}</div>`;
+}
