@@ -1,5 +1,7 @@
 //! `find`: lists every version of a key that is still on the disk.
 
+mod view;
+
 use serde_json::json;
 
 use super::foreign;
@@ -17,6 +19,7 @@ use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPla
 use crate::inspect::{Period, Timeline, utc};
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
+use view::FindView;
 
 pub(super) fn find(
     args: &Args,
@@ -40,6 +43,8 @@ pub(super) fn find(
     let fits = |key: &[u8]| {
         !options.is_pattern || glob::matches_key(&given, Keyspace::split(key).1, decoder)
     };
+    let mut table =
+        options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", true, out);
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
@@ -47,9 +52,10 @@ pub(super) fn find(
         FindItem::Version(version, state, maker) if out.is_json() => {
             report_version(version, state, maker, (timeline, options.values), out)
         }
-        FindItem::Version(version, state, maker) => {
-            out.line(version_line(out, version, state, maker, (timeline, options.values)))
-        }
+        FindItem::Version(version, state, maker) => match &mut table {
+            Some(table) => table.print(out, version, state, timeline),
+            None => out.line(version_line(out, version, state, maker, (timeline, options.values))),
+        },
     };
     let totals = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
@@ -62,6 +68,9 @@ pub(super) fn find(
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
     };
     out.summary(totals)?;
+    if let Some(table) = &table {
+        table.end(out, totals)?;
+    }
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
         let shown = out.key(&keyspace.key(given).into_stored()).to_string();
         let part = if is_one { "--match '*PART*' finds keys by a substring, " } else { "" };
@@ -97,25 +106,13 @@ fn version_line(
             format!("{path}{level} block {block} at {offset:#x} entry {position}")
         }
     };
-    let is_gone = matches!(
-        state,
-        VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
-    );
-    let by = version.deleted_by.filter(|_| is_gone);
-    let by = by.map_or(String::new(), |seqno| {
+    let by = range_delete(version, state, timeline).map_or(String::new(), |by| {
         let hidden = if state == VersionFate::Shadowed { "" } else { ", shadowed" };
-        let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
-        format!("{hidden} by range delete #{seqno}{}", time.unwrap_or_default())
+        format!("{hidden} {by}")
     });
-    let VersionDetail { is_operand, timestamp, columns, blob } = version.detail;
-    let kind = if is_operand { "MERGE".to_owned() } else { kind.to_string() };
+    let kind = if version.detail.is_operand { "MERGE".to_owned() } else { kind.to_string() };
     let mut line = format!("{key}\t#{seqno}\t{kind}\t{value}\t{state}{by}\t{place}");
-    line.extend(timestamp.map(|time| format!("\ttimestamp {time}")));
-    line.extend(blob.map(|(path, offset)| format!("\tvalue in {} at {offset:#x}", path.display())));
-    for (name, value) in columns {
-        let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
-        line += &format!("\tcolumn {}: {value}", out.encode(name));
-    }
+    line.extend(details(out, version, values).iter().map(|detail| format!("\t{detail}")));
     if let Some(TableProducer { origin, job, created_ms }) = maker {
         line += &format!("\t{origin}, job {job}, {}", utc(*created_ms));
     }
@@ -123,6 +120,35 @@ fn version_line(
         line += &format!("\twritten {period}");
     }
     line
+}
+
+/// Names the range delete that hides a version, as in `by range delete #7 at …`.
+fn range_delete(
+    version: &KeyVersion<'_>,
+    state: VersionFate,
+    timeline: &Timeline,
+) -> Option<String> {
+    let is_gone = matches!(
+        state,
+        VersionFate::Shadowed | VersionFate::Dead(DeadReason::OldLog | DeadReason::NoManifest)
+    );
+    let seqno = version.deleted_by.filter(|_| is_gone)?;
+    let time = timeline.period_of(seqno).map(|period| format!(" at {period}"));
+    Some(format!("by range delete #{seqno}{}", time.unwrap_or_default()))
+}
+
+/// Describes the timestamp, the blob file and the wide columns of another engine's version.
+fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> {
+    let VersionDetail { timestamp, columns, blob, .. } = version.detail;
+    let mut details = Vec::new();
+    details.extend(timestamp.map(|time| format!("timestamp {time}")));
+    details
+        .extend(blob.map(|(path, offset)| format!("value in {} at {offset:#x}", path.display())));
+    for (name, value) in columns {
+        let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
+        details.push(format!("column {}: {value}", out.encode(name)));
+    }
+    details
 }
 
 /// Returns when a version was written. Returns `None` for a version that was never live, because

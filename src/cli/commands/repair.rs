@@ -1,5 +1,9 @@
 //! `repair`: plans the repair of a corrupt store, and optionally writes a repaired copy.
 
+mod view;
+
+use std::path::Path;
+
 use super::keyspaces;
 use crate::Db;
 use crate::cli::args::RepairArgs;
@@ -9,6 +13,7 @@ use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, Repa
 use crate::inspect::versions::KeyVersion;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
+use view::RepairView;
 
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
@@ -20,7 +25,10 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
         progress.set(files);
     })?;
     drop(progress);
-    print(&plan, out)?;
+    let mut view = options.view.is_pretty(out).then(RepairView::default);
+    if view.is_none() {
+        print(&plan, out)?;
+    }
     let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
     if let Some(target) = target {
         super::store::warn_of_missing_parent(target, out);
@@ -30,7 +38,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     let mut older = 0;
     let mut on_older = |version: &KeyVersion<'_>| {
         older += 1;
-        report_older(version, leaves_out, out)
+        report_older(version, leaves_out, view.as_mut(), out)
     };
     let made =
         target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut on_older));
@@ -39,9 +47,13 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
     plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
         LostKey::Older(_) if made.is_some() => Ok(()),
-        LostKey::Older(version) => report_older(version, leaves_out, out),
+        LostKey::Older(version) => report_older(version, leaves_out, view.as_mut(), out),
         LostKey::Missing { key, seqno, path } => {
             missing += 1;
+            if let Some(view) = &mut view {
+                view.missing.add(out, key);
+                return Ok(());
+            }
             out.report(
                 fields!("missing", ..key: out.key_fields(key), seqno, path: ByteString::of(path)),
             )?;
@@ -51,7 +63,10 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
             ))
         }
     })?;
-    print_conclusion(args, options, &plan, made.as_ref(), missing, out)?;
+    match view {
+        Some(view) => view.print(out, options, &plan, target.zip(made.as_ref().map(|it| &it.0)))?,
+        None => print_conclusion(args, options, &plan, made.as_ref(), missing, out)?,
+    }
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
 }
 
@@ -88,13 +103,7 @@ fn print_conclusion(
     if !plan.is_needed() {
         return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
     }
-    let certain = plan.losses.iter().filter(|loss| loss.is_certain).count();
-    let mut lost = match (certain, plan.losses.len()) {
-        (0, 0) => "nothing is lost".to_owned(),
-        (0, _) => "something may be lost".to_owned(),
-        (1, _) => "1 loss".to_owned(),
-        (count, _) => format!("{count} losses"),
-    };
+    let mut lost = losses_text(plan);
     if missing > 0 {
         lost += &format!(", with {} known to be missing", plural(missing, "key"));
     }
@@ -111,9 +120,8 @@ fn print_conclusion(
                 "made {}, store {store}: {tables}, {entries} entries, last seqno {last_seqno}; {lost}{outdated}",
                 target.display()
             ))?;
-            let found = Db::open_read_only(target).and_then(|db| db.keyspaces());
-            keyspaces::hint_nameless(&found.unwrap_or_default(), out);
-            if plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some()) {
+            hint_nameless_keyspaces(target, out);
+            if has_recoverable_loss(plan) {
                 let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
                 out.flush_stdout()?;
                 out.hint(format_args!(
@@ -131,6 +139,26 @@ fn print_conclusion(
             Ok(())
         }
     }
+}
+
+fn losses_text(plan: &RepairPlan) -> String {
+    let certain = plan.losses.iter().filter(|loss| loss.is_certain).count();
+    match (certain, plan.losses.len()) {
+        (0, 0) => "nothing is lost".to_owned(),
+        (0, _) => "something may be lost".to_owned(),
+        (1, _) => "1 loss".to_owned(),
+        (count, _) => format!("{count} losses"),
+    }
+}
+
+/// Whether a range of keys is lost, which `rewind` may restore from retained WALs or backups.
+fn has_recoverable_loss(plan: &RepairPlan) -> bool {
+    plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some())
+}
+
+fn hint_nameless_keyspaces(store: &Path, out: &mut Output) {
+    let found = Db::open_read_only(store).and_then(|db| db.keyspaces());
+    keyspaces::hint_nameless(&found.unwrap_or_default(), out);
 }
 
 fn step_line(step: &RepairStep) -> String {
@@ -161,8 +189,17 @@ fn loss_line(out: &Output, loss: &Loss) -> String {
 }
 
 /// Reports a key for which only an older version survived: `older     ada#1: it may have been
-/// changed or deleted later`.
-fn report_older(version: &KeyVersion<'_>, is_left_out: bool, out: &mut Output) -> CliResult<()> {
+/// changed or deleted later`. The terminal view collects the key instead.
+fn report_older(
+    version: &KeyVersion<'_>,
+    is_left_out: bool,
+    view: Option<&mut RepairView>,
+    out: &mut Output,
+) -> CliResult<()> {
+    if let Some(view) = view {
+        view.older.add(out, version.key);
+        return Ok(());
+    }
     let (key, seqno) = (out.key_fields(version.key), version.seqno);
     out.report(fields!("older", ..key, seqno))?;
     let key = out.key(version.key);

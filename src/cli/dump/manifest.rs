@@ -7,14 +7,16 @@ mod foreign;
 mod html;
 mod summarize;
 mod tree;
+mod view;
 
 use std::path::{Path, PathBuf};
 
-use clap::builder::{OsStringValueParser, TypedValueParser};
 use serde::Serialize;
 
+use super::store_option::StoreOption;
 use super::{Dump, foreign_log};
 use crate::FileNumber;
+use crate::cli::view::ViewArgs;
 use crate::cli::{CliResult, CommandError, Common, Output, fields, finding, plural};
 use crate::inspect::frames::FileExpectation;
 use crate::inspect::manifest::history::{
@@ -24,8 +26,12 @@ use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::inspect::{FileKind, State, live_files};
 use crate::vfs::{Access, File, Vfs};
 use tree::StoreVersion;
+use view::ManifestView;
 
 /// Show a manifest's edits and the resulting version
+///
+/// On a terminal, each edit is one row, and the resulting tree follows. In a pipe, every field of
+/// every edit is printed.
 ///
 /// For a store directory, the current manifest is shown. Edits are numbered over the store's whole
 /// lifetime, so the subcommands also read any older manifests that still exist. DIR|FILE defaults
@@ -36,6 +42,7 @@ use tree::StoreVersion;
 /// names. The only subcommand that accepts them is lsm.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-manifest", subcommand_precedence_over_arg = true)]
+#[command(mut_arg("db", |arg| arg.global(true)))]
 pub(crate) struct ManifestArgs {
     /// Manifests or store directories. If a path has the name of a subcommand, write it like ./lsm
     #[arg(value_name = "DIR|FILE")]
@@ -47,6 +54,10 @@ pub(crate) struct ManifestArgs {
     /// Show the older manifests too
     #[arg(long)]
     pub history: bool,
+    #[command(flatten)]
+    pub store: StoreOption,
+    #[command(flatten)]
+    pub view: ViewArgs,
     #[command(subcommand)]
     pub verb: Option<ManifestVerb>,
     #[command(flatten)]
@@ -107,28 +118,25 @@ pub(crate) enum ManifestVerb {
 /// A store or one manifest.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct HistoryArgs {
-    /// A store directory or a manifest
-    #[arg(
-        value_name = "DIR|FILE",
-        env = "BEACH_DB",
-        // Accept an empty `BEACH_DB` here, so that `HistoryArgs::path` can report it with a clearer
-        // message than clap's.
-        value_parser = OsStringValueParser::new().map(PathBuf::from)
-    )]
+    /// A store directory or a manifest [default: --db, or else $BEACH_DB]
+    #[arg(value_name = "DIR|FILE")]
     path: Option<PathBuf>,
 }
 
-impl HistoryArgs {
-    fn path(&self) -> CliResult<&Path> {
-        self.path
-            .as_deref()
-            .filter(|path| !path.as_os_str().is_empty())
-            .ok_or_else(no_manifest_error)
+impl ManifestVerb {
+    /// Returns the one store or manifest that the subcommand reads.
+    fn target(&self, store: &StoreOption) -> CliResult<PathBuf> {
+        let (ManifestVerb::Lsm { target, .. }
+        | ManifestVerb::File { target, .. }
+        | ManifestVerb::Diff { target, .. }
+        | ManifestVerb::Summarize { target }
+        | ManifestVerb::Check { target }
+        | ManifestVerb::Html { target, .. }) = self;
+        match &store.paths(target.path.as_slice())?[..] {
+            [path] => Ok(path.clone()),
+            _ => Err(CommandError::Usage("give either DIR|FILE or --db DIR, not both".to_owned())),
+        }
     }
-}
-
-fn no_manifest_error() -> CommandError {
-    CommandError::Usage("no manifest specified; give DIR|FILE or set BEACH_DB=DIR".to_owned())
 }
 
 /// Parses a file number or name: `7`, `000007` or `000007.sst`.
@@ -146,31 +154,32 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         let what = "DIR|FILE and options go after the command, as in: beach-manifest lsm shop";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if let ManifestVerb::Lsm { at, target } = verb {
+    if args.view.pretty {
+        return Err(CommandError::Usage("--pretty cannot be used with a command".to_owned()));
+    }
+    let target = &verb.target(&args.store)?;
+    if let ManifestVerb::Lsm { at, .. } = verb {
         let (mut dump, mut counts) = (Dump::new(out), EditCounts::default());
-        if dump.dump_foreign_files(
-            target.path()?,
-            (FileKind::Manifest, false),
-            |dump, manifest, _| foreign::dump(dump, manifest, (*at, false), &mut counts),
-        )? {
+        if dump.dump_foreign_files(target, (FileKind::Manifest, false), |dump, manifest, _| {
+            foreign::dump(dump, manifest, (*at, false), &mut counts, None)
+        })? {
             return dump.end(counts);
         }
     }
     let dump = &mut Dump::new(out);
     match verb {
-        ManifestVerb::Lsm { at, target } => tree::lsm(dump, target, *at),
-        ManifestVerb::File { number, target } => file_history::file(dump, target, *number),
-        ManifestVerb::Diff { from, to, target } => tree::diff(dump, target, *from, *to),
-        ManifestVerb::Summarize { target } => summarize::summarize(dump, target),
-        ManifestVerb::Check { target } => check::check(dump, target),
+        ManifestVerb::Lsm { at, .. } => tree::lsm(dump, target, *at),
+        ManifestVerb::File { number, .. } => file_history::file(dump, target, *number),
+        ManifestVerb::Diff { from, to, .. } => tree::diff(dump, target, *from, *to),
+        ManifestVerb::Summarize { .. } => summarize::summarize(dump, target),
+        ManifestVerb::Check { .. } => check::check(dump, target),
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
-        ManifestVerb::Html { out, target } => html::html(dump, target, out.as_deref()),
+        ManifestVerb::Html { out, .. } => html::html(dump, target, out.as_deref()),
     }
 }
 
 /// Opens the history of a store or of one manifest.
-fn open(dump: &Dump<'_>, target: &HistoryArgs) -> CliResult<ManifestHistory> {
-    let path = target.path()?;
+fn open(dump: &Dump<'_>, path: &Path) -> CliResult<ManifestHistory> {
     foreign_log::reject_foreign(path, "every command except lsm")?;
     if live_files::is_dir(&dump.vfs, path) {
         return Ok(ManifestHistory::of_store(&dump.vfs, path)?);
@@ -189,7 +198,7 @@ struct HistoryEnd {
 /// `on_event`.
 fn read_history(
     dump: &mut Dump<'_>,
-    target: &HistoryArgs,
+    target: &Path,
     on_event: &mut dyn FnMut(&HistoryEvent<'_>),
 ) -> CliResult<HistoryEnd> {
     let history = open(dump, target)?;
@@ -256,11 +265,8 @@ struct EditCounts {
 
 /// Dumps every edit.
 fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
-    let mut paths = args.paths.clone();
-    let named = std::env::var_os("BEACH_DB").filter(|name| !name.is_empty());
-    if paths.is_empty() {
-        paths.push(named.map(PathBuf::from).ok_or_else(no_manifest_error)?);
-    }
+    let paths = args.store.paths(&args.paths)?;
+    let mut view = args.view.is_pretty(out).then(ManifestView::default);
     let with_history = args.history || args.at.is_some();
     let mut dump = Dump::new(out);
     let mut counts = EditCounts::default();
@@ -270,10 +276,13 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
         // the current manifest only.
         let selection = (FileKind::Manifest, args.history && args.at.is_none());
         if dump.dump_foreign_files(path, selection, |dump, manifest, _| {
-            foreign::dump(dump, manifest, (args.at, true), &mut counts)
+            foreign::dump(dump, manifest, (args.at, true), &mut counts, view.as_mut())
         })? {
             is_found = args.at.is_some();
             continue;
+        }
+        if view.is_some() {
+            ManifestView::name_keyspaces(dump.out, path);
         }
         dump.dump_paths(
             std::slice::from_ref(path),
@@ -295,7 +304,15 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
                 if is_found {
                     return Ok(true);
                 }
-                dump_manifest(dump, file, &expect, args.at, &mut counts, &mut is_found)
+                dump_manifest(
+                    dump,
+                    file,
+                    &expect,
+                    args.at,
+                    &mut counts,
+                    &mut is_found,
+                    view.as_mut(),
+                )
             },
         )?;
     }
@@ -303,11 +320,14 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
         dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
+    if let Some(view) = &view {
+        view.end(dump.out)?;
+    }
     dump.end(counts)
 }
 
 /// Dumps the edits of one manifest, up to edit `at`. Sets `is_found` when it reaches that edit.
-/// Returns whether the manifest is intact.
+/// Prints the physical view unless `view` is given. Returns whether the manifest is intact.
 fn dump_manifest(
     dump: &mut Dump<'_>,
     file: &dyn File,
@@ -315,13 +335,17 @@ fn dump_manifest(
     at: Option<u64>,
     counts: &mut EditCounts,
     is_found: &mut bool,
+    mut view: Option<&mut ManifestView>,
 ) -> CliResult<bool> {
     let (mut state, mut end, mut shown) = (State::default(), 0, 0);
     let totals = read_manifest(file, expect, &mut |item| {
         if *is_found {
             return Ok(());
         }
-        print(dump, &item)?;
+        match &mut view {
+            Some(view) => view.item(dump.out, &item)?,
+            None => print(dump, &item)?,
+        }
         dump.finding(item.finding())?;
         if let (Some(at), ManifestItem::Frame(report)) = (at, &item) {
             shown += 1;
@@ -342,10 +366,15 @@ fn dump_manifest(
             Some(StoreVersion { state: totals.state, end, is_partial })
         }
     };
-    if let Some(version) = version {
-        tree::version(dump, &version)?;
+    match (&version, &mut view) {
+        (Some(version), Some(view)) => view.tree(dump.out, version)?,
+        (Some(version), None) => tree::version(dump, version)?,
+        (None, _) => {}
     }
-    dump.end_of_file(file.path(), &plural(shown, "edit"), totals.damaged)?;
+    match view {
+        Some(_) => ManifestView::end_of_file(dump, file.path(), shown, totals.damaged)?,
+        None => dump.end_of_file(file.path(), &plural(shown, "edit"), totals.damaged)?,
+    }
     counts.edits += shown;
     counts.torn += totals.torn;
     counts.damaged += totals.damaged;

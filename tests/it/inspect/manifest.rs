@@ -3,6 +3,7 @@
 mod corrupt;
 mod directory;
 mod html;
+mod view;
 
 use std::fs;
 use std::sync::Arc;

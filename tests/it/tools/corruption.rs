@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::{TestDir, operation};
+use super::{RunResult, TestDir, operation};
 
 /// Creates a store with one SSTable of many blocks, and returns it with the SSTable's path.
 fn with_table() -> (TestDir, PathBuf) {
@@ -116,5 +116,43 @@ fn a_missing_file_is_reported_by_name() {
         for words in [&["get", "k0001"][..], &["put", "k", "v"]] {
             place.run(words).expect(3).stderr_has(&name).stderr_has("missing");
         }
+    }
+}
+
+/// Runs `beach` with the terminal view at 80 columns.
+fn pretty(place: &TestDir, words: &[&str]) -> RunResult {
+    RunResult::of(place.beach().env("COLUMNS", "80").args(words).arg("--pretty"))
+}
+
+/// The count in the summary equals the number of lines that a pipe gets, one for each key.
+#[test]
+fn repair_on_a_terminal_summarizes_before_it_lists_keys() {
+    let (place, table) = with_table();
+    let mut bytes = std::fs::read(&table).expect("the table");
+    bytes[100..108].fill(0xff);
+    std::fs::write(&table, bytes).expect("the table");
+    let piped = place.run(["repair"]).expect(6);
+    let count = piped.text().lines().filter(|line| line.starts_with("missing ")).count();
+    let shown = pretty(&place, &["repair"]).expect(6);
+    let text = shown.text();
+    let summary = format!("\nmissing  {count} keys");
+    let parts = [summary.as_str(), "\nnext  ", "\nMissing keys\n  k0000  k0001"];
+    let offsets = parts.map(|part| text.find(part).unwrap_or_else(|| panic!("{part}: {text}")));
+    assert!(offsets.is_sorted(), "{text}");
+    let mut wrapped = text.lines().filter(|line| !line.contains(" repair -o "));
+    assert!(wrapped.all(|line| line.chars().count() <= 80), "{text}");
+}
+
+#[test]
+fn find_on_a_terminal_has_headings_and_fits_the_width() {
+    let (place, _) = with_table();
+    place.run(["del", "k0007"]).expect(0);
+    for words in [&["find", "k0007"][..], &["find", "--prefix", "--values", "k000"]] {
+        let shown = pretty(&place, words).expect(0);
+        let text = shown.text();
+        let headings = text.lines().next().expect("the headings");
+        assert!(headings.contains("seqno  value") && headings.ends_with("place"), "{text}");
+        assert!(text.contains("(deleted)") && text.contains(".sst@0x0\n"), "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     }
 }

@@ -1,8 +1,10 @@
 //! `beach-manifest check`: verifies the manifests, and compares the directory with the current one.
 
+use std::path::Path;
+
 use std::collections::BTreeSet;
 
-use super::{HistoryArgs, open};
+use super::open;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::directory::check_directory;
 use crate::inspect::manifest::history::HistoryEvent;
@@ -10,8 +12,7 @@ use crate::inspect::view::StoreView;
 use crate::inspect::{Finding, live_files};
 
 /// Runs `beach-manifest check`.
-pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
-    let path = target.path()?;
+pub(super) fn check(dump: &mut Dump<'_>, path: &Path) -> CliResult {
     let mut found = Vec::new();
     let mut files = 0;
     if live_files::is_dir(&dump.vfs, path) {
@@ -20,7 +21,7 @@ pub(super) fn check(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
         found.extend(check_directory(&dump.vfs, &view)?);
         found.extend(view.findings);
     }
-    let history = open(dump, target)?;
+    let history = open(dump, path)?;
     let totals = history.read(&mut |event| {
         if let HistoryEvent::Finding(finding) = event {
             found.push(finding.clone());

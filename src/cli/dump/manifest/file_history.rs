@@ -1,13 +1,15 @@
 //! `beach-manifest file`: shows the history of one file.
 
-use super::{HistoryArgs, read_history};
+use std::path::Path;
+
+use super::read_history;
 use crate::cli::{CliResult, Dump, Status, TextTable, fields, plural, size};
 use crate::inspect::manifest::file_history::{Descendant, FileEvent, FileEventKind, FileHistory};
 use crate::inspect::{TableMeta, utc};
 use crate::{FileNumber, Level};
 
 /// Runs `beach-manifest file`.
-pub(super) fn file(dump: &mut Dump<'_>, target: &HistoryArgs, number: FileNumber) -> CliResult {
+pub(super) fn file(dump: &mut Dump<'_>, target: &Path, number: FileNumber) -> CliResult {
     let mut history = FileHistory::of(number);
     read_history(dump, target, &mut |history_event| history.add_event(history_event))?;
     for event in &history.events {

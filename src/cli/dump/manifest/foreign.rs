@@ -3,7 +3,9 @@
 use serde::Serialize;
 
 use super::edits::non_empty;
+use super::view::{ManifestView, print_finding, print_hole};
 use super::{EditCounts, tree};
+use crate::cli::dump::foreign_log::count_hole;
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, TextTable, fields, plural, size};
 use crate::inspect::foreign::journal::{
@@ -15,19 +17,24 @@ use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};
 
 /// Dumps the version after edit `at`, or after the last edit if `at` is `None`. If `with_edits` is
-/// set, also dumps the edits that lead to that version. Returns whether the manifest is intact.
+/// set, also dumps the edits that lead to that version. Prints the physical view unless `view` is
+/// given. Returns whether the manifest is intact.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     journal: &ForeignJournal,
     (at, with_edits): (Option<u64>, bool),
     counts: &mut EditCounts,
+    mut view: Option<&mut ManifestView>,
 ) -> CliResult<bool> {
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
     // `last` and `end` are the number and end offset of the last applied edit. `is_partial` becomes
     // true when an edit is lost. No further edits are applied after that.
     let (mut last, mut end, mut is_partial) = (0, 0, false);
-    let size = dump.journal_header(journal)?;
+    let size = match &mut view {
+        Some(view) => view.foreign_title(dump.out, journal)?,
+        None => dump.journal_header(journal)?,
+    };
     journal.source.walk::<CommandError>(file, size, &mut |part| {
         let record = match part {
             _ if at == Some(last) => return Ok(()),
@@ -35,10 +42,20 @@ pub(super) fn dump(
             part => {
                 is_partial |=
                     matches!(&part, ForeignPart::Hole(hole) if hole.class == HoleClass::Hole);
-                return dump.print_non_record(&part, &mut totals);
+                return match &part {
+                    _ if view.is_none() => dump.print_non_record(&part, &mut totals),
+                    ForeignPart::Hole(hole) => {
+                        count_hole(hole, &mut totals);
+                        print_hole(dump.out, hole)
+                    }
+                    _ => Ok(()),
+                };
             }
         };
         let edit = journal.decode(|engine| ForeignEdit::decode(engine, record.bytes))?;
+        // The edit may drop its column family, so the name is looked up before the edit is applied.
+        let family = edit.as_ref().filter(|_| view.is_some());
+        let family = family.and_then(|it| state.families.get(&it.family)).map(|it| it.name.clone());
         let is_intact = edit.clone().is_some_and(|edit| is_partial || state.apply(edit).is_ok());
         let damage = (!is_intact).then(|| journal.source.unreadable(file, &record));
         (totals.frames, totals.damaged) =
@@ -47,7 +64,14 @@ pub(super) fn dump(
         if !is_partial {
             (last, end) = (last + 1, record.offset + record.size);
         }
-        if with_edits || !is_intact {
+        if let Some(view) = &mut view {
+            if let Some(edit) = &edit {
+                view.foreign_edit(dump.out, (!is_partial).then_some(last), edit, family)?;
+            }
+            if let Some(found) = &damage {
+                print_finding(dump.out, found)?;
+            }
+        } else if with_edits || !is_intact {
             let edit = edit.unwrap_or_default();
             self::edit(dump, (&record, damage.as_ref()), (!is_partial).then_some(last), &edit)?;
         }
@@ -64,11 +88,19 @@ pub(super) fn dump(
             "the manifest ends before its list of live files is complete",
         );
         totals.damaged += 1;
-        dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(&cut)))?;
+        match view {
+            Some(_) => print_finding(dump.out, &cut.clone().at(size, 0))?,
+            None => dump.out.line(format!("{size:#010x} {:>8} {}", 0, verdict(&cut)))?,
+        }
         dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
     }
-    version(dump, &state, (last, end, is_partial))?;
-    dump.end_of_file(file.path(), &plural(totals.frames, "edit"), totals.damaged)?;
+    if let Some(view) = view {
+        view.foreign_tree(dump.out, &state, (last, is_partial))?;
+        ManifestView::end_of_file(dump, file.path(), totals.frames, totals.damaged)?;
+    } else {
+        version(dump, &state, (last, end, is_partial))?;
+        dump.end_of_file(file.path(), &plural(totals.frames, "edit"), totals.damaged)?;
+    }
     counts.edits += totals.frames;
     counts.torn += totals.torn;
     counts.damaged += totals.damaged;

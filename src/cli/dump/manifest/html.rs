@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{HistoryArgs, gap_text, read_history};
+use super::{gap_text, read_history};
 use crate::cli::{CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, MissingEdits};
 use crate::inspect::{Edit, State, TableMeta};
@@ -24,17 +24,17 @@ const DOCTYPE: &str = "<!doctype html>";
 const KEY_KEPT_MAX: usize = 256;
 
 /// Runs `beach-manifest html`.
-pub(super) fn html(dump: &mut Dump<'_>, target: &HistoryArgs, out: Option<&Path>) -> CliResult {
+pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> CliResult {
     if out.is_none() && (dump.out.is_json() || std::io::stdout().is_terminal()) {
         return Err(CommandError::Usage("specify the HTML output file with -o FILE".to_owned()));
     }
     let mut film = Animation::default();
     let end = read_history(dump, target, &mut |event| film.add_event(event))?;
-    let name = target.path()?.display().to_string();
+    let name = target.display().to_string();
     let page = page::film(&film.events(&name, &end.state));
     match out {
         Some(path) => {
-            write(path, &page, target.path()?)?;
+            write(path, &page, target)?;
             let edits = plural(film.edits.len() as u64, "edit");
             dump.out.hint(format!("{}: {edits}; open it in a browser", path.display()));
         }

@@ -1,14 +1,16 @@
 //! `beach-manifest summarize`: sums the bytes read and written, by edit reason and by time.
 
+use std::path::Path;
+
 use serde::Serialize;
 
-use super::{HistoryArgs, read_history};
+use super::read_history;
 use crate::cli::{CliResult, Dump, Nullable, TextTable, fields, plural, size};
 use crate::inspect::manifest::summary::{Bucket, Summary, Traffic};
 use crate::inspect::utc;
 
 /// Runs `beach-manifest summarize`.
-pub(super) fn summarize(dump: &mut Dump<'_>, target: &HistoryArgs) -> CliResult {
+pub(super) fn summarize(dump: &mut Dump<'_>, target: &Path) -> CliResult {
     let mut summary = Summary::default();
     read_history(dump, target, &mut |event| summary.add_event(event))?;
     for (reason, sums) in &summary.by_reason {

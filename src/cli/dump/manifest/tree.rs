@@ -1,7 +1,9 @@
 //! `beach-manifest lsm` and `diff`: show the LSM tree after an edit, and the changes between two
 //! edits.
 
-use super::{HistoryArgs, read_history};
+use std::path::Path;
+
+use super::read_history;
 use crate::cli::{CliResult, CommandError, Dump, Status, TextTable, fields, plural, size};
 use crate::inspect::manifest::history::{HistoryEvent, between};
 use crate::inspect::{State, TableMeta, utc};
@@ -24,7 +26,7 @@ struct DatedVersion {
 }
 
 /// Runs `beach-manifest lsm`.
-pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) -> CliResult {
+pub(super) fn lsm(dump: &mut Dump<'_>, target: &Path, at: Option<u64>) -> CliResult {
     let [Some(DatedVersion { version, time_ms, made })] = read(dump, target, [at])? else {
         return Err(no_such_edit(at));
     };
@@ -46,7 +48,7 @@ pub(super) fn lsm(dump: &mut Dump<'_>, target: &HistoryArgs, at: Option<u64>) ->
 }
 
 /// Runs `beach-manifest diff`.
-pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64) -> CliResult {
+pub(super) fn diff(dump: &mut Dump<'_>, target: &Path, from: u64, to: u64) -> CliResult {
     let [before, after] = read(dump, target, [Some(from), Some(to)])?;
     let before = before.ok_or_else(|| no_such_edit(Some(from)))?.version.state;
     let after = after.ok_or_else(|| no_such_edit(Some(to)))?.version.state;
@@ -87,7 +89,7 @@ pub(super) fn diff(dump: &mut Dump<'_>, target: &HistoryArgs, from: u64, to: u64
 /// edit.
 fn read<const N: usize>(
     dump: &mut Dump<'_>,
-    target: &HistoryArgs,
+    target: &Path,
     requested: [Option<u64>; N],
 ) -> CliResult<[Option<DatedVersion>; N]> {
     let mut found = [const { None }; N];

@@ -1,0 +1,209 @@
+//! The terminal view of `repair`: a summary first, and then the details under headings.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use textwrap::core::display_width;
+
+use super::{has_recoverable_loss, hint_nameless_keyspaces, loss_line, losses_text, step_line};
+use crate::cli::args::RepairArgs;
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
+use crate::cli::view::{ellipsis, print_labelled, print_wrapped, shorten};
+use crate::cli::{CliResult, Output, finding, plural, quoted, size};
+use crate::inspect::repair::{RepairAction, RepairPlan, Repaired};
+use crate::text::encode::printable;
+
+/// The most keys in a list. A longer list would push the summary off the screen.
+const KEYS_MAX: usize = 40;
+
+/// The most findings, steps or losses under a heading.
+const LINES_MAX: usize = 8;
+
+/// The width of the labels of the summary.
+const LABEL_WIDTH: usize = 7;
+
+/// The number of keys of one kind, and the first few of them.
+#[derive(Default)]
+pub(super) struct KeyList {
+    count: u64,
+    first: Vec<String>,
+}
+
+impl KeyList {
+    pub(super) fn add(&mut self, out: &Output, key: &[u8]) {
+        self.count += 1;
+        if self.first.len() < KEYS_MAX {
+            self.first.push(printable(&out.key(key)).into_owned());
+        }
+    }
+
+    /// Prints the keys in columns. Returns whether it showed every key in full.
+    fn print(&self, out: &mut Output, heading: &str) -> CliResult<bool> {
+        let Some(widest) = self.first.iter().map(|key| display_width(key)).max() else {
+            return Ok(true);
+        };
+        print_heading(out, heading)?;
+        let (width, ellipsis) = (widest.min(out.view_width().saturating_sub(2)), ellipsis(out));
+        for keys in self.first.chunks((out.view_width() / (width + 2)).max(1)) {
+            let (mut line, mut padding) = (String::new(), 0);
+            for key in keys {
+                let key = shorten(key, width, &ellipsis);
+                line += &format!("{:padding$}  {key}", "");
+                padding = width.saturating_sub(display_width(&key));
+            }
+            out.line(line)?;
+        }
+        Ok(print_omitted(out, self.count - self.first.len() as u64)? && widest == width)
+    }
+}
+
+/// The keys that the view collects before it prints anything.
+#[derive(Default)]
+pub(super) struct RepairView {
+    pub(super) missing: KeyList,
+    pub(super) older: KeyList,
+}
+
+impl RepairView {
+    /// Prints the whole view. `made` is the repaired copy, if one was written.
+    pub(super) fn print(
+        &self,
+        out: &mut Output,
+        options: &RepairArgs,
+        plan: &RepairPlan,
+        made: Option<(&Path, &Repaired)>,
+    ) -> CliResult<()> {
+        let dir = plan.dir.display();
+        let title = match made {
+            _ if !plan.is_needed() => format!("{dir} is not corrupt; there is nothing to do."),
+            Some((new, _)) => format!("{dir} is corrupt. {} is a repaired copy.", new.display()),
+            None => format!("{dir} is corrupt. This is a plan; nothing was written."),
+        };
+        print_wrapped(out, BOLD, &title)?;
+        if plan.is_needed() {
+            out.line("")?;
+            self.print_summary(out, options, plan, made)?;
+            print_next_step(out, options, plan, made.map(|(new, _)| new))?;
+        }
+        let is_whole = [
+            print_plan(out, plan)?,
+            self.missing.print(out, "Missing keys")?,
+            self.older.print(out, "Keys with an older value")?,
+        ];
+        out.flush_stdout()?;
+        if is_whole.contains(&false) {
+            out.hint("some lists are shortened; for all of them, run repair --physical without -o");
+        }
+        if let Some((new, _)) = made {
+            hint_nameless_keyspaces(new, out);
+        }
+        Ok(())
+    }
+
+    fn print_summary(
+        &self,
+        out: &mut Output,
+        options: &RepairArgs,
+        plan: &RepairPlan,
+        made: Option<(&Path, &Repaired)>,
+    ) -> CliResult<()> {
+        let mut print =
+            |label: &str, text: String| print_labelled(out, (label, LABEL_WIDTH), &text);
+        let corrupt = || plan.findings.iter().filter(|found| found.is_damage());
+        let paths: BTreeSet<_> = corrupt().map(|found| &found.path).collect();
+        let files = match paths.first() {
+            Some(path) if paths.len() == 1 => path.display().to_string(),
+            _ => plural(paths.len() as u64, "file"),
+        };
+        print("corrupt", format!("{} in {files}", plural(corrupt().count() as u64, "place")))?;
+        print("data", losses_text(plan))?;
+        if self.missing.count > 0 {
+            let keys = plural(self.missing.count, "key");
+            print("missing", format!("{keys} whose last value may be lost"))?;
+        }
+        if self.older.count > 0 {
+            let keys = plural(self.older.count, "key");
+            let end = if options.leave_out_older { " (left out of the copy)" } else { "" };
+            print("older", format!("{keys} that may have been changed or deleted later{end}"))?;
+        }
+        if let Some((_, Repaired { tables, table_bytes, entries, .. })) = made {
+            let (tables, entries) = (plural(*tables, "SSTable"), plural(*entries, "entry"));
+            print("copy", format!("{tables}, {entries}, {}", size(*table_bytes)))?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints the command to run next. A command is never wrapped, so that it can be pasted.
+fn print_next_step(
+    out: &mut Output,
+    options: &RepairArgs,
+    plan: &RepairPlan,
+    made: Option<&Path>,
+) -> CliResult<()> {
+    let quote = |path: &Path| quoted(&path.to_string_lossy());
+    let old = quote(&plan.dir);
+    let (text, commands) = match made {
+        None => {
+            let beside = || format!("{}-repaired", plan.dir.components().as_path().display());
+            let new = options.out.as_deref().map_or_else(|| quoted(&beside()), quote);
+            let older = if options.leave_out_older { " --leave-out-older" } else { "" };
+            ("Write a repaired copy:", vec![format!("beach --db {old} repair -o {new}{older}")])
+        }
+        Some(new) if has_recoverable_loss(plan) => (
+            "Retained WALs or backups (add --with DIR) may still have the lost data. Before you \
+             use the copy, run this for each keyspace:",
+            vec![
+                format!("beach --db {old} rewind --in default --to 0s |"),
+                format!("  beach --db {} apply --batch 1000", quote(new)),
+            ],
+        ),
+        Some(new) => ("Verify the copy:", vec![format!("beach --db {} check", quote(new))]),
+    };
+    print_labelled(out, ("next", LABEL_WIDTH), text)?;
+    commands.iter().try_for_each(|command| out.line(format_args!("{:LABEL_WIDTH$}  {command}", "")))
+}
+
+/// Prints the findings, the losses and the steps. Returns whether it showed all of them.
+fn print_plan(out: &mut Output, plan: &RepairPlan) -> CliResult<bool> {
+    let mut findings: Vec<_> = plan.findings.iter().collect();
+    findings.sort_by_key(|found| !found.is_damage());
+    let color = |is_certain: bool| if is_certain { RED } else { YELLOW };
+    let lines = findings.iter().map(|it| (color(it.is_damage()), finding::line(out, it))).collect();
+    let mut is_whole = print_section(out, "Findings", lines)?;
+    if !plan.is_needed() {
+        return Ok(is_whole);
+    }
+    let lines = plan.losses.iter().map(|loss| (PLAIN, loss_line(out, loss))).collect();
+    is_whole &= print_section(out, "Losses", lines)?;
+    // Files that are copied unchanged are the least interesting, so they come last.
+    let mut steps: Vec<_> = plan.steps.iter().collect();
+    steps.sort_by_key(|step| step.action == RepairAction::Copy);
+    let lines = steps.into_iter().map(|step| (PLAIN, step_line(step))).collect();
+    Ok(print_section(out, "Steps", lines)? && is_whole)
+}
+
+/// Prints the first lines of a section, each in its color. Returns whether it showed all of them.
+fn print_section(out: &mut Output, heading: &str, lines: Vec<(&str, String)>) -> CliResult<bool> {
+    if !lines.is_empty() {
+        print_heading(out, heading)?;
+    }
+    let omitted = lines.len().saturating_sub(LINES_MAX);
+    for (color, line) in lines.into_iter().take(LINES_MAX) {
+        print_wrapped(out, color, &line)?;
+    }
+    print_omitted(out, omitted as u64)
+}
+
+fn print_heading(out: &mut Output, heading: &str) -> CliResult<()> {
+    out.line("")?;
+    print_wrapped(out, BOLD, heading)
+}
+
+/// Says how many items of a list were omitted. Returns true if there are none.
+fn print_omitted(out: &mut Output, count: u64) -> CliResult<bool> {
+    if count > 0 {
+        print_wrapped(out, DIM, &format!("  and {count} more"))?;
+    }
+    Ok(count == 0)
+}

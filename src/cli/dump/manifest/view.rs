@@ -1,0 +1,221 @@
+//! The terminal view of a manifest: one row per edit, corruption in place, and then the tree.
+
+mod files;
+mod tree;
+
+use std::path::Path;
+
+use crate::Db;
+use crate::cli::dump::foreign_log::engines;
+use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
+use crate::cli::view::{Rows, Width, print_wrapped};
+use crate::cli::{CliResult, Dump, Output, plural, size};
+use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
+use crate::inspect::frames::Hole;
+use crate::inspect::manifest::{ManifestEdit, ManifestItem};
+use crate::inspect::{Finding, utc};
+use files::FileList;
+
+/// The widest that a column of files or keys becomes, so that a wide terminal keeps a row together.
+const COLUMN_WIDTH_MAX: usize = 40;
+
+/// The state of the terminal view over all manifests of a dump.
+#[derive(Default)]
+pub(super) struct ManifestView {
+    /// The table of the current manifest's edits, once its headings are printed.
+    rows: Option<Rows>,
+    /// The width of each of the two columns of files.
+    files_width: usize,
+    /// Whether a name or a key was shortened, or files were counted instead of listed.
+    is_shortened: bool,
+}
+
+impl ManifestView {
+    /// Looks up the keyspace names of the store at `path`. If `path` is a file, or the store cannot
+    /// be opened, keyspaces appear by number.
+    pub(super) fn name_keyspaces(out: &mut Output, path: &Path) {
+        let names = Db::open_read_only(path).and_then(|db| db.snapshot().keyspace_names());
+        out.keyspaces = names.unwrap_or_default();
+    }
+
+    /// Prints a part of a BeachDB manifest.
+    pub(super) fn item(&mut self, out: &mut Output, item: &ManifestItem<'_>) -> CliResult<()> {
+        match item {
+            ManifestItem::Header(header) => {
+                self.title(out, &header.path, "BeachDB", header.size)?;
+            }
+            ManifestItem::Frame(report) => self.edit(out, report)?,
+            ManifestItem::Hole(hole) => return print_hole(out, hole),
+            ManifestItem::Unused { .. } => {}
+        }
+        item.finding().map_or(Ok(()), |found| print_finding(out, found))
+    }
+
+    /// Prints the first lines about a manifest of another engine, and returns its size.
+    pub(super) fn foreign_title(
+        &mut self,
+        out: &mut Output,
+        journal: &ForeignJournal,
+    ) -> CliResult<u64> {
+        let file_size = journal.file.size()?;
+        self.title(out, journal.file.path(), &engines(journal), file_size)?;
+        print_wrapped(out, DIM, "This format does not record the time or the cause of an edit.")?;
+        Ok(file_size)
+    }
+
+    /// Prints an edit of another engine. `family` is the name of its column family, if that is known.
+    pub(super) fn foreign_edit(
+        &mut self,
+        out: &mut Output,
+        number: Option<u64>,
+        edit: &ForeignEdit,
+        family: Option<String>,
+    ) -> CliResult<()> {
+        let family = edit.family_added.clone().or(family);
+        let family = family.unwrap_or_else(|| format!("#{}", edit.family));
+        let columns = [("column family", 16), ("likely cause", 12)];
+        self.is_shortened |= !fits(&family, columns[0].1);
+        let cells = [family.as_str(), likely_cause(edit)];
+        self.row(out, number, (columns, cells), &FileList::of_foreign(edit))
+    }
+
+    /// Prints the last line about a manifest.
+    pub(super) fn end_of_file(
+        dump: &mut Dump<'_>,
+        path: &Path,
+        edits: u64,
+        damaged: u64,
+    ) -> CliResult<()> {
+        let (color, verdict) = match damaged {
+            0 => (PLAIN, "no corruption".to_owned()),
+            count => (RED, plural(count, "corrupt place")),
+        };
+        dump.out.line("")?;
+        print_wrapped(dump.out, color, &format!("{}, {verdict}", plural(edits, "edit")))?;
+        dump.report_corrupt_file(path, damaged)
+    }
+
+    /// Ends the view with a hint, if anything was shortened.
+    pub(super) fn end(&self, out: &mut Output) -> CliResult<()> {
+        if self.is_shortened {
+            out.flush_stdout()?;
+            out.hint("some cells are shortened; --physical shows every file and key in full");
+        }
+        Ok(())
+    }
+
+    fn title(
+        &mut self,
+        out: &mut Output,
+        path: &Path,
+        engine: &str,
+        file_size: u64,
+    ) -> CliResult<()> {
+        if self.rows.take().is_some() {
+            out.line("")?;
+        }
+        let title = format!("{}: manifest of {engine}, {}", path.display(), size(file_size));
+        print_wrapped(out, BOLD, &title)
+    }
+
+    fn edit(&mut self, out: &mut Output, report: &ManifestEdit) -> CliResult<()> {
+        let Some(edit) = &report.edit else { return Ok(()) };
+        let time = utc(edit.time_ms).replace('T', " ");
+        let (time, cause) = (&time[..time.len() - ".000Z".len()], edit.reason.to_string());
+        let columns = [("time (UTC)", 19), ("cause", 10)];
+        self.row(out, report.number, (columns, [time, cause.as_str()]), &FileList::of(edit))
+    }
+
+    /// Prints the row of an edit, after the headings if it is the first row. The two columns after
+    /// the edit's number depend on the engine; each has a heading and a width.
+    fn row(
+        &mut self,
+        out: &mut Output,
+        number: Option<u64>,
+        (columns, cells): ([(&'static str, usize); 2], [&str; 2]),
+        [added, removed]: &[FileList; 2],
+    ) -> CliResult<()> {
+        let rows = match self.rows.take() {
+            Some(rows) => rows,
+            None => self.print_headings(out, columns)?,
+        };
+        let number = number.map_or("?".to_owned(), |number| number.to_string());
+        let (added, is_added_whole) = added.describe(self.files_width);
+        let (removed, is_removed_whole) = removed.describe(self.files_width);
+        self.is_shortened |= !is_added_whole || !is_removed_whole;
+        let cells: [(&str, &str); 5] = [
+            (PLAIN, &number),
+            (DIM, cells[0]),
+            (PLAIN, cells[1]),
+            (PLAIN, &added),
+            (PLAIN, &removed),
+        ];
+        self.rows.insert(rows).print(out, &cells)
+    }
+
+    fn print_headings(
+        &mut self,
+        out: &mut Output,
+        [first, second]: [(&'static str, usize); 2],
+    ) -> CliResult<Rows> {
+        const NUMBER_WIDTH: usize = 5;
+        self.files_width = half_of_rest(out, &[NUMBER_WIDTH, first.1, second.1]);
+        let columns = vec![
+            ("edit", Width::Number(NUMBER_WIDTH)),
+            (first.0, Width::Text(first.1)),
+            (second.0, Width::Text(second.1)),
+            ("files added", Width::Text(self.files_width)),
+            ("files removed", Width::Share(1)),
+        ];
+        let rows = Rows::new(out, columns);
+        out.line("")?;
+        rows.print_headings(out)?;
+        Ok(rows)
+    }
+}
+
+/// Prints an unreadable region, such as a torn tail.
+pub(super) fn print_hole(out: &mut Output, hole: &Hole) -> CliResult<()> {
+    let place = format!(" at {:#x} ({}, {})", hole.offset, hole.class, size(hole.size));
+    print_problem(out, &hole.finding, &place)
+}
+
+/// Prints corruption in red, or a notice in yellow.
+pub(super) fn print_finding(out: &mut Output, found: &Finding) -> CliResult<()> {
+    let place = found.offset.map_or(String::new(), |offset| format!(" at {offset:#x}"));
+    print_problem(out, found, &place)
+}
+
+fn print_problem(out: &mut Output, found: &Finding, place: &str) -> CliResult<()> {
+    let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
+    print_wrapped(out, color, &format!("{word} {}{place}: {}", found.code, found.detail()))
+}
+
+/// Infers the cause of another engine's edit from its content.
+fn likely_cause(edit: &ForeignEdit) -> &'static str {
+    let is_move = match (&edit.tables_added[..], &edit.tables_removed[..]) {
+        ([((_, added), _)], [(_, removed)]) => added == removed,
+        _ => false,
+    };
+    match edit {
+        _ if edit.family_added.is_some() => "add family",
+        _ if edit.is_family_dropped => "drop family",
+        _ if is_move => "move",
+        _ if !edit.tables_removed.is_empty() => "compaction",
+        _ if edit.tables_added.is_empty() => "metadata",
+        // A new manifest begins by listing the files that already exist.
+        _ if edit.comparator.is_some() || edit.next_file.is_none() => "rollover",
+        _ if edit.log.is_some() => "flush",
+        _ => "ingest",
+    }
+}
+
+/// Returns the width of each of two columns that follow columns of the given widths.
+fn half_of_rest(out: &Output, widths: &[usize]) -> usize {
+    let used = widths.iter().sum::<usize>() + 2 * (widths.len() + 1);
+    (out.view_width().saturating_sub(used) / 2).clamp(6, COLUMN_WIDTH_MAX)
+}
+
+fn fits(text: &str, width: usize) -> bool {
+    textwrap::core::display_width(text) <= width
+}

@@ -1,0 +1,170 @@
+//! The tree at the end of the terminal view: a row per SSTable, or per level if the tree is large.
+
+use super::{ManifestView, fits, half_of_rest};
+use crate::cli::dump::manifest::tree::StoreVersion;
+use crate::cli::output::{BOLD, DIM, PLAIN, YELLOW};
+use crate::cli::view::{Rows, Width, print_wrapped};
+use crate::cli::{CliResult, Output, plural, size};
+use crate::inspect::foreign::journal::ForeignState;
+
+/// A tree with more SSTables than this has one row per level.
+const TABLE_ROWS_MAX: usize = 20;
+
+/// The comparator of other engines that orders keys by their bytes.
+const BYTEWISE: &str = "leveldb.BytewiseComparator";
+
+/// An SSTable, or all SSTables of a level.
+struct TreeRow<'a> {
+    level: u8,
+    name: String,
+    size: u64,
+    /// The number of entries, if the manifest records it.
+    entries: Option<u64>,
+    keys: (&'a [u8], &'a [u8]),
+}
+
+/// The form and the order of the keys in a tree.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyKind {
+    /// BeachDB's stored keys, which include the keyspace.
+    Stored,
+    /// Another engine's keys, in bytewise order.
+    Bytewise,
+    /// Another engine's keys, in an order that only its application implements.
+    Custom,
+}
+
+impl ManifestView {
+    /// Prints a version of a BeachDB store.
+    pub(in crate::cli::dump::manifest) fn tree(
+        &mut self,
+        out: &mut Output,
+        version: &StoreVersion,
+    ) -> CliResult<()> {
+        let state = &version.state;
+        let tables = state.tables().map(|(level, table)| TreeRow {
+            level: level.0,
+            name: format!("{}.sst", table.number),
+            size: table.size,
+            entries: Some(table.entries),
+            keys: (&table.smallest.user[..], &table.largest.user[..]),
+        });
+        let title = format!("Tree after edit {}", state.edits);
+        self.print_tree(out, &title, tables.collect(), KeyKind::Stored)?;
+        if !state.logs.is_empty() {
+            let names: Vec<_> = state.logs.keys().map(|number| format!("{number}.wal")).collect();
+            let (seqno, names) = (state.last_seqno, names.join(", "));
+            print_wrapped(out, DIM, &format!("Writes after seqno {seqno} go to {names}."))?;
+        }
+        print_if_partial(out, version.is_partial)
+    }
+
+    /// Prints each column family of another engine's version after edit `edit`.
+    pub(in crate::cli::dump::manifest) fn foreign_tree(
+        &mut self,
+        out: &mut Output,
+        state: &ForeignState,
+        (edit, is_partial): (u64, bool),
+    ) -> CliResult<()> {
+        for family in state.families.values() {
+            let tables = family.tables.iter().map(|((level, number), table)| TreeRow {
+                level: *level,
+                name: format!("{number:06}"),
+                size: table.size,
+                entries: None,
+                keys: (&table.keys.0[..], &table.keys.1[..]),
+            });
+            let title = match state.families.len() {
+                1 => format!("Tree after edit {edit}"),
+                _ => format!("Column family {} after edit {edit}", family.name),
+            };
+            let is_bytewise = family.comparator.as_deref() == Some(BYTEWISE);
+            let kind = if is_bytewise { KeyKind::Bytewise } else { KeyKind::Custom };
+            self.print_tree(out, &title, tables.collect(), kind)?;
+            let blobs = family.blobs().count() as u64;
+            if blobs > 0 {
+                let text = format!("Large values are in {}.", plural(blobs, "blob file"));
+                print_wrapped(out, DIM, &text)?;
+            }
+        }
+        if state.waiting() > 0 {
+            let edits = plural(state.waiting() as u64, "edit");
+            let text = format!("The tree leaves out {edits} of an incomplete atomic group.");
+            print_wrapped(out, YELLOW, &text)?;
+        }
+        print_if_partial(out, is_partial)
+    }
+
+    /// Prints a title and the SSTables of a tree, which must be ordered by level.
+    fn print_tree(
+        &mut self,
+        out: &mut Output,
+        title: &str,
+        mut tables: Vec<TreeRow<'_>>,
+        kind: KeyKind,
+    ) -> CliResult<()> {
+        out.line("")?;
+        if tables.is_empty() {
+            return print_wrapped(out, BOLD, &format!("{title}: no SSTables"));
+        }
+        let (count, total) = (plural(tables.len() as u64, "SSTable"), sum(&tables, |it| it.size));
+        print_wrapped(out, BOLD, &format!("{title}: {count}, {}", size(total)))?;
+        if tables.len() > TABLE_ROWS_MAX {
+            self.is_shortened = true;
+            let levels = tables.chunk_by(|a, b| a.level == b.level);
+            tables = levels.filter_map(|level| level_row(level, kind)).collect();
+        }
+        let widths: &[usize] = if kind == KeyKind::Stored { &[5, 11, 10, 9] } else { &[5, 11, 10] };
+        let key_width = half_of_rest(out, widths);
+        let mut columns = vec![
+            ("level", Width::Text(widths[0])),
+            ("SSTable", Width::Text(widths[1])),
+            ("size", Width::Number(widths[2])),
+        ];
+        columns.extend(widths.get(3).map(|width| ("entries", Width::Number(*width))));
+        columns.extend([("first key", Width::Text(key_width)), ("last key", Width::Share(1))]);
+        let rows = Rows::new(out, columns);
+        rows.print_headings(out)?;
+        for table in tables {
+            let keys = [table.keys.0, table.keys.1]
+                .map(|key| if kind == KeyKind::Stored { out.key(key) } else { out.user_key(key) });
+            self.is_shortened |= keys.iter().any(|key| !fits(key, key_width));
+            let mut texts = vec![format!("L{}", table.level), table.name, size(table.size)];
+            texts.extend(table.entries.map(|count| count.to_string()));
+            texts.extend(keys);
+            let cells: Vec<_> = texts.iter().map(|text| (PLAIN, text.as_str())).collect();
+            rows.print(out, &cells)?;
+        }
+        Ok(())
+    }
+}
+
+/// Adds up the SSTables of a level. The key range is empty if the order of the keys is unknown.
+fn level_row<'a>(tables: &[TreeRow<'a>], kind: KeyKind) -> Option<TreeRow<'a>> {
+    let first = tables.first()?;
+    let keys = match kind {
+        KeyKind::Custom => Default::default(),
+        KeyKind::Stored | KeyKind::Bytewise => {
+            (tables.iter().map(|it| it.keys.0).min()?, tables.iter().map(|it| it.keys.1).max()?)
+        }
+    };
+    Some(TreeRow {
+        level: first.level,
+        name: plural(tables.len() as u64, "file"),
+        size: sum(tables, |it| it.size),
+        entries: first.entries.map(|_| sum(tables, |it| it.entries.unwrap_or(0))),
+        keys,
+    })
+}
+
+/// Adds up numbers from a manifest. They are not trusted, so the sum saturates.
+fn sum(tables: &[TreeRow<'_>], number: fn(&TreeRow<'_>) -> u64) -> u64 {
+    tables.iter().map(number).fold(0, u64::saturating_add)
+}
+
+fn print_if_partial(out: &mut Output, is_partial: bool) -> CliResult<()> {
+    match is_partial {
+        true => print_wrapped(out, YELLOW, "Later edits could not be applied to this tree."),
+        false => Ok(()),
+    }
+}
