@@ -6,6 +6,7 @@
 
 #[cfg(feature = "server")]
 pub(crate) mod config;
+mod data;
 mod hyphens;
 mod verbs;
 
@@ -22,6 +23,7 @@ use crate::cli::{CliResult, CommandError, Encoding, Status, ValueDecoder};
 use crate::text::{parse_duration, parse_size};
 use crate::{FORMAT_VERSION, Keyspace};
 
+pub(crate) use data::*;
 pub(crate) use verbs::*;
 
 /// The examples shown at the top of each command's help, for all binaries, with one block per

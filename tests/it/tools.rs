@@ -27,6 +27,7 @@ mod privacy;
 mod prompt;
 mod rewind;
 mod scan;
+mod scripting;
 mod signals;
 mod stores;
 mod terminal;

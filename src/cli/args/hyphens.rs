@@ -13,7 +13,8 @@ use super::{Args, ClapResult, Verb, definition};
 
 /// The options whose values may start with a hyphen. Command lines without these options need no
 /// second parse.
-const TAKE_ANY_VALUE: [&str; 5] = ["--from", "--to", "--prefix", "--match", "--if-equals"];
+const TAKE_ANY_VALUE: [&str; 7] =
+    ["--from", "--to", "--to-key", "--prefix", "--match", "--if-equals", "--default"];
 
 /// Parses `put KEY --json`, where the value looks like an existing option. Returns `None` for any other command line.
 ///
@@ -58,9 +59,14 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
             continue;
         };
         let takes_value = option_named(verb, option).is_some_and(Arg::is_allow_hyphen_values_set);
-        // For `del`, a global option is not accepted as a value either, because `del --from -q`
-        // would delete nearly every key.
-        let is_global = verb.get_name() == "del" && option_named(&command, value).is_some();
+        // Where the mistake would lose data or go unnoticed, a global option is not accepted as a
+        // value either. For example, `del --from -q` would delete nearly every key.
+        let is_strict = match verb.get_name() {
+            "del" | "dump" | "get" => true,
+            "rewind" => option != "--prefix",
+            _ => false,
+        };
+        let is_global = is_strict && option_named(&command, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
             let (option, value) = (option.display(), value.display());
             return Err(missing_value_error(format!(
@@ -111,6 +117,15 @@ mod tests {
             "del --from --no-sync",
             "del --from -q",
             "del --prefix --in=users",
+            "del --match --no-sync",
+            "del --match -q",
+            "get k --default --raw",
+            "get k --default --db shop",
+            "dump --prefix --bom",
+            "dump --from -q",
+            "rewind --to-seq 1 --to-key --guess",
+            "rewind --to-seq 1 --from -q",
+            "scan --prefix --values-only",
             "scan --prefix --count",
             "compact --from --to=z",
         ] {
@@ -120,6 +135,8 @@ mod tests {
             "put k -- --if-absent",
             "del --from=--to",
             "del --prefix -x",
+            "get k --default -1",
+            "get k --default=--raw",
             "find k --prefix --values",
         ] {
             assert!(parse(line).is_ok(), "{line}");

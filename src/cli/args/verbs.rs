@@ -5,7 +5,10 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cli::bulk::{Format, SheetArgs};
+use super::data::{
+    ApplyArgs, DelArgs, DumpArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs, RangeArgs,
+    RenameArgs, ScanArgs,
+};
 use crate::text::{datetime, parse_duration};
 
 /// The subcommands of `beach`. The browser build has only the read-only subcommands, except those
@@ -18,13 +21,7 @@ pub(crate) enum Verb {
     Put(PutArgs),
     /// Add to the integer under a key and print the sum
     #[cfg_attr(not(unix), command(skip))]
-    Incr {
-        /// The key; an absent key counts as 0
-        key: OsString,
-        /// The amount to add; may be negative
-        #[arg(default_value = "1", allow_negative_numbers = true)]
-        by: i64,
-    },
+    Incr(IncrArgs),
     /// Print the values of keys; exit with 1 if any is absent
     Get(GetArgs),
     /// Check whether all these keys exist; exit with 1 if any is absent
@@ -38,7 +35,20 @@ pub(crate) enum Verb {
         /// The key
         key: OsString,
     },
+    /// Set or remove the TTL of a key; exit with 1 if it is absent
+    #[cfg_attr(not(unix), command(skip))]
+    Expire(ExpireArgs),
+    /// Rename a key atomically; exit with 1 if it is absent
+    ///
+    /// The key keeps its value, its TTL and its tag. If NEW exists, it is overwritten, unless you
+    /// give --if-absent.
+    #[cfg_attr(not(unix), command(skip))]
+    Rename(RenameArgs),
     /// Delete keys; absent keys are not an error
+    ///
+    /// After deleting a prefix or a range, the command prints the command that restores it, on
+    /// standard error. That command also undoes any later writes in the range. Run it soon, because
+    /// compactions remove the deleted values.
     #[cfg_attr(unix, command(visible_aliases = ["rm", "delete", "remove"]))]
     #[cfg_attr(not(unix), command(skip))]
     Del(DelArgs),
@@ -52,17 +62,7 @@ pub(crate) enum Verb {
     #[cfg_attr(not(unix), command(skip))]
     Load(LoadArgs),
     /// Export the store as text with a checksum, or one keyspace with --in
-    Dump {
-        /// The output format
-        #[arg(long, default_value = "ndjson")]
-        format: Format,
-        /// Write the dump for a spreadsheet: add a byte order mark, and escape cells that would run as formulas
-        ///
-        /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
-        /// `beach load` removes these escapes.
-        #[arg(long)]
-        bom: bool,
-    },
+    Dump(DumpArgs),
     /// Print the change feed, to update replicas, caches and search indexes
     ///
     /// Prints every durable write to any keyspace, in order, as operations that `beach apply` can
@@ -238,158 +238,6 @@ pub(crate) struct BenchArgs {
     pub load: crate::bench::LoadSettings,
 }
 
-/// `put`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct PutArgs {
-    /// The key, at most 65,535 bytes; the limit is slightly lower with --in, and 65,519 through a
-    /// server
-    pub key: OsString,
-    /// The value; `-` reads its exact bytes from standard input
-    #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
-    pub value: Option<OsString>,
-    /// Read the value's exact bytes from a file
-    #[arg(long, value_name = "FILE", conflicts_with = "value")]
-    pub value_file: Option<PathBuf>,
-    /// Write only if the key is absent; otherwise exit with 1
-    #[arg(long, conflicts_with_all = ["if_equals", "no_sync"])]
-    pub if_absent: bool,
-    /// Write only if this is the key's current value; otherwise exit with 1
-    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with = "no_sync")]
-    pub if_equals: Option<OsString>,
-    /// Expire the key after this time, like 90s, 15m, 12h or 30d
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub ttl: Option<Duration>,
-    /// Skip fsync: writes survive a process crash, but not a power failure
-    #[arg(long)]
-    pub no_sync: bool,
-}
-
-/// `get`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct GetArgs {
-    /// The keys
-    #[arg(required = true, value_name = "KEY")]
-    pub keys: Vec<OsString>,
-    /// Print the exact bytes, without escaping or a newline
-    #[arg(long)]
-    pub raw: bool,
-}
-
-/// `del`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct DelArgs {
-    /// The keys; they are deleted atomically
-    #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to"])]
-    pub keys: Vec<OsString>,
-    /// Delete a single KEY only if its current value is OLD, for example to release a lock;
-    /// otherwise exit with 1
-    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
-    pub if_equals: Option<OsString>,
-    /// Delete all keys with this prefix
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub prefix: Option<OsString>,
-    #[command(flatten)]
-    pub range: RangeArgs,
-    /// Skip fsync: writes survive a process crash, but not a power failure
-    #[arg(long)]
-    pub no_sync: bool,
-}
-
-/// `scan`.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct ScanArgs {
-    #[command(flatten)]
-    pub range: RangeArgs,
-    /// List only keys with this prefix
-    #[arg(long, allow_hyphen_values = true)]
-    pub prefix: Option<OsString>,
-    /// List only keys that match PATTERN: `*` matches any bytes, `?` one byte, and `[a-z]` one byte
-    /// in a set
-    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
-    pub pattern: Option<OsString>,
-    /// List at most N keys
-    #[arg(long, value_name = "N")]
-    pub limit: Option<u64>,
-    /// List keys in descending order
-    #[arg(long)]
-    pub reverse: bool,
-    /// Also print when each key expires, or a dash if it has no TTL
-    #[arg(long, conflicts_with_all = ["keys_only", "count", "null"])]
-    pub ttl: bool,
-    /// Print keys without values
-    #[arg(long)]
-    pub keys_only: bool,
-    /// Print only the number of keys
-    #[arg(long, conflicts_with_all = ["keys_only", "null"])]
-    pub count: bool,
-    /// End each record with a NUL byte instead of a newline, and do not escape
-    ///
-    /// Use this with `xargs -0` and similar tools. The scan fails if a key or value contains a
-    /// separator; add --enc to print such keys and values.
-    #[arg(short = '0', long)]
-    pub null: bool,
-}
-
-/// `apply`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ApplyArgs {
-    /// A file of NDJSON operations; `-` is standard input
-    #[arg(default_value = "-")]
-    pub file: PathBuf,
-    /// Commit every N operations as one batch; with 0, only a `commit` operation or the end of the input ends a batch
-    ///
-    /// The end of the input commits the last batch, even if the program that wrote the input has died. Use
-    /// --require-commit to prevent that.
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub batch: u64,
-    /// Commit only at `commit` operations; if the input ends with uncommitted operations, discard
-    /// them and exit with 3
-    ///
-    /// This overrides --batch. If the input is a change feed, this option is enabled automatically
-    /// after the first `commit`.
-    #[arg(long)]
-    pub require_commit: bool,
-    /// Print a line for each batch once it is durable; with --no-sync, once it is written
-    #[arg(long)]
-    pub ack: bool,
-    /// Skip fsync: writes survive a process crash, but not a power failure
-    #[arg(long)]
-    pub no_sync: bool,
-}
-
-/// `load`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct LoadArgs {
-    /// The dump; `-` is standard input
-    pub file: PathBuf,
-    /// The dump's format [default: detected from its first line]
-    #[arg(long)]
-    pub format: Option<Format>,
-    /// Write the input directly to SSTables, atomically and bypassing the WAL; keys must be in
-    /// ascending order
-    #[arg(long, conflicts_with_all = ["lenient", "no_sync"])]
-    pub sorted: bool,
-    /// Skip bad lines instead of stopping; exit with 6 if there were any
-    #[arg(long)]
-    pub lenient: bool,
-    /// Skip fsync: writes survive a process crash, but not a power failure
-    #[arg(long)]
-    pub no_sync: bool,
-    #[command(flatten)]
-    pub table: SheetArgs,
-}
-
-/// A range of keys.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct RangeArgs {
-    /// Start at this key
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub from: Option<OsString>,
-    /// Stop before this key
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
-    pub to: Option<OsString>,
-}
-
 /// `find`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct FindArgs {
@@ -404,18 +252,26 @@ pub(crate) struct FindArgs {
     /// Print the values instead of their sizes; use `beach rewind` to restore old values
     #[arg(long)]
     pub values: bool,
+    #[command(flatten)]
+    pub view: crate::cli::view::ViewArgs,
 }
 
 /// `rewind`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("moment").required(true))]
 pub(crate) struct RewindArgs {
-    /// The key to rewind; with neither KEY nor --prefix, the whole keyspace selected by --in is
+    /// The key to rewind; without KEY, a prefix or a range, the whole keyspace selected by --in is
     /// rewound
     pub key: Option<OsString>,
     /// Rewind all keys with this prefix
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
     pub prefix: Option<OsString>,
+    /// Rewind the range of keys that starts at this key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true, conflicts_with = "key")]
+    pub from: Option<OsString>,
+    /// Rewind the range of keys that ends before this key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true, conflicts_with = "key")]
+    pub to_key: Option<OsString>,
     /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
     /// 2026-03-01T13:30:05Z
     #[arg(long, value_name = "TIME", group = "moment", value_parser = datetime::parse)]
@@ -540,4 +396,6 @@ pub(crate) struct RepairArgs {
     /// were never overwritten
     #[arg(long)]
     pub leave_out_older: bool,
+    #[command(flatten)]
+    pub view: crate::cli::view::ViewArgs,
 }

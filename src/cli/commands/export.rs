@@ -1,8 +1,10 @@
 //! `dump`: exports a store as NDJSON, TSV or CSV.
 
 use super::pairs::PairSource;
+use super::range;
 use super::store_kind::StoreKind;
 use crate::Keyspace;
+use crate::cli::args::DumpArgs;
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
 use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, plural};
 use crate::inspect::versions::KeyRange;
@@ -10,22 +12,29 @@ use crate::inspect::versions::KeyRange;
 /// The progress bar moves after this many records.
 const PROGRESS_STEP: u64 = 1000;
 
-/// Writes the whole store as text.
+/// Writes the whole store, a keyspace or a range of keys as text.
 pub(super) fn dump(
     args: &Args,
-    format: Format,
-    has_bom: bool,
+    options: &DumpArgs,
     kind: &StoreKind,
     out: &mut Output,
 ) -> CliResult {
+    let (format, has_bom) = (options.format, options.bom);
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
     let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal: out.is_terminal() };
+    let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.
         Some(_) => vec![(None, source.selected_keyspace(args)?)],
+        None if range != KeyRange::default() => {
+            if source.keyspaces()?.iter().any(|(_, it)| *it != Keyspace::DEFAULT) {
+                out.hint("this dump has only keys of the default keyspace; --in selects another");
+            }
+            vec![(None, Keyspace::DEFAULT)]
+        }
         None => (source.keyspaces()?.into_iter())
             .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))
             .collect(),
@@ -34,8 +43,7 @@ pub(super) fn dump(
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
         let mut record = Record { keyspace: name, ..Record::default() };
-        let everything = (keyspace, KeyRange::default());
-        source.for_each(everything, false, out, |key, value, attributes, out| {
+        source.for_each((keyspace, range.clone()), false, out, |key, value, attributes, out| {
             key.clone_into(&mut record.key);
             value.clone_into(&mut record.value);
             record.attributes = attributes;

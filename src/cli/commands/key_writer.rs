@@ -1,5 +1,5 @@
-//! Performs the write of `put`, `incr` or `del`, in this process or through the server that has the
-//! store open.
+//! Performs the write of `put`, `incr`, `expire`, `rename` or `del`, in this process or through the
+//! server that has the store open.
 #![cfg_attr(not(feature = "server"), allow(unused_variables, reason = "no store is served"))]
 
 use std::rc::Rc;
@@ -11,6 +11,7 @@ use super::store_kind::StoreKind;
 use super::{range, store};
 use crate::cli::{Args, CliResult, Output};
 use crate::inspect::versions::KeyRange;
+use crate::text::glob;
 use crate::{Attributes, Db, Keyspace, Result, WriteBatch};
 
 /// Writes keys to the store and keyspace that `--db` and `--in` select.
@@ -31,6 +32,14 @@ enum Target {
 pub(super) enum IfMissing {
     Create,
     Fail,
+}
+
+/// How a rename ended. Only `Renamed` changes the store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RenameOutcome {
+    Renamed,
+    OldIsAbsent,
+    NewExists,
 }
 
 impl<'a> KeyWriter<'a> {
@@ -97,33 +106,122 @@ impl<'a> KeyWriter<'a> {
         match &mut self.target {
             #[cfg(feature = "server")]
             Target::Served(server) => server.increment(key, by),
-            Target::Local(db) => Ok(db.increment(store::keyspace(self.args, db)?.key(key), by)?),
+            Target::Local(db) => {
+                let key = store::keyspace(self.args, db)?.key(key);
+                let durability = store::durability(self.no_sync);
+                Ok(db.transact_with(durability, move |tx| tx.increment(&key, by))?)
+            }
         }
     }
 
-    /// Deletes keys, and a range of keys, atomically.
-    pub(super) fn delete(&mut self, keys: &[Vec<u8>], range: Option<KeyRange>) -> CliResult<()> {
+    /// Sets the TTL of a key, or removes it if `ttl` is `None`. A TTL below one millisecond deletes
+    /// the key. Returns whether the key existed.
+    pub(super) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
+        match &mut self.target {
+            #[cfg(feature = "server")]
+            Target::Served(server) => server.expire(key, ttl),
+            Target::Local(db) => {
+                let key = store::existing_keyspace(self.args, db)?.key(key);
+                Ok(db.transact(move |tx| -> Result<bool> {
+                    let Some(value) = tx.get(&key)? else { return Ok(false) };
+                    let old = value.attributes();
+                    let expires_ms = ttl.and_then(|ttl| tx.expiring_in(ttl).expires_ms);
+                    if ttl.is_some_and(|ttl| ttl.as_millis() == 0) {
+                        tx.delete(&key);
+                    } else if expires_ms != old.expires_ms {
+                        tx.put_with(&key, &value[..], Attributes { expires_ms, ..old });
+                    }
+                    Ok(true)
+                })?)
+            }
+        }
+    }
+
+    /// Atomically moves a value and its attributes to another key, like Redis's `RENAME`, or like
+    /// `RENAMENX` with `if_absent`.
+    pub(super) fn rename(
+        &mut self,
+        old: &[u8],
+        new: &[u8],
+        if_absent: bool,
+    ) -> CliResult<RenameOutcome> {
+        match &mut self.target {
+            #[cfg(feature = "server")]
+            Target::Served(server) => server.rename(old, new, if_absent),
+            Target::Local(db) => {
+                let keyspace = store::existing_keyspace(self.args, db)?;
+                let (old, new) = (keyspace.key(old), keyspace.key(new));
+                Ok(db.transact(move |tx| -> Result<RenameOutcome> {
+                    let Some(value) = tx.get(&old)? else { return Ok(RenameOutcome::OldIsAbsent) };
+                    if if_absent && tx.get(&new)?.is_some() {
+                        return Ok(RenameOutcome::NewExists);
+                    }
+                    if old != new {
+                        tx.put_with(&new, &value[..], value.attributes()).delete(&old);
+                    }
+                    Ok(RenameOutcome::Renamed)
+                })?)
+            }
+        }
+    }
+
+    /// Deletes keys, and a range of keys, atomically. If a range was deleted, returns the last
+    /// sequence number before the delete.
+    pub(super) fn delete(
+        &mut self,
+        keys: &[Vec<u8>],
+        range: Option<KeyRange>,
+    ) -> CliResult<Option<u64>> {
         match &mut self.target {
             #[cfg(feature = "server")]
             Target::Served(server) => {
-                let ends = range.as_ref().map(|range| {
+                let ends: Option<(&[u8], &[u8])> = range.as_ref().map(|range| {
                     [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default()).into()
                 });
-                server.delete(keys, ends)
+                // The keyspace is checked first, because the delete may remove its last keys.
+                let has_keyspace = ends.is_some() && server.has_keyspace(self.args);
+                Ok(server.delete(keys, ends)?.filter(|_| has_keyspace))
             }
             Target::Local(db) => {
                 let keyspace = store::existing_keyspace(self.args, db)?;
-                let mut batch = WriteBatch::new();
+                let (mut batch, mut seq_before) = (WriteBatch::new(), None);
                 if keyspace != Keyspace::NONEXISTENT {
                     for key in keys {
                         batch.delete(keyspace.key(key));
                     }
                     if let Some(range) = range {
                         batch.delete_range(range::bounds(&range::in_keyspace(keyspace, range)));
+                        seq_before = Some(db.snapshot().seqno().0);
                     }
                 }
                 db.write(batch, store::durability(self.no_sync))?;
-                Ok(())
+                Ok(seq_before)
+            }
+        }
+    }
+
+    /// Atomically deletes the keys that match a glob pattern, and returns their number.
+    pub(super) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
+        match &mut self.target {
+            #[cfg(feature = "server")]
+            Target::Served(server) => server.delete_matching(pattern),
+            Target::Local(db) => {
+                // This process holds the store's lock, so no write can come between the scan and
+                // the batch.
+                let keyspace = store::existing_keyspace(self.args, db)?;
+                let range = range::in_keyspace(keyspace, range::of_pattern(pattern));
+                let (mut batch, mut count) = (WriteBatch::new(), 0);
+                if keyspace != Keyspace::NONEXISTENT {
+                    for pair in db.range(range::bounds(&range)) {
+                        let (key, _) = pair?;
+                        if glob::matches(pattern, &key) {
+                            batch.delete(keyspace.key_ref(&key));
+                            count += 1;
+                        }
+                    }
+                }
+                db.write(batch, store::durability(self.no_sync))?;
+                Ok(count)
             }
         }
     }

@@ -1,15 +1,15 @@
-//! `put`, `incr`, `get`, `ttl`, `del`, `scan`.
+//! `put`, `incr`, `get`, `exists`, `ttl`, `expire`, `rename`, `scan`.
 #![cfg_attr(not(feature = "server"), allow(unused_variables, reason = "no store is served"))]
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use super::foreign::PairReader;
-use super::key_writer::{IfMissing, KeyWriter};
+use super::key_writer::{IfMissing, KeyWriter, RenameOutcome};
 use super::pairs::PairSource;
 use super::store_kind::StoreKind;
 use super::{input, range, store};
-use crate::cli::args::{DelArgs, GetArgs, PutArgs, ScanArgs};
+use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs, ScanArgs};
 #[cfg(feature = "server")]
 use crate::cli::raft_log;
 use crate::cli::{
@@ -17,9 +17,8 @@ use crate::cli::{
 };
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
-use crate::inspect::versions::KeyRange;
 use crate::text::{expiry, glob};
-use crate::{Attributes, Options, VALUE_SIZE_MAX, Value};
+use crate::{Attributes, Error, Options, VALUE_SIZE_MAX, Value};
 
 /// Returns the value for `put`, from the command line, a file or standard input.
 pub(super) fn read_value(args: &Args, options: &PutArgs) -> CliResult<Vec<u8>> {
@@ -54,7 +53,7 @@ pub(super) fn put(
 }
 
 /// Closes the store after a compare-and-swap, and reports whether the swap took place.
-fn end_conditional(
+pub(super) fn end_conditional(
     mut writer: KeyWriter<'_>,
     key: &[u8],
     had_value: bool,
@@ -75,20 +74,19 @@ fn end_conditional(
 /// Adds to a number.
 pub(super) fn incr(
     args: &Args,
-    key: &OsStr,
-    by: i64,
+    options: &IncrArgs,
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let key = args.common.decode("KEY", key)?;
-    let mut writer = KeyWriter::open(args, kind, IfMissing::Create, false, out)?;
-    let value = writer.increment(&key, by)?;
+    let key = args.common.decode("KEY", &options.key)?;
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Create, options.no_sync, out)?;
+    let value = writer.increment(&key, options.by)?;
     let seq = writer.close()?;
     out.line(value)?;
     out.end(Status::Done, fields!(seq, value))
 }
 
-/// Prints how long until a key expires, in the form that `put --ttl` takes.
+/// Prints how long until a key expires, in the form that `expire` takes.
 pub(super) fn ttl(args: &Args, key: &OsStr, kind: StoreKind, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
     let (found, now_ms) = read(args, std::slice::from_ref(&key), kind, out)?;
@@ -101,46 +99,53 @@ pub(super) fn ttl(args: &Args, key: &OsStr, kind: StoreKind, out: &mut Output) -
     out.end(Status::Done, fields!(found: true, left_ms, expires_ms: attributes.expires_ms))
 }
 
-/// Removes keys, and a range of keys.
-pub(super) fn del(args: &Args, options: &DelArgs, kind: StoreKind, out: &mut Output) -> CliResult {
-    let mut keys = Vec::new();
-    for key in &options.keys {
-        let key = args.common.decode("KEY", key)?;
-        bulk::check_sizes(&key, b"").map_err(CommandError::Usage)?;
-        keys.push(key);
-    }
-    if let Some(old) = &options.if_equals {
-        return del_if(args, &keys, &args.common.decode("OLD", old)?, kind, out);
-    }
-    let ends = [&options.prefix, &options.range.from, &options.range.to];
-    if ends.into_iter().flatten().any(|end| end.is_empty()) {
-        let what = "--prefix, --from or --to is empty, which would select every key or none";
-        return Err(CommandError::Usage(what.to_owned()));
-    }
-    let range = range::of(args, &options.range, options.prefix.as_ref())?;
-    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, options.no_sync, out)?;
-    writer.delete(&keys, Some(range).filter(|range| *range != KeyRange::default()))?;
-    writer.hint_if_unknown_keyspace(out);
-    out.end(Status::Done, fields!(seq: writer.close()?))
-}
-
-/// Removes a key only if its current value equals `old`.
-fn del_if(
+/// Sets or removes the TTL of a key.
+pub(super) fn expire(
     args: &Args,
-    keys: &[Vec<u8>],
-    old: &[u8],
+    options: &ExpireArgs,
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let [key] = keys else {
-        return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
-    };
+    let key = key_to_write(args, "KEY", &options.key)?;
     let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, false, out)?;
-    let written = writer.delete_if(key, old)?;
-    end_conditional(writer, key, true, written, out)
+    match writer.expire(&key, options.ttl.0)? {
+        true => out.end(Status::Done, fields!(seq: writer.close()?, written: true)),
+        false => end_absent(writer, &key, out),
+    }
 }
 
-/// Prints values; an absent key leads to [`Status::Negative`].
+/// Moves a value and its attributes to another key.
+pub(super) fn rename(
+    args: &Args,
+    options: &RenameArgs,
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult {
+    let old = key_to_write(args, "OLD", &options.old)?;
+    let new = key_to_write(args, "NEW", &options.new)?;
+    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, false, out)?;
+    match writer.rename(&old, &new, options.if_absent)? {
+        RenameOutcome::OldIsAbsent => end_absent(writer, &old, out),
+        outcome => end_conditional(writer, &new, false, outcome == RenameOutcome::Renamed, out),
+    }
+}
+
+/// Decodes a key argument and checks its size. `name` is the argument's name in the help text.
+pub(super) fn key_to_write(args: &Args, name: &str, argument: &OsStr) -> CliResult<Vec<u8>> {
+    let key = args.common.decode(name, argument)?;
+    bulk::check_sizes(&key, b"").map_err(CommandError::Usage)?;
+    Ok(key)
+}
+
+/// Closes the store and reports that the key to be changed is absent.
+fn end_absent(mut writer: KeyWriter<'_>, key: &[u8], out: &mut Output) -> CliResult {
+    writer.hint_if_unknown_keyspace(out);
+    let seq = writer.close()?;
+    print_absent(key, out)?;
+    out.end(Status::Negative, fields!(seq, written: false))
+}
+
+/// Prints values. Without `--default`, an absent key leads to [`Status::Negative`].
 pub(super) fn get(args: &Args, options: &GetArgs, kind: StoreKind, out: &mut Output) -> CliResult {
     if options.raw && args.common.json {
         return Err(CommandError::Usage("--raw cannot be used with --json".to_owned()));
@@ -159,7 +164,7 @@ pub(super) fn exists(
 }
 
 /// Looks up keys for the `get` and `exists` commands. Prints the values if the options of `get` are
-/// passed. Returns [`Status::Negative`] if any key is absent.
+/// passed. Returns [`Status::Negative`] if any key is absent and there is no default.
 fn look_up(
     args: &Args,
     keys: &[OsString],
@@ -169,9 +174,18 @@ fn look_up(
 ) -> CliResult {
     let decode = |key: &OsString| args.common.decode("KEY", key);
     let keys = keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
+    let default = get.and_then(|get| get.default.as_ref());
+    let default = default.map(|value| args.common.decode("--default", value)).transpose()?;
+    let default = default.map(|value| (value, Attributes::default()));
     let mut reader = PairReader::open(args, &kind, out)?;
-    let mut values =
-        if reader.is_none() { read(args, &keys, kind, out)?.0 } else { Vec::new() }.into_iter();
+    let values = match &reader {
+        Some(_) => Vec::new(),
+        None if default.is_some() && !args.store.no_create => {
+            read_if_created(args, &keys, kind, out)?
+        }
+        None => read(args, &keys, kind, out)?.0,
+    };
+    let mut values = values.into_iter();
     let mut absent = 0;
     for key in &keys {
         let value = match &mut reader {
@@ -184,16 +198,18 @@ fn look_up(
             },
             None => values.next().flatten(),
         };
-        if let Some(value) = value {
-            get.map_or(Ok(()), |get| print_value(args, get.raw, key, &value, out))?;
-        } else {
-            absent += 1;
-            print_absent(key, out)?;
+        absent += u64::from(value.is_none());
+        match (value.as_ref().or(default.as_ref()), get) {
+            (Some(shown), Some(get)) => {
+                print_value(args, get.raw, key, shown, value.is_none(), out)?
+            }
+            (Some(_), None) => {}
+            (None, _) => print_absent(key, out)?,
         }
     }
     let status = reader.map_or(Ok(Status::Done), |reader| reader.end(out))?;
     let found = keys.len() as u64 - absent;
-    let answer = if absent == 0 { Status::Done } else { Status::Negative };
+    let answer = if absent == 0 || default.is_some() { Status::Done } else { Status::Negative };
     out.end(status.combine(answer), fields!(found, absent))
 }
 
@@ -229,17 +245,37 @@ fn read(
     })
 }
 
+/// Like [`read`], but all keys are absent if the store has not been created yet.
+fn read_if_created(
+    args: &Args,
+    keys: &[Vec<u8>],
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult<Vec<FoundValue>> {
+    match read(args, keys, kind, out) {
+        Err(CommandError::Engine(Error::NoStore { .. })) => {}
+        other => return Ok(other?.0),
+    }
+    if store::awaits_creation(args.store.dir()?) {
+        return Ok(vec![None; keys.len()]);
+    }
+    // Another process may have just finished creating the store. Otherwise this fails again.
+    Ok(read(args, keys, StoreKind::Local, out)?.0)
+}
+
 fn print_value(
     args: &Args,
     raw: bool,
     key: &[u8],
     (value, attributes): &(Vec<u8>, Attributes),
+    is_default: bool,
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
         let decoded = fields!(decoded_key: out.decoded_key(key), decoded: out.decoded(value));
         let (key, value) = (ByteString(key), ByteString(value));
-        return out.report(fields!("value", key, value, ..decoded, ..attributes: *attributes));
+        let (attributes, is_default) = (*attributes, is_default.then_some(true));
+        return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
     }
     if raw {
         return out.bytes(value);
@@ -274,9 +310,8 @@ pub(super) fn scan(
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
         options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
-    let head = pattern.as_deref().map(glob::literal_prefix).filter(|head| !head.is_empty());
-    let head = head.filter(|_| out.key_decoder().is_none());
-    let range = range::intersect(range, head.as_deref().map(KeyRange::prefix).unwrap_or_default());
+    let raw_pattern = pattern.as_deref().filter(|_| out.key_decoder().is_none());
+    let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
     let limit = options.limit.unwrap_or(u64::MAX);
     let is_match = |key: &[u8], out: &Output| {
         pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
@@ -286,10 +321,14 @@ pub(super) fn scan(
         out.hint("this is the default column family; `keyspaces` lists the others, for --in");
     }
     #[cfg(feature = "server")]
-    // Decode the entries of a Raft log, unless an option requests only a count, the keys or the raw
-    // bytes.
+    // Decode the entries of a Raft log, unless an option requests only a count, the keys, the values
+    // or the raw bytes.
     let shows_entries = matches!(&source, PairSource::Native(db, _) if crate::cluster::is_raft_log(db))
-        && !(options.count || options.keys_only || options.null || args.common.enc.is_some());
+        && !(options.count
+            || options.keys_only
+            || options.values_only
+            || options.null
+            || args.common.enc.is_some());
     let mut count = 0;
     let range = (source.selected_keyspace(args)?, range);
     source.for_each(range, options.reverse, out, |key, value, attributes, out| {
@@ -327,25 +366,27 @@ fn print_pair(
     out: &mut Output,
 ) -> CliResult<()> {
     let value = (!options.keys_only).then_some(value);
+    let shown_key = (!options.values_only).then_some(key);
     if out.is_json() {
         let decoded = value.and_then(|value| out.decoded(value));
-        let decoded_key = out.decoded_key(key);
-        let (key, value) = (ByteString(key), value.map(ByteString));
+        let decoded_key = shown_key.and_then(|key| out.decoded_key(key));
+        let (key, value) = (shown_key.map(ByteString), value.map(ByteString));
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
     let is_plain = options.null && args.common.enc.is_none();
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
-    if is_plain {
-        line.extend(key)
-    } else {
-        out.user_key_into(&mut line, key)
+    if let Some(key) = shown_key {
+        if is_plain { line.extend(key) } else { out.user_key_into(&mut line, key) }
+    }
+    let is_pair = shown_key.is_some() && value.is_some();
+    if is_pair {
+        line.push(b'\t');
     }
     if let Some(value) = value {
-        line.push(b'\t');
         if is_plain { line.extend(value) } else { out.value_into(&mut line, value) }
     }
-    if options.null && !is_unambiguous(&line, value.is_some()) {
+    if options.null && !is_unambiguous(&line, is_pair) {
         return Err(CommandError::Usage(format!(
             "key {} or its value contains a separator (tab or NUL); add --enc to print it",
             Encoding::Escape.encode(key)
@@ -362,9 +403,9 @@ fn print_pair(
 
 /// Whether a reader can recover the pair from this line by splitting the output at NUL bytes, and
 /// then at the first tab.
-fn is_unambiguous(line: &[u8], has_value: bool) -> bool {
+fn is_unambiguous(line: &[u8], is_pair: bool) -> bool {
     let tabs = line.iter().filter(|byte| **byte == b'\t').count();
-    !line.contains(&0) && (!has_value || tabs == 1)
+    !line.contains(&0) && (!is_pair || tabs == 1)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod changes;
 mod check;
 #[cfg(feature = "server")]
 pub(crate) mod cluster;
+mod delete;
 #[cfg(feature = "server")]
 mod demo_server;
 mod diff;
@@ -101,7 +102,7 @@ fn dispatch(
         Verb::Exists { keys } => kv::exists(args, keys, kind, out),
         Verb::Ttl { key } => kv::ttl(args, key, kind, out),
         Verb::Scan(options) => kv::scan(args, options, &kind, out),
-        Verb::Dump { format, bom } => export::dump(args, *format, *bom, &kind, out),
+        Verb::Dump(options) => export::dump(args, options, &kind, out),
         Verb::Keyspaces { drop: None } => keyspaces::list(args, &kind, out),
         Verb::Lsm(options) => admin::lsm(args, options, &kind, out),
         Verb::Stats(options) => admin::stats(args, options, &kind, out),
@@ -112,8 +113,10 @@ fn dispatch(
         Verb::Diff(options) => diff::diff(args, options, out),
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
         Verb::Put(options) => kv::put(args, options, value, kind, out),
-        Verb::Incr { key, by } => kv::incr(args, key, *by, kind, out),
-        Verb::Del(options) => kv::del(args, options, kind, out),
+        Verb::Incr(options) => kv::incr(args, options, kind, out),
+        Verb::Expire(options) => kv::expire(args, options, kind, out),
+        Verb::Rename(options) => kv::rename(args, options, kind, out),
+        Verb::Del(options) => delete::del(args, options, kind, out),
         Verb::Apply(options) => apply::apply(args, options, out),
         Verb::Load(options) => load::load(args, options, out),
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
@@ -153,7 +156,7 @@ fn dispatch(
 /// Whether a command works on keys, and so on a single keyspace.
 fn takes_keyspace(verb: &Verb) -> bool {
     match verb {
-        Verb::Dump { .. } | Verb::Compact(_) | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
+        Verb::Dump(_) | Verb::Compact(_) | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
         Verb::Rewind(_) => true,
         Verb::Explain(explain) => explain.verb.is_some(),
         _ => shares_store(verb),

@@ -7,6 +7,7 @@ use crate::cli::args::RangeArgs;
 use crate::cli::{Args, CliResult};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
+use crate::text::glob;
 use crate::{Keyspace, StoredKey};
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
@@ -22,6 +23,12 @@ pub(super) fn of(
     let to = decode("--to", options.to.as_ref())?;
     let prefix = decode("--prefix", prefix)?.map(|prefix| KeyRange::prefix(&prefix));
     Ok(intersect(KeyRange { from, to }, prefix.unwrap_or_default()))
+}
+
+/// A range that contains every key that matches a glob pattern.
+pub(super) fn of_pattern(pattern: &[u8]) -> KeyRange {
+    let head = glob::literal_prefix(pattern);
+    if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
 }
 
 /// The intersection of two ranges.

@@ -5,11 +5,23 @@
 use std::io;
 use std::time::Duration;
 
+use super::key_writer::RenameOutcome;
 use super::store;
-use crate::Attributes;
 use crate::cli::{Args, CliResult, CommandError, Output};
 use crate::server::{QueuedBatch, RespClient, RespValue};
 use crate::text::operation::{BatchEnd, PendingBatch};
+use crate::{Attributes, Keyspace};
+
+/// The Lua script that deletes the keys that match a pattern, and returns their number.
+const DELETE_MATCHING: &[u8] = b"local keys = redis.call('KEYS', ARGV[1]) \
+    for _, key in ipairs(keys) do redis.call('DEL', key) end \
+    return #keys";
+
+/// The request whose reply contains the store's last sequence number.
+const INFO_STATS: [&[u8]; 2] = [b"INFO", b"stats"];
+
+/// The longest TTL that is sent, in milliseconds. The server adds it to the time in an `i64`.
+const TTL_MAX_MS: u128 = i64::MAX as u128 / 2;
 
 /// A connection to the server that has the store open.
 pub(super) struct RemoteStore(RespClient);
@@ -42,16 +54,27 @@ impl RemoteStore {
     /// Prints a hint if the keyspace of `--in` does not exist, like
     /// [`store::hint_if_unknown_keyspace`].
     pub(super) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
-        // Ignore errors, because an older server does not support this command.
         if args.store.keyspace.is_some()
-            && let Ok(RespValue::List(Some(names))) = self.0.call(&["KEYSPACES"])
+            && let Some(names) = self.keyspace_names()
         {
-            let names = names.into_iter().filter_map(|name| match name {
-                RespValue::Bytes(name) => String::from_utf8(name?).ok(),
-                _ => None,
-            });
             store::hint_if_keyspace_not_in(args, "the store", names, out);
         }
+    }
+
+    /// Whether the keyspace of `--in` exists. It is assumed to exist if that cannot be determined.
+    pub(super) fn has_keyspace(&mut self, args: &Args) -> bool {
+        let name = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
+        name.is_none_or(|name| self.keyspace_names().is_none_or(|names| names.contains(name)))
+    }
+
+    /// The names of the keyspaces, or `None` if the server is too old to list them.
+    fn keyspace_names(&mut self) -> Option<Vec<String>> {
+        let Ok(RespValue::List(Some(names))) = self.0.call(&["KEYSPACES"]) else { return None };
+        let text = |name| match name {
+            RespValue::Bytes(name) => String::from_utf8(name?).ok(),
+            _ => None,
+        };
+        Some(names.into_iter().filter_map(text).collect())
     }
 
     /// Returns the server's trace of a get, as JSON. Returns `None` if the get fails there.
@@ -76,7 +99,7 @@ impl RemoteStore {
         if_absent: bool,
         old: Option<&[u8]>,
     ) -> CliResult<bool> {
-        let ms = ttl.map(|ttl| ttl.as_millis().clamp(1, i64::MAX as u128 / 2).to_string());
+        let ms = ttl.map(|ttl| ttl.as_millis().clamp(1, TTL_MAX_MS).to_string());
         let mut words: Vec<&[u8]> = vec![b"SET", key, value];
         words.extend(ms.iter().flat_map(|ms| [b"PX", ms.as_bytes()]));
         words.extend(if_absent.then_some(&b"NX"[..]));
@@ -119,16 +142,61 @@ impl RemoteStore {
         Ok(value.clone().map(|value| (value, Attributes { expires_ms, tag: 0 })))
     }
 
-    /// Deletes keys, and a range of keys, atomically.
+    /// Sets or removes the TTL of a key, and returns whether the key existed.
+    pub(super) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
+        let existed = RespValue::Number(1);
+        let Some(ttl) = ttl else {
+            // `PERSIST` gives the same reply for an absent key and for a key without a TTL.
+            let answers = self.transact(&[&[b"EXISTS", key], &[b"PERSIST", key]])?;
+            return Ok(answers.first() == Some(&existed));
+        };
+        let ms = ttl.as_millis().min(TTL_MAX_MS).to_string();
+        Ok(self.call(&[&b"PEXPIRE"[..], key, ms.as_bytes()])? == existed)
+    }
+
+    /// Moves a value and its attributes to another key.
+    pub(super) fn rename(
+        &mut self,
+        old: &[u8],
+        new: &[u8],
+        if_absent: bool,
+    ) -> CliResult<RenameOutcome> {
+        let command = if if_absent { "RENAMENX" } else { "RENAME" };
+        match self.0.call(&[command.as_bytes(), old, new]).map_err(connection_error())? {
+            RespValue::Word(_) | RespValue::Number(1) => Ok(RenameOutcome::Renamed),
+            RespValue::Number(0) => Ok(RenameOutcome::NewExists),
+            RespValue::Refusal(why) if why == "ERR no such key" => Ok(RenameOutcome::OldIsAbsent),
+            RespValue::Refusal(why) => Err(reply_error(&why)),
+            other => Err(unexpected_reply(&other)),
+        }
+    }
+
+    /// Atomically deletes the keys that match a glob pattern, and returns their number.
+    pub(super) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
+        // Without `ATOMIC`, a script that fails would keep its earlier deletes.
+        let script: [&[u8]; 4] = [b"EVAL", DELETE_MATCHING, b"0", pattern];
+        match self.transact(&[&[&b"ATOMIC"[..]], &script])?.pop() {
+            Some(RespValue::Number(count)) => Ok(count.unsigned_abs()),
+            other => Err(unexpected_reply(&other.unwrap_or(RespValue::List(None)))),
+        }
+    }
+
+    /// Deletes keys, and a range of keys, atomically. With a range, returns the last sequence
+    /// number that was committed before the delete.
     pub(super) fn delete(
         &mut self,
         keys: &[Vec<u8>],
         range: Option<(&[u8], &[u8])>,
-    ) -> CliResult<()> {
+    ) -> CliResult<Option<u64>> {
+        // The sequence number is read in the same transaction, so that it includes every write
+        // that was acknowledged before the delete.
+        let info = range.map(|_| INFO_STATS);
         let keys: Vec<[&[u8]; 2]> = keys.iter().map(|key| [&b"DEL"[..], key]).collect();
         let range = range.map(|(from, to)| [&b"DELRANGE"[..], from, to]);
         let requests = keys.iter().map(|it| &it[..]).chain(range.iter().map(|it| &it[..]));
-        self.transact(&requests.collect::<Vec<_>>()).map(drop)
+        let requests: Vec<_> = info.iter().map(|it| &it[..]).chain(requests).collect();
+        let answers = self.transact(&requests)?;
+        info.and(answers.first()).map(last_seqno_in).transpose()
     }
 
     /// Commits a batch of operations as one transaction.
@@ -173,11 +241,7 @@ impl RemoteStore {
 
     /// The sequence number of the last operation in the store.
     pub(super) fn last_seqno(&mut self) -> CliResult<u64> {
-        let answer = self.call(&[&b"INFO"[..], b"stats"])?;
-        let RespValue::Bytes(Some(text)) = &answer else { return Err(unexpected_reply(&answer)) };
-        let text = String::from_utf8_lossy(text);
-        let field = text.lines().find_map(|line| line.strip_prefix("last_seqno:"));
-        field.and_then(|digits| digits.parse().ok()).ok_or_else(|| unexpected_reply(&answer))
+        last_seqno_in(&self.call(&INFO_STATS)?)
     }
 
     /// The server's time, in milliseconds since 1970.
@@ -197,6 +261,14 @@ impl RemoteStore {
     fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> CliResult<RespValue> {
         check_reply(self.0.call(words).map_err(connection_error())?)
     }
+}
+
+/// Extracts the last sequence number from the reply to [`INFO_STATS`].
+fn last_seqno_in(answer: &RespValue) -> CliResult<u64> {
+    let RespValue::Bytes(Some(text)) = answer else { return Err(unexpected_reply(answer)) };
+    let text = String::from_utf8_lossy(text);
+    let field = text.lines().find_map(|line| line.strip_prefix("last_seqno:"));
+    field.and_then(|digits| digits.parse().ok()).ok_or_else(|| unexpected_reply(answer))
 }
 
 fn check_reply(answer: RespValue) -> CliResult<RespValue> {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::inspection::Inspection;
 use super::range;
 use super::store::{self, Catalog};
-use crate::cli::args::RewindArgs;
+use crate::cli::args::{RangeArgs, RewindArgs};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
 };
@@ -66,16 +66,21 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
 
 /// Returns the selected range of user keys.
 fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
-    match (&options.key, &options.prefix) {
-        (Some(key), _) => Ok(KeyRange::key(&args.common.decode("KEY", key)?)),
-        (_, Some(prefix)) => Ok(KeyRange::prefix(&args.common.decode("--prefix", prefix)?)),
-        _ if args.store.keyspace.is_some() => Ok(KeyRange::default()),
-        _ => {
-            let what =
-                "no keys selected; give a KEY, a --prefix, or a whole keyspace, like --in default";
-            Err(CommandError::Usage(what.to_owned()))
-        }
+    if let Some(key) = &options.key {
+        return Ok(KeyRange::key(&args.common.decode("KEY", key)?));
     }
+    let to = options.to_key.as_ref().map(|to| args.common.decode("--to-key", to)).transpose()?;
+    let start = RangeArgs { from: options.from.clone(), to: None };
+    let keys = range::of(args, &start, options.prefix.as_ref())?;
+    let keys = range::intersect(keys, KeyRange { from: None, to });
+    let what = if range::is_empty(&keys) {
+        "no keys selected: the range is empty"
+    } else if keys == KeyRange::default() && args.store.keyspace.is_none() {
+        "no keys selected; give a KEY, a --prefix, a range with --from and --to-key, or a whole keyspace, like --in default"
+    } else {
+        return Ok(keys);
+    };
+    Err(CommandError::Usage(what.to_owned()))
 }
 
 /// Opens the given checkpoints and backups. A directory of backups expands to all backups in it.

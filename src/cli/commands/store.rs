@@ -13,6 +13,7 @@ use crate::inspect::view::StoreView;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
+use crate::vfs::{Vfs as _, is_desktop_metadata};
 use crate::{Db, Durability, Error, Keyspace, Options, Recovery, Result, SeqNo};
 
 /// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
@@ -53,6 +54,27 @@ pub(super) fn read_with<T>(
     // warning.
     report_dropped(db.recovery(), |text| out.hint(text));
     Ok(found)
+}
+
+/// Whether a directory in which the engine found no store is waiting for its first write. It is
+/// absent or empty, or it holds only the files that a new store gets before its CURRENT.
+pub(super) fn awaits_creation(dir: &Path) -> bool {
+    let is_expected = |name: &String| {
+        name != "CURRENT"
+            && (is_file_of_new_store(name) || name == "CURRENT.tmp" || is_desktop_metadata(name))
+    };
+    match OsVfs.list(dir) {
+        Ok(names) => names.iter().all(is_expected),
+        // A dangling symbolic link may point to a disk that is not mounted.
+        Err(error) => error.is_not_found() && !dir.is_symlink(),
+    }
+}
+
+/// Whether a store without SSTables has a file of this name.
+fn is_file_of_new_store(name: &str) -> bool {
+    name.trim_end_matches(".old").ends_with(".wal")
+        || name.starts_with("MANIFEST-")
+        || ["CURRENT", "LOCK"].contains(&name)
 }
 
 /// The keyspace of `--in`, created if it does not exist.
@@ -352,12 +374,9 @@ pub(super) fn remove_new_store(
     // Remove only the files of a new store, because another process may have added a file
     // meanwhile.
     let removed = std::fs::read_dir(dir).map(|files| {
-        let is_ours = |name: &str| {
-            name.trim_end_matches(".old").ends_with(".wal")
-                || name.starts_with("MANIFEST-")
-                || ["CURRENT", "LOCK"].contains(&name)
-        };
-        let ours = files.flatten().filter(|file| file.file_name().to_str().is_some_and(is_ours));
+        let ours = files
+            .flatten()
+            .filter(|file| file.file_name().to_str().is_some_and(is_file_of_new_store));
         let mut ours: Vec<_> = ours.map(|file| file.path()).collect();
         // Remove the WAL files first; they sort before the other names. If CURRENT went first,
         // another process could find a WAL without CURRENT, and report corruption instead of

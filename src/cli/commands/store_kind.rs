@@ -45,7 +45,9 @@ pub(super) fn goes_through_server(verb: &Verb) -> bool {
     matches!(
         verb,
         Verb::Put(_)
-            | Verb::Incr { .. }
+            | Verb::Incr(_)
+            | Verb::Expire(_)
+            | Verb::Rename(_)
             | Verb::Get(_)
             | Verb::Exists { .. }
             | Verb::Ttl { .. }

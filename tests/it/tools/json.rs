@@ -143,7 +143,11 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     }
     for key in ["t", "no", "\\xfd"] {
         run(&["ttl", key, "--enc", "escape"], "");
+        run(&["expire", key, "1h", "--enc", "escape"], "");
+        run(&["rename", key, key, "--enc", "escape"], "");
     }
+    run(&["get", "no", "--default", "0"], "");
+    run(&["del", "--match", "no*"], "");
     let fixture = |name| format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
     let (rocks, browser) = (fixture("rocksdb/families"), fixture("leveldb/chromium"));
     run(&["scan", "--db", &rocks], "");

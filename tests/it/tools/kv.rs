@@ -152,8 +152,8 @@ fn ranges_are_deleted_and_shown() {
     }
     place.run(["flush"]).expect(0);
     place.run(["del", "a", "b"]).expect(0).prints("").quietly();
-    place.run(["del", "--prefix", "order:"]).expect(0).prints("").quietly();
-    place.run(["del", "--from", "q", "--to", "r"]).expect(0).prints("").quietly();
+    place.run(["del", "--prefix", "order:"]).expect(0).prints("").stderr_has("rewind");
+    place.run(["del", "--from", "q", "--to", "r"]).expect(0).prints("").stderr_has("rewind");
     place.run(["del"]).expect(2);
     // An unset variable in a script must not delete everything.
     for option in ["--prefix", "--from", "--to"] {

@@ -1,0 +1,245 @@
+//! The arguments of the commands that read, write, import and export data.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::cli::bulk::{Format, SheetArgs};
+use crate::text::parse_duration;
+
+/// `put`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct PutArgs {
+    /// The key, at most 65,535 bytes; the limit is slightly lower with --in, and 65,519 through a
+    /// server
+    pub key: OsString,
+    /// The value; `-` reads its exact bytes from standard input
+    #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
+    pub value: Option<OsString>,
+    /// Read the value's exact bytes from a file
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub value_file: Option<PathBuf>,
+    /// Write only if the key is absent; otherwise exit with 1
+    #[arg(long, conflicts_with_all = ["if_equals", "no_sync"])]
+    pub if_absent: bool,
+    /// Write only if this is the key's current value; otherwise exit with 1
+    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with = "no_sync")]
+    pub if_equals: Option<OsString>,
+    /// Expire the key after this time, like 90s, 15m, 12h or 30d
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    pub ttl: Option<Duration>,
+    /// Skip fsync: writes survive a process crash, but not a power failure
+    #[arg(long)]
+    pub no_sync: bool,
+}
+
+/// `incr`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct IncrArgs {
+    /// The key; an absent key counts as 0
+    pub key: OsString,
+    /// The amount to add; may be negative
+    #[arg(default_value = "1", allow_negative_numbers = true)]
+    pub by: i64,
+    /// Skip fsync: writes survive a process crash, but not a power failure
+    #[arg(long)]
+    pub no_sync: bool,
+}
+
+/// `expire`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ExpireArgs {
+    /// The key
+    pub key: OsString,
+    /// The new TTL, like 90s or 1h30m, or as `beach ttl` prints it; `never` removes the TTL, and 0
+    /// deletes the key
+    #[arg(value_name = "TIME", value_parser = parse_ttl)]
+    pub ttl: NewTtl,
+}
+
+/// The TTL that `expire` sets. `None` means that the key never expires.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NewTtl(pub Option<Duration>);
+
+fn parse_ttl(text: &str) -> Result<NewTtl, String> {
+    if text == "never" {
+        return Ok(NewTtl(None));
+    }
+    let ttl = parse_duration(text).map_err(|why| format!("{why}; `never` removes the TTL"))?;
+    Ok(NewTtl(Some(ttl)))
+}
+
+/// `rename`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RenameArgs {
+    /// The current key
+    pub old: OsString,
+    /// The new key
+    pub new: OsString,
+    /// Rename only if NEW is absent; otherwise exit with 1
+    #[arg(long)]
+    pub if_absent: bool,
+}
+
+/// `get`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct GetArgs {
+    /// The keys
+    #[arg(required = true, value_name = "KEY")]
+    pub keys: Vec<OsString>,
+    /// Print the exact bytes, without escaping or a newline
+    #[arg(long)]
+    pub raw: bool,
+    /// Print VALUE for each absent key and exit with 0, even if the store does not exist yet
+    ///
+    /// The store is not created. Corruption and a path that holds something other than a store are
+    /// still errors. With --no-create, a missing store is an error too.
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
+    pub default: Option<OsString>,
+}
+
+/// `del`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DelArgs {
+    /// The keys; they are deleted atomically
+    #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to", "pattern"])]
+    pub keys: Vec<OsString>,
+    /// Delete a single KEY only if its current value is OLD, for example to release a lock;
+    /// otherwise exit with 1
+    #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
+    pub if_equals: Option<OsString>,
+    /// Delete all keys with this prefix
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub prefix: Option<OsString>,
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// Atomically delete the keys that `scan --match PATTERN` lists
+    ///
+    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. The keys are deleted in
+    /// one batch, or through a server in one Lua script. If they exceed the limits of that batch or
+    /// script, no key is deleted. --prefix has no such limit.
+    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["keys", "if_equals", "prefix", "from", "to"])]
+    pub pattern: Option<OsString>,
+    /// Skip fsync: writes survive a process crash, but not a power failure
+    #[arg(long)]
+    pub no_sync: bool,
+}
+
+/// `scan`.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct ScanArgs {
+    #[command(flatten)]
+    pub range: RangeArgs,
+    /// List only keys with this prefix
+    #[arg(long, allow_hyphen_values = true)]
+    pub prefix: Option<OsString>,
+    /// List only keys that match PATTERN: `*` matches any bytes, `?` one byte, and `[a-z]` one byte
+    /// in a set
+    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
+    pub pattern: Option<OsString>,
+    /// List at most N keys
+    #[arg(long, value_name = "N")]
+    pub limit: Option<u64>,
+    /// List keys in descending order
+    #[arg(long)]
+    pub reverse: bool,
+    /// Also print when each key expires, or a dash if it has no TTL
+    #[arg(long, conflicts_with_all = ["keys_only", "count", "null"])]
+    pub ttl: bool,
+    /// Print keys without values
+    #[arg(long)]
+    pub keys_only: bool,
+    /// Print values without keys
+    #[arg(long, conflicts_with_all = ["keys_only", "count"])]
+    pub values_only: bool,
+    /// Print only the number of keys
+    #[arg(long, conflicts_with_all = ["keys_only", "null"])]
+    pub count: bool,
+    /// End each record with a NUL byte instead of a newline, and do not escape
+    ///
+    /// Use this with `xargs -0` and similar tools. The scan fails if a key or value contains a
+    /// separator; add --enc to print such keys and values.
+    #[arg(short = '0', long)]
+    pub null: bool,
+}
+
+/// `apply`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ApplyArgs {
+    /// A file of NDJSON operations; `-` is standard input
+    #[arg(default_value = "-")]
+    pub file: PathBuf,
+    /// Commit every N operations as one batch; with 0, only a `commit` operation or the end of the input ends a batch
+    ///
+    /// The end of the input commits the last batch, even if the program that wrote the input has died. Use
+    /// --require-commit to prevent that.
+    #[arg(long, value_name = "N", default_value = "1")]
+    pub batch: u64,
+    /// Commit only at `commit` operations; if the input ends with uncommitted operations, discard
+    /// them and exit with 3
+    ///
+    /// This overrides --batch. If the input is a change feed, this option is enabled automatically
+    /// after the first `commit`.
+    #[arg(long)]
+    pub require_commit: bool,
+    /// Print a line for each batch once it is durable; with --no-sync, once it is written
+    #[arg(long)]
+    pub ack: bool,
+    /// Skip fsync: writes survive a process crash, but not a power failure
+    #[arg(long)]
+    pub no_sync: bool,
+}
+
+/// `load`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct LoadArgs {
+    /// The dump; `-` is standard input
+    pub file: PathBuf,
+    /// The dump's format [default: detected from its first line]
+    #[arg(long)]
+    pub format: Option<Format>,
+    /// Write the input directly to SSTables, atomically and bypassing the WAL; keys must be in
+    /// ascending order
+    #[arg(long, conflicts_with_all = ["lenient", "no_sync"])]
+    pub sorted: bool,
+    /// Skip bad lines instead of stopping; exit with 6 if there were any
+    #[arg(long)]
+    pub lenient: bool,
+    /// Skip fsync: writes survive a process crash, but not a power failure
+    #[arg(long)]
+    pub no_sync: bool,
+    #[command(flatten)]
+    pub table: SheetArgs,
+}
+
+/// `dump`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DumpArgs {
+    /// The output format
+    #[arg(long, default_value = "ndjson")]
+    pub format: Format,
+    /// Write the dump for a spreadsheet: add a byte order mark, and escape cells that would run as formulas
+    ///
+    /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
+    /// `beach load` removes these escapes.
+    #[arg(long)]
+    pub bom: bool,
+    /// Export only keys with this prefix; like --from and --to, this applies to the keyspace
+    /// selected by --in
+    #[arg(long, allow_hyphen_values = true)]
+    pub prefix: Option<OsString>,
+    #[command(flatten)]
+    pub range: RangeArgs,
+}
+
+/// A range of keys.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct RangeArgs {
+    /// Start at this key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub from: Option<OsString>,
+    /// Stop before this key
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    pub to: Option<OsString>,
+}
