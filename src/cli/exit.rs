@@ -238,7 +238,7 @@ impl fmt::Display for CommandError {
             CommandError::Engine(error) => write!(f, "{error}")?,
             CommandError::Served(error) => write!(
                 f,
-                "{error}, a server; stop it first (only put, del, incr, apply, load without --sorted, flush and compact can write through it)"
+                "{error}, a server; stop it first (only put, del, incr, expire, rename, apply, load without --sorted, flush and compact can write through it)"
             )?,
             CommandError::ServedAt(error, address) => write!(
                 f,

@@ -311,7 +311,7 @@ fn point_operations_are_the_same_beside_a_server() {
         &["put", "b1", "1"],
         &["put", "b2", "1"],
         &["put", "c", "1"],
-        &["del", "word", "--prefix", "b"],
+        &["-q", "del", "word", "--prefix", "b"],
         &["--enc", "hex", "put", "00ff", "ff00"],
         &["scan"],
         &["keyspaces"],

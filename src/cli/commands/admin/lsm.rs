@@ -161,7 +161,9 @@ impl TreeReport {
         let space = ratio(self.stats.space_amplification);
         let meaning = "bytes of tables, compressed, per byte of keys and values flushed";
         out.line(format_args!("write amplification: {write} ({meaning})"))?;
-        out.line(format_args!("space amplification: about {space} (bytes stored per byte needed)"))
+        out.line(format_args!(
+            "space amplification: at most {space} (bytes stored per byte needed)"
+        ))
     }
 
     /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.

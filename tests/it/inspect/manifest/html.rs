@@ -31,7 +31,7 @@ fn the_page_plays_in_a_browser() {
     assert!(!levels.is_empty());
     for level in levels {
         let (level, tables) = (&level["level"], level["tables"].as_u64().expect("a count"));
-        let wanted = format!("L{level}{tables} table");
+        let wanted = format!("L{level}{tables} SSTable");
         assert!(labels.iter().any(|it| it.starts_with(&wanted)), "{wanted}: {labels:?}");
     }
 }
