@@ -1,13 +1,18 @@
 //! The command line of `beach`, and the options that all binaries share.
 //!
 //! Global options work before and after the subcommand. Arguments are bytes: keys and values need
-//! not be UTF-8, and are taken literally unless `--enc` is given. Each help text begins with
+//! not be UTF-8, and are taken literally unless `--enc` is given. Each help text ends with
 //! examples, and a test runs every example.
 
 #[cfg(feature = "server")]
 pub(crate) mod config;
 mod data;
+mod dump_programs;
+mod groups;
+pub(crate) mod help;
 mod hyphens;
+mod spellings;
+mod suggestions;
 mod verbs;
 
 use std::ffi::{OsStr, OsString};
@@ -16,28 +21,26 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
+use clap::error::ErrorKind;
+use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 
 use crate::cli::output::{Color, preferred_width};
-use crate::cli::{CliResult, CommandError, Encoding, Status, ValueDecoder};
+use crate::cli::{CliResult, CommandError, Encoding, ValueDecoder};
 use crate::text::{parse_duration, parse_size};
+use crate::vfs::Vfs as _;
+use crate::vfs::os::OsVfs;
 use crate::{FORMAT_VERSION, Keyspace};
+use dump_programs::DumpProgram;
 
 pub(crate) use data::*;
 pub(crate) use verbs::*;
-
-/// The examples shown at the top of each command's help, for all binaries, with one block per
-/// command name.
-///
-/// Each block runs from top to bottom in an empty directory. A line's comment contains `exit N` if
-/// its exit status is not 0, and `Ctrl-C` or `Ctrl-D` if the command keeps running.
-const EXAMPLES: &str = include_str!("examples.txt");
 
 type ClapResult<A> = Result<A, clap::Error>;
 
 /// An LSM key-value store you can see inside.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "beach", arg_required_else_help = true)]
+#[command(mut_subcommands = spellings::with_store_argument)]
 pub(crate) struct Args {
     #[command(flatten)]
     pub store: StoreArgs,
@@ -47,6 +50,9 @@ pub(crate) struct Args {
     /// input.
     #[command(subcommand)]
     pub verb: Option<Verb>,
+    /// The dump program that `wal`, `sst` or `manifest` runs.
+    #[arg(skip)]
+    pub dump_program: Option<DumpProgram>,
     /// A warning about a surprising interpretation of the command line.
     #[arg(skip)]
     pub warning: Option<String>,
@@ -122,8 +128,10 @@ pub(crate) struct StoreArgs {
     db: Option<PathBuf>,
     /// Use the keys of this keyspace [default: default]
     ///
-    /// The first write to a keyspace creates it. `#7` selects a keyspace by its number.
-    #[arg(long = "in", global = true, value_name = "KEYSPACE", value_parser = parse_keyspace)]
+    /// The first write to a keyspace creates it. `#7` selects a keyspace by its number, whereas `7`
+    /// is a name. For a RocksDB store, this option selects a column family.
+    #[arg(long, global = true, value_name = "NAME", value_parser = parse_keyspace)]
+    #[arg(visible_alias = "in", alias = "cf")]
     pub keyspace: Option<String>,
     /// Fail if the store does not exist, instead of creating it
     #[arg(long, global = true)]
@@ -162,35 +170,14 @@ impl StoreArgs {
     }
 }
 
-/// Builds a binary's complete clap definition, from which help, completions and man pages are
-/// generated.
+/// Builds a binary's clap definition, which parses its command line. Help, completions and man
+/// pages are generated from it.
 pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
     let mut command = A::command().version(version()).disable_help_subcommand(true);
     if let Some(width) = preferred_width().filter(|width| *width > 0) {
         command = command.term_width(width.into());
     }
-    let name = command.get_name().to_owned();
-    with_examples(command, &name)
-}
-
-/// Prepends the matching examples to the help of a command and of each subcommand.
-fn with_examples(command: clap::Command, path: &str) -> clap::Command {
-    let command = command.mut_subcommands(|inner| {
-        let path = format!("{path} {}", inner.get_name());
-        with_examples(inner, &path)
-    });
-    let section = EXAMPLES.split_once(&format!("# {path}\n")).map(|(_, rest)| rest);
-    let examples = section.and_then(|section| section.split("\n\n# ").next());
-    let command = match path.contains(' ') {
-        true => command,
-        false => command.after_long_help(format!("Exit status:\n{}", Status::table())),
-    };
-    let Some(examples) = examples else { return command };
-    let examples = format!("Examples:\n{}", examples.trim_end());
-    // Clap wraps `{before-help}`, which would split example commands across lines. It does not wrap
-    // the template, so the examples go there.
-    let rest = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}";
-    command.help_template(format!("{examples}\n\n{rest}")).before_help(examples)
+    command
 }
 
 /// Parses a binary's command line, which starts with the program name. The error can print itself
@@ -199,14 +186,37 @@ pub(crate) fn parse<A: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> ClapResult<A> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
-    // Clap prints help and errors before parsing has finished, so apply `--color` first.
+    apply_color(&words);
+    A::from_arg_matches(&parse_matches(definition::<A>, &words)?)
+}
+
+/// Applies `--color` early, because clap prints help and errors before parsing has finished.
+fn apply_color(words: &[OsString]) {
     let after = |word: &OsString| words.iter().skip_while(|it| *it != word).nth(1);
     let color = words.iter().find_map(|word| match word.to_str()? {
         "--color" => Color::from_str(after(word)?.to_str()?, true).ok(),
         word => Color::from_str(word.strip_prefix("--color=")?, true).ok(),
     });
     color.unwrap_or_default().apply();
-    A::from_arg_matches(&definition::<A>().try_get_matches_from(words)?)
+}
+
+/// Matches a command line against a definition, to which it adds the command `help`.
+fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResult<ArgMatches> {
+    let program = || {
+        let program = define();
+        // For a dump program, an existing file named `help` takes precedence over the command.
+        let names_a_file = program.get_positionals().next().is_some()
+            && words.iter().any(|word| word == "help")
+            && OsVfs.exists(Path::new("help")).unwrap_or(false);
+        program.disable_help_subcommand(names_a_file)
+    };
+    program().try_get_matches_from(words).or_else(|error| match error.kind() {
+        kind @ (ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) => {
+            let is_long = kind == ErrorKind::DisplayHelp && words.iter().all(|word| word != "-h");
+            help::with_layout(program(), is_long).try_get_matches_from(words)
+        }
+        _ => Err(suggestions::improve(error, &program(), words)),
+    })
 }
 
 /// Parses the command line of `beach`, where keys and values may look like options.
@@ -214,15 +224,34 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(feature = "server")]
     let words = config::with_config_file(words)?;
-    let parsed = match cfg!(unix).then(|| parse_fast_path(&words)).flatten() {
-        Some(args) => Ok(args),
-        None => {
-            parse(&words).or_else(|error| hyphens::parse_put_value(&words).unwrap_or(Err(error)))
-        }
+    let args = match cfg!(unix).then(|| parse_fast_path(&words)).flatten() {
+        Some(args) => args,
+        None => parse_any_command(&words)?,
     };
-    let args: Args = parsed?;
     hyphens::check_option_values(&words)?;
-    Ok(Args { words, ..args })
+    let mut args = Args { words, verb: args.verb.map(spellings::convert_selector), ..args };
+    dump_programs::parse_forwarded(&mut args)?;
+    Ok(args)
+}
+
+/// Parses with the complete definition. If that fails, tries the spellings that clap cannot express.
+fn parse_any_command(words: &[OsString]) -> ClapResult<Args> {
+    apply_color(words);
+    let error = match parse_matches(definition::<Args>, words) {
+        Ok(matches) => {
+            let mut args = Args::from_arg_matches(&matches)?;
+            spellings::choose_store(&mut args, &matches)?;
+            return Ok(args);
+        }
+        Err(error) => error,
+    };
+    hyphens::parse_put_value(words).unwrap_or_else(|| match error.kind() {
+        ErrorKind::TooManyValues => spellings::parse_find_value(words).ok_or(error),
+        ErrorKind::DisplayHelp | ErrorKind::InvalidSubcommand => {
+            Err(dump_programs::forwarded_help(words).unwrap_or(error))
+        }
+        _ => Err(error),
+    })
 }
 
 /// Fast path that parses only the commands that scripts run in loops. Building the definitions and
@@ -355,6 +384,10 @@ mod tests {
             &["get", "a", "b", "--raw"],
             &["del", "--prefix", "-x"],
             &["scan", "--limit", "3", "--match", "put"],
+            &["scan", "order:", "--to-key", "z"],
+            &["get", "k", "--cf", "users"],
+            &["help", "get"],
+            &["sst", "get", "shop", "k"],
             &["set", "k", "v"],
             &["incr", "scan"],
         ];

@@ -14,6 +14,8 @@ mod corruption;
 mod cost;
 mod disk;
 mod examples;
+mod habits;
+mod help;
 mod import;
 mod incomplete;
 mod json;

@@ -14,6 +14,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
+use super::spellings::STORE_DIR;
 use super::{Args, ClapResult, definition};
 use crate::text::charset;
 
@@ -42,7 +43,7 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
             )));
         }
         seen.push(name);
-        let source = matches.value_source(name.as_str());
+        let source = matches.value_source(id_in(&matches, option));
         if matches!(source, None | Some(ValueSource::DefaultValue)) {
             words.push(word.into());
         }
@@ -54,10 +55,18 @@ pub(super) fn with_config_file(mut words: Vec<OsString>) -> ClapResult<Vec<OsStr
 pub(crate) fn effective(words: &[OsString]) -> Vec<String> {
     let matches = serve_matches(words).unwrap_or_default();
     let line = |option: &Arg| {
-        let mut values = matches.try_get_raw(option.get_id().as_str()).ok()??;
+        let mut values = matches.try_get_raw(id_in(&matches, option)).ok()??;
         Some(format!("{} {}", option.get_long()?, values.next()?.display()))
     };
     options().iter().filter_map(line).collect()
+}
+
+/// Returns the id under which `matches` holds an option's value. The store may be an argument.
+fn id_in<'o>(matches: &ArgMatches, option: &'o Arg) -> &'o str {
+    match option.get_id().as_str() {
+        "db" if matches.try_contains_id(STORE_DIR).unwrap_or(false) => STORE_DIR,
+        id => id,
+    }
 }
 
 /// Returns the parsed arguments if the command is `serve`. Ignores errors, which the real parse

@@ -10,8 +10,9 @@ use crate::text::parse_duration;
 /// `put`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PutArgs {
-    /// The key, at most 65,535 bytes; the limit is slightly lower with --in, and 65,519 through a
-    /// server
+    /// The key, at most 65,535 bytes
+    ///
+    /// The limit is slightly lower with --keyspace, and 65,519 bytes through a server.
     pub key: OsString,
     /// The value; `-` reads its exact bytes from standard input
     #[arg(allow_hyphen_values = true, required_unless_present = "value_file")]
@@ -19,16 +20,18 @@ pub(crate) struct PutArgs {
     /// Read the value's exact bytes from a file
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     pub value_file: Option<PathBuf>,
-    /// Write only if the key is absent; otherwise exit with 1
+    /// Write only if the key is absent, or else exit with 1
     #[arg(long, conflicts_with_all = ["if_equals", "no_sync"])]
     pub if_absent: bool,
-    /// Write only if this is the key's current value; otherwise exit with 1
+    /// Write only if the value is OLD, or else exit with 1
     #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with = "no_sync")]
     pub if_equals: Option<OsString>,
-    /// Expire the key after this time, like 90s, 15m, 12h or 30d
+    /// Expire the key after TIME, like 90s, 1h30m or 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub ttl: Option<Duration>,
-    /// Skip fsync: writes survive a process crash, but not a power failure
+    /// Skip fsync; a power failure may lose the write
+    ///
+    /// The write still survives a crash of the process.
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -41,7 +44,9 @@ pub(crate) struct IncrArgs {
     /// The amount to add; may be negative
     #[arg(default_value = "1", allow_negative_numbers = true)]
     pub by: i64,
-    /// Skip fsync: writes survive a process crash, but not a power failure
+    /// Skip fsync; a power failure may lose the write
+    ///
+    /// The write still survives a crash of the process.
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -104,8 +109,9 @@ pub(crate) struct DelArgs {
     /// The keys; they are deleted atomically
     #[arg(value_name = "KEY", required_unless_present_any = ["prefix", "from", "to", "pattern"])]
     pub keys: Vec<OsString>,
-    /// Delete a single KEY only if its current value is OLD, for example to release a lock;
-    /// otherwise exit with 1
+    /// Delete only if the value is OLD, or else exit with 1
+    ///
+    /// This takes a single KEY. Use it, for example, to release a lock.
     #[arg(long, value_name = "OLD", allow_hyphen_values = true, conflicts_with_all = ["prefix", "from", "to", "no_sync"])]
     pub if_equals: Option<OsString>,
     /// Delete all keys with this prefix
@@ -113,15 +119,17 @@ pub(crate) struct DelArgs {
     pub prefix: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
-    /// Atomically delete the keys that `scan --match PATTERN` lists
+    /// Delete the keys that `scan --match PATTERN` lists
     ///
-    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. The keys are deleted in
-    /// one batch, or through a server in one Lua script. If they exceed the limits of that batch or
-    /// script, no key is deleted. --prefix has no such limit.
+    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. The keys are deleted
+    /// atomically in one batch, or through a server in one Lua script. If they exceed the limits of
+    /// that batch or script, no key is deleted. --prefix has no such limit.
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["keys", "if_equals", "prefix", "from", "to"])]
     pub pattern: Option<OsString>,
-    /// Skip fsync: writes survive a process crash, but not a power failure
+    /// Skip fsync; a power failure may lose the write
+    ///
+    /// The write still survives a crash of the process.
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -129,13 +137,17 @@ pub(crate) struct DelArgs {
 /// `scan`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct ScanArgs {
+    /// The same as --prefix PREFIX
+    #[arg(value_name = "PREFIX", conflicts_with_all = ["prefix", "pattern"])]
+    pub selector: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
     /// List only keys with this prefix
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
-    /// List only keys that match PATTERN: `*` matches any bytes, `?` one byte, and `[a-z]` one byte
-    /// in a set
+    /// List only keys that match a pattern like 'a*'
+    ///
+    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set.
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     pub pattern: Option<OsString>,
     /// List at most N keys
@@ -145,7 +157,7 @@ pub(crate) struct ScanArgs {
     #[arg(long)]
     pub reverse: bool,
     /// Also print when each key expires, or a dash if it has no TTL
-    #[arg(long, conflicts_with_all = ["keys_only", "count", "null"])]
+    #[arg(long, hide_short_help = true, conflicts_with_all = ["keys_only", "count", "null"])]
     pub ttl: bool,
     /// Print keys without values
     #[arg(long)]
@@ -160,7 +172,7 @@ pub(crate) struct ScanArgs {
     ///
     /// Use this with `xargs -0` and similar tools. The scan fails if a key or value contains a
     /// separator; add --enc to print such keys and values.
-    #[arg(short = '0', long)]
+    #[arg(short = '0', long, hide_short_help = true)]
     pub null: bool,
 }
 
@@ -186,7 +198,9 @@ pub(crate) struct ApplyArgs {
     /// Print a line for each batch once it is durable; with --no-sync, once it is written
     #[arg(long)]
     pub ack: bool,
-    /// Skip fsync: writes survive a process crash, but not a power failure
+    /// Skip fsync; a power failure may lose the write
+    ///
+    /// The write still survives a crash of the process.
     #[arg(long)]
     pub no_sync: bool,
 }
@@ -194,7 +208,8 @@ pub(crate) struct ApplyArgs {
 /// `load`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct LoadArgs {
-    /// The dump; `-` is standard input
+    /// The file to import; `-` is standard input
+    #[arg(default_value = "-")]
     pub file: PathBuf,
     /// The dump's format [default: detected from its first line]
     #[arg(long)]
@@ -206,7 +221,9 @@ pub(crate) struct LoadArgs {
     /// Skip bad lines instead of stopping; exit with 6 if there were any
     #[arg(long)]
     pub lenient: bool,
-    /// Skip fsync: writes survive a process crash, but not a power failure
+    /// Skip fsync; a power failure may lose the write
+    ///
+    /// The write still survives a crash of the process.
     #[arg(long)]
     pub no_sync: bool,
     #[command(flatten)]
@@ -219,14 +236,16 @@ pub(crate) struct DumpArgs {
     /// The output format
     #[arg(long, default_value = "ndjson")]
     pub format: Format,
-    /// Write the dump for a spreadsheet: add a byte order mark, and escape cells that would run as formulas
+    /// Write the dump for a spreadsheet
     ///
+    /// This adds a byte order mark, and escapes cells that would run as formulas.
     /// In CSV, a formula is escaped with a leading apostrophe, and in TSV with a backslash.
     /// `beach load` removes these escapes.
     #[arg(long)]
     pub bom: bool,
-    /// Export only keys with this prefix; like --from and --to, this applies to the keyspace
-    /// selected by --in
+    /// Export only keys with this prefix
+    ///
+    /// Like --from and --to, this applies to the keyspace selected by --keyspace.
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
     #[command(flatten)]
@@ -240,6 +259,6 @@ pub(crate) struct RangeArgs {
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub from: Option<OsString>,
     /// Stop before this key
-    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    #[arg(long, visible_alias = "to-key", value_name = "KEY", allow_hyphen_values = true)]
     pub to: Option<OsString>,
 }

@@ -9,6 +9,7 @@ use std::ffi::{OsStr, OsString};
 use clap::error::ErrorKind;
 use clap::{Arg, Command, FromArgMatches as _};
 
+use super::spellings::STORE_DIR;
 use super::{Args, ClapResult, Verb, definition};
 
 /// The options whose values may start with a hyphen. Command lines without these options need no
@@ -66,7 +67,11 @@ pub(super) fn check_option_values(words: &[OsString]) -> ClapResult<()> {
             "rewind" => option != "--prefix",
             _ => false,
         };
-        let is_global = is_strict && option_named(&command, value).is_some();
+        // In `scan --from --db shop`, the global option's own value would become the argument.
+        let has_argument = matches.subcommand().is_some_and(|(_, inner)| {
+            ["selector", STORE_DIR].iter().any(|id| inner.try_contains_id(id).unwrap_or(false))
+        });
+        let is_global = (is_strict || has_argument) && option_named(&command, value).is_some();
         if takes_value && (is_global || option_named(verb, value).is_some()) {
             let (option, value) = (option.display(), value.display());
             return Err(missing_value_error(format!(
@@ -81,13 +86,18 @@ fn has_hyphen(word: &OsStr) -> bool {
     word.as_encoded_bytes().starts_with(b"-")
 }
 
-/// The option that a word like `--ttl`, `--ttl=5s` or `-q` names.
+/// The option that a word like `--ttl`, `--ttl=5s` or `-q` names, by any of its spellings.
 fn option_named<'c>(command: &'c Command, word: &OsStr) -> Option<&'c Arg> {
     let name = word.to_str()?.split('=').next()?;
     command.get_arguments().find(|option| {
-        option.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long))
+        long_names(option).any(|long| name.strip_prefix("--") == Some(long))
             || option.get_short().is_some_and(|short| name == format!("-{short}"))
     })
+}
+
+/// An option's long name and its aliases, without hyphens.
+fn long_names(option: &Arg) -> impl Iterator<Item = &str> {
+    option.get_long().into_iter().chain(option.get_all_aliases().unwrap_or_default())
 }
 
 fn missing_value_error(message: String) -> clap::Error {
@@ -117,6 +127,14 @@ mod tests {
             "del --from --no-sync",
             "del --from -q",
             "del --prefix --in=users",
+            "del --prefix --keyspace=users",
+            "del --from --cf=users",
+            "del --from --to-key z",
+            "rm --to-key --no-sync",
+            "export --prefix -q",
+            "keys --from --count",
+            "scan --from --db shop",
+            "compact --from --db shop",
             "del --match --no-sync",
             "del --match -q",
             "get k --default --raw",
@@ -147,7 +165,7 @@ mod tests {
     fn all_options_that_take_any_value_are_listed() {
         let whole = definition::<Args>();
         let options = whole.get_subcommands().flat_map(Command::get_arguments);
-        for long in options.filter(|it| it.is_allow_hyphen_values_set()).filter_map(Arg::get_long) {
+        for long in options.filter(|it| it.is_allow_hyphen_values_set()).flat_map(long_names) {
             assert!(TAKE_ANY_VALUE.contains(&&*format!("--{long}")), "--{long}");
         }
     }

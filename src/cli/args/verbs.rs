@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::data::{
     ApplyArgs, DelArgs, DumpArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs, RangeArgs,
     RenameArgs, ScanArgs,
 };
+use super::dump_programs::ForwardedArgs;
 use crate::text::{datetime, parse_duration};
 
 /// The subcommands of `beach`. The browser build has only the read-only subcommands, except those
@@ -53,32 +54,37 @@ pub(crate) enum Verb {
     #[cfg_attr(not(unix), command(skip))]
     Del(DelArgs),
     /// List keys and values in key order
-    #[command(visible_aliases = ["ls", "list", "keys"])]
+    #[command(visible_aliases = ["ls", "list"])]
     Scan(ScanArgs),
+    /// Scan the keys that match a pattern, like KEYS in Redis
+    #[command(mut_arg("selector", |it| it.value_name("PATTERN").help("The same as --match PATTERN")))]
+    Keys(ScanArgs),
     /// Apply atomic batches from a file, with conditions and log appends
     #[cfg_attr(not(unix), command(skip))]
     Apply(ApplyArgs),
     /// Import a dump, or a CSV, TSV or JSON file, into the store
+    #[cfg_attr(unix, command(visible_alias = "import"))]
     #[cfg_attr(not(unix), command(skip))]
     Load(LoadArgs),
-    /// Export the store as text with a checksum, or one keyspace with --in
+    /// Export the store or one keyspace as text with a checksum
+    #[command(visible_alias = "export")]
     Dump(DumpArgs),
     /// Print the change feed, to update replicas, caches and search indexes
     ///
     /// Prints every durable write to any keyspace, in order, as operations that `beach apply` can
     /// read. It also works while a server or another writer has the store open. Each batch ends
     /// with a `commit` line that contains the position after the batch. Save the last position, and
-    /// pass it to --since to resume. Without --since, the output starts with the full contents of
+    /// pass it to --after to resume. Without --after, the output starts with the full contents of
     /// the store.
     ///
     /// Changes are read from the WALs, which are retained according to the writer's --old-logs
     /// option. The exit status is 4 if the required WALs have been deleted, or if the position
     /// comes from another store or from before a restore. In that case, resync: discard the data
-    /// that you built from the feed, and start again without --since.
+    /// that you built from the feed, and start again without --after.
     #[cfg_attr(not(unix), command(skip))]
     Changes {
         /// Start after this position; `now` prints only future changes
-        #[arg(long, value_name = "POSITION")]
+        #[arg(long = "after", visible_alias = "since", value_name = "POSITION")]
         since: Option<String>,
         /// Keep waiting for new changes until interrupted
         #[arg(long, short)]
@@ -95,10 +101,8 @@ pub(crate) enum Verb {
     Flush,
     /// Write a snapshot of the store to a new directory, hard-linking SSTables where possible
     #[cfg_attr(not(unix), command(skip))]
-    Checkpoint {
-        /// The new store's directory; it must be absent or empty
-        out: PathBuf,
-    },
+    #[command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty")))]
+    Checkpoint(Destination),
     /// Back up the store into a directory of backups and print the backup's path
     ///
     /// Each backup is a complete store, named after the time it was made. Only files that are not
@@ -109,6 +113,7 @@ pub(crate) enum Verb {
     /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
     /// whole backup from time to time, with: beach --db BACKUP check
     #[cfg_attr(not(unix), command(skip))]
+    #[command(mut_arg("dir", |it| it.help("The directory for this store's backups")))]
     Backup(BackupArgs),
     /// Create a store from a backup
     ///
@@ -137,11 +142,13 @@ pub(crate) enum Verb {
     /// well below 1 means that the data compresses well.
     Lsm(RangeArgs),
     /// Show the store's statistics; with --watch, monitor it like `top`
+    #[command(visible_alias = "info")]
     Stats(StatsArgs),
     /// Verify all checksums and invariants of the store and report every problem
     ///
     /// To see which keys were lost to corruption, run `beach repair`. Without -o, that command
     /// writes nothing.
+    #[command(visible_alias = "verify")]
     Check {
         /// Also account for every byte of every file
         #[arg(long)]
@@ -182,8 +189,24 @@ pub(crate) enum Verb {
     /// the backup with the repaired copy using `beach diff`.
     #[cfg_attr(not(unix), command(skip))]
     Repair(RepairArgs),
+    /// Show the operations in the write-ahead log (WAL)
+    #[command(disable_help_flag = true)]
+    Wal(ForwardedArgs),
+    /// Show the SSTables of a store, or the contents of one SSTable
+    #[command(disable_help_flag = true)]
+    Sst(ForwardedArgs),
+    /// Show the manifest: the history of flushes and compactions
+    #[command(disable_help_flag = true)]
+    Manifest(ForwardedArgs),
     /// Benchmark a store or a server: throughput, latency and resource use
+    ///
+    /// The benchmark runs in a temporary directory, or in the directory given by --db. It ignores
+    /// $BEACH_DB, unless you give --use-existing.
     #[cfg(unix)]
+    #[cfg_attr(
+        feature = "server",
+        command(mut_arg("server", |it| it.value_parser(crate::cli::commands::serve::parse_address)))
+    )]
     Bench(Box<BenchArgs>),
     /// Serve the store to Redis clients until interrupted
     #[cfg(feature = "server")]
@@ -243,7 +266,7 @@ pub(crate) struct BenchArgs {
 pub(crate) struct FindArgs {
     /// The key
     pub key: OsString,
-    /// Find all keys that start with KEY
+    /// Find all keys that start with KEY; --prefix=KEY works too
     #[arg(long)]
     pub prefix: bool,
     /// Treat KEY as a pattern: `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set
@@ -260,8 +283,7 @@ pub(crate) struct FindArgs {
 #[derive(Clone, Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("moment").required(true))]
 pub(crate) struct RewindArgs {
-    /// The key to rewind; without KEY, a prefix or a range, the whole keyspace selected by --in is
-    /// rewound
+    /// The key to rewind; without KEY, a prefix or a range, the whole keyspace is rewound
     pub key: Option<OsString>,
     /// Rewind all keys with this prefix
     #[arg(long, allow_hyphen_values = true, conflicts_with = "key")]
@@ -274,7 +296,8 @@ pub(crate) struct RewindArgs {
     pub to_key: Option<OsString>,
     /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
     /// 2026-03-01T13:30:05Z
-    #[arg(long, value_name = "TIME", group = "moment", value_parser = datetime::parse)]
+    #[arg(long = "to-time", visible_alias = "to", value_name = "TIME", group = "moment")]
+    #[arg(value_parser = datetime::parse)]
     pub to: Option<u64>,
     /// Rewind to just after sequence number N; to undo a write, subtract 1 from the number that
     /// `beach find` shows for it
@@ -325,7 +348,7 @@ pub(crate) struct StatsArgs {
     #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "1", value_parser = parse_interval)]
     pub watch: Option<Duration>,
     /// With --watch, exit after N updates
-    #[arg(long, value_name = "N", requires = "watch")]
+    #[arg(long = "limit", visible_alias = "count", value_name = "N", requires = "watch")]
     pub count: Option<u64>,
 }
 
@@ -363,18 +386,35 @@ pub(crate) struct DiffArgs {
     #[arg(long)]
     pub as_ops: bool,
     /// Compare only keys with this prefix; like --from and --to, this applies to the keyspace
-    /// selected by --in
+    /// selected by --keyspace
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: Option<OsString>,
     #[command(flatten)]
     pub range: RangeArgs,
 }
 
+/// The directory that `checkpoint` or `backup` writes to.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Destination {
+    #[arg(required_unless_present = "out")]
+    dir: Option<PathBuf>,
+    /// Give the directory as an option instead
+    #[arg(short, long, value_name = "DIR", conflicts_with = "dir")]
+    out: Option<PathBuf>,
+}
+
+impl Destination {
+    /// Returns the directory. Clap requires exactly one of the two spellings.
+    pub(crate) fn path(&self) -> &Path {
+        self.dir.as_deref().or(self.out.as_deref()).unwrap_or(Path::new(""))
+    }
+}
+
 /// `backup`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BackupArgs {
-    /// The directory for this store's backups
-    pub dir: PathBuf,
+    #[command(flatten)]
+    pub destination: Destination,
     /// After the backup, remove all but the newest N backups
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,

@@ -14,12 +14,12 @@ use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
-    let store = args.store.dir()?;
-    store::warn_of_missing_parent(&backup_args.dir, out);
+    let (store, dir) = (args.store.dir()?, backup_args.destination.path());
+    store::warn_of_missing_parent(dir, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
         store::read(args, out, |db| {
-            let open = || BackupDir::open(&backup_args.dir, store);
+            let open = || BackupDir::open(dir, store);
             let backups = waiting::retry_while_locked(args.store.wait, open)?;
             let made = backups.make(&db, (!backup_args.no_verify).then_some(options))?;
             Ok((backups, made))

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
+use crate::cli::args::help::for_manual;
 use crate::cli::crash::CrashArgs;
 use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
@@ -19,6 +20,16 @@ fn all_programs() -> [Command; 5] {
         definition::<ManifestArgs>(),
         definition::<CrashArgs>(),
     ]
+}
+
+/// Returns the dump program that a command of `beach` runs, if there is one.
+fn dump_program(command: &str) -> Option<Command> {
+    match command {
+        "wal" => Some(definition::<WalArgs>()),
+        "sst" => Some(definition::<TableArgs>()),
+        "manifest" => Some(definition::<ManifestArgs>()),
+        _ => None,
+    }
 }
 
 /// Prints a shell's completion script.
@@ -56,11 +67,11 @@ fn for_zsh(scripts: &[(String, String)]) -> String {
 
 /// Prints the manual page of `beach` or of one command.
 pub(super) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
-    let mut all = definition::<Args>();
-    all.build();
-    let page = match command {
-        None => all,
-        Some(name) => all.find_subcommand(name).cloned().ok_or_else(|| {
+    let all = for_manual(definition::<Args>());
+    let page = match (command, command.and_then(dump_program)) {
+        (_, Some(program)) => for_manual(program),
+        (None, None) => all,
+        (Some(name), None) => all.find_subcommand(name).cloned().ok_or_else(|| {
             CommandError::Usage(format!("there is no command {name:?}; run: beach --help"))
         })?,
     };
@@ -72,13 +83,12 @@ pub(super) fn man(command: Option<&str>, out: &mut Output) -> CliResult {
 #[allow(clippy::disallowed_methods, reason = "manual pages are not part of a store")]
 pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
     std::fs::create_dir_all(dir).map_err(CommandError::file("create", dir))?;
-    let mut left = Vec::from(all_programs().map(|mut program| {
-        program.build();
-        program
-    }));
+    let mut left = Vec::from(all_programs().map(for_manual));
     let (mut count, mut bytes) = (0, 0);
     while let Some(page) = left.pop() {
-        left.extend(page.get_subcommands().filter(|it| !it.is_hide_set()).cloned());
+        // A dump program has its own page, which a page for `beach manifest` would overwrite.
+        let has_page = |it: &&Command| !it.is_hide_set() && dump_program(it.get_name()).is_none();
+        left.extend(page.get_subcommands().filter(has_page).cloned());
         let own = page.get_name().to_owned();
         let aliases: Vec<String> = page.get_visible_aliases().map(str::to_owned).collect();
         let (name, text) = manual(page)?;
@@ -100,8 +110,8 @@ pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
 /// A manual page and its file name. The exit statuses and the examples come last, as is usual in manual pages.
 fn manual(page: Command) -> CliResult<(String, Vec<u8>)> {
     let examples = page.get_before_help().map(ToString::to_string).unwrap_or_default();
-    let examples = examples.trim_start_matches("Examples:").to_owned();
-    let page = clap_mangen::Man::new(page.before_help(None).after_long_help(examples + "\n"));
+    let page =
+        clap_mangen::Man::new(page.before_help(None).after_long_help(format!("\n{examples}\n")));
     let mut text = Vec::new();
     page.render(&mut text).map_err(CommandError::output)?;
     let statuses = Status::table().replace("\n  ", "\n.br\n  ");

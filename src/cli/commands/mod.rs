@@ -66,11 +66,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         ));
     };
     if args.store.keyspace.is_some() && !takes_keyspace(verb) {
-        let what = "--in does not apply to this command";
+        let what = "--keyspace or --in does not apply to this command";
         return Err(CommandError::Usage(what.to_owned()));
     }
     if !shares_store(verb) {
         store::release()?;
+    }
+    if let Some(program) = &args.dump_program {
+        return program.run(out);
     }
     // Standard input can be read only once, so the value of `put` is read before the first attempt.
     let value = match verb {
@@ -111,6 +114,10 @@ fn dispatch(
         Verb::Explain(options) => explain::explain(args, options, out),
         Verb::Du(options) => du::du(args, options, &kind, out),
         Verb::Diff(options) => diff::diff(args, options, out),
+        Verb::Keys(_) => unreachable!("the parser converts `keys` to `scan`"),
+        Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
+            unreachable!("`run` handles the dump programs")
+        }
         _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
         Verb::Put(options) => kv::put(args, options, value, kind, out),
         Verb::Incr(options) => kv::incr(args, options, kind, out),
@@ -122,7 +129,7 @@ fn dispatch(
         Verb::Keyspaces { drop: Some(name) } => keyspaces::drop(args, name, out),
         Verb::Changes { since, follow } => changes::changes(args, since.as_deref(), *follow, out),
         Verb::Flush => admin::flush(args, out),
-        Verb::Checkpoint { out: target } => admin::checkpoint(args, target, out),
+        Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), out),
         Verb::Backup(options) => backup::back_up(args, options, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
         Verb::Compact(options) => admin::compact(args, options, out),

@@ -5,6 +5,8 @@
 //! session. A script runs in this process and stops at the first error. It keeps the store open as
 //! long as more input is ready.
 
+mod session;
+
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal, Read};
@@ -23,10 +25,11 @@ use signal_hook::consts::SIGINT;
 
 use super::{input, range, store};
 use crate::Db;
-use crate::cli::args::{self, definition};
+use crate::cli::args::definition;
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
 use crate::inspect::versions::KeyRange;
 use crate::text::charset;
+use session::Session;
 
 /// The most keys that completion offers.
 const KEYS_MAX: usize = 200;
@@ -63,17 +66,6 @@ fn split(line: &[u8]) -> Option<Vec<OsString>> {
     (!words.had_error).then_some(found)
 }
 
-/// The complete command line for a line of input; `None` if the line is empty.
-fn full_command_line(args: &Args, words: Vec<OsString>) -> Option<Vec<OsString>> {
-    let mut words = words.into_iter().peekable();
-    let asks_for_help = words.next_if(|word| word == "help" || word == "?").is_some();
-    if !asks_for_help && words.peek().is_none() {
-        return None;
-    }
-    let help = asks_for_help.then(|| OsString::from("-h"));
-    Some(args.words.iter().cloned().chain(words).chain(help).collect())
-}
-
 /// Returns the quote that is still open at the end of `text`, or an empty string if `text` ends
 /// with a backslash. Returns `None` if the command is complete.
 fn open_quote(text: &[u8]) -> Option<&'static str> {
@@ -90,6 +82,7 @@ fn open_quote(text: &[u8]) -> Option<&'static str> {
 
 fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResult {
     let (mut status, mut has_run) = (Status::Done, false);
+    let mut session = Session::new(args);
     let (mut text, mut began, mut open) = (Vec::new(), 1, "");
     for number in 1.. {
         let (start, room) = (text.len(), (COMMAND_SIZE_MAX + 1).saturating_sub(text.len()));
@@ -129,9 +122,9 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
         open = "";
         let at = std::mem::replace(&mut began, number + 1);
         text.clear();
-        let Some(words) = full_command_line(args, words) else { continue };
-        has_run = true;
-        let ended = run_line(words).map_err(CommandError::during(format!("line {at}")))?;
+        has_run |= !words.is_empty();
+        let ended = run_line(&mut session, words, out)
+            .map_err(CommandError::during(format!("line {at}")))?;
         status = status.combine(ended);
     }
     if !text.is_empty() {
@@ -146,8 +139,9 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
     out.flush_stdout().map(|()| status)
 }
 
-fn run_line(words: Vec<OsString>) -> CliResult {
-    let args = match args::parse_beach(words) {
+fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> CliResult {
+    let Some(words) = session.interpret(words, out)? else { return Ok(Status::Done) };
+    let args = match session.parse(words) {
         Ok(args) => args,
         Err(error) if error.exit_code() == 0 => {
             error.print().map_err(CommandError::output)?;
@@ -182,8 +176,13 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
     out.hint("`help` lists the commands, Tab completes commands and keys, Ctrl-D exits");
     let program = env::current_exe().map_err(CommandError::trying("find this program"))?;
     let name = dir.file_name().unwrap_or(dir.as_os_str()).to_string_lossy();
-    let prompt = format!("{}> ", encode::printable(&name));
+    let mut session = Session::new(args);
     loop {
+        let keyspace = session.keyspace.as_ref().map(|it| format!("[{it}]")).unwrap_or_default();
+        let prompt = format!("{}> ", encode::printable(&format!("{name}{keyspace}")));
+        if let Some(helper) = editor.helper_mut() {
+            helper.args.store.keyspace.clone_from(&session.keyspace);
+        }
         let line = match editor.readline(&prompt) {
             Ok(line) => line,
             Err(ReadlineError::Interrupted) => continue,
@@ -191,10 +190,15 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
             Err(error) => return Err(failed(error)),
         };
         let words = split(line.as_bytes()).unwrap_or_default();
-        if matches!(&words[..], [word] if word == "exit" || word == "quit") {
+        let is_exit =
+            |word: &OsString| ["exit", "quit"].iter().any(|it| word.eq_ignore_ascii_case(it));
+        if matches!(&words[..], [word] if is_exit(word)) {
             break;
         }
-        let Some(words) = full_command_line(args, words) else { continue };
+        let interpreted = session.interpret(words, out).inspect_err(|failure| out.error(failure));
+        let Ok(Some(words)) = interpreted else { continue };
+        // If the line is invalid, the command's own process reports the error.
+        let words = session.parse(words.clone()).map_or(words, |parsed| parsed.words);
         let signals = ShutdownGuard::begin();
         let mut command = Command::new(&program);
         command.args(&words[1..]).status().map_err(CommandError::trying("start a command"))?;
@@ -225,9 +229,12 @@ impl LineHelper {
     fn candidates(&self, before: &[OsString], word: &str) -> Vec<String> {
         let visible = self.commands.get_subcommands().filter(|it| !it.is_hide_set());
         let mut found: Vec<String> = match before.first().and_then(|verb| verb.to_str()) {
-            None => visible.map(|it| it.get_name().to_owned()).chain(["exit".to_owned()]).collect(),
+            None => {
+                let names = visible.map(|it| it.get_name()).chain(["help", "use", "exit"]);
+                names.map(str::to_owned).collect()
+            }
             Some(verb) if word.starts_with('-') => {
-                let verb = self.commands.find_subcommand(verb);
+                let verb = self.commands.find_subcommand(verb.to_ascii_lowercase());
                 let options = verb.into_iter().flat_map(clap::Command::get_arguments);
                 options.filter_map(|it| Some(format!("--{}", it.get_long()?))).collect()
             }

@@ -13,7 +13,9 @@ use signal_hook::iterator::Signals;
 use super::store;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
-use crate::cli::{Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields};
+use crate::cli::{
+    Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields, size,
+};
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
 use crate::text::parse_size;
@@ -25,6 +27,9 @@ use log::LogFormat;
 /// The maximum memtable size, in bytes. Larger memtables would make recovery after a crash slow.
 const MEMTABLE_SIZE_MAX: u64 = 64 << 20;
 
+/// Below this `--memory`, in bytes, memtables are so small that the server flushes constantly.
+const MEMORY_SIZE_MIN: u64 = 4 << 20;
+
 /// `serve`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ServeArgs {
@@ -35,7 +40,9 @@ pub(crate) struct ServeArgs {
     /// Check options, files and store, print the effective configuration, and exit
     #[arg(long)]
     pub check_config: bool,
-    /// Listen for Redis clients on this address; port 0 picks a free port
+    /// Listen for Redis clients on this address, or on this port of 127.0.0.1; port 0 picks a free
+    /// port
+    #[arg(visible_alias = "port")]
     #[arg(long, env = "BEACH_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7379", value_parser = parse_address)]
     pub listen: SocketAddr,
     /// When to acknowledge a write, which determines what a crash can lose
@@ -80,6 +87,7 @@ pub(crate) struct ServeArgs {
     /// Join a cluster through the server with this --peer-listen address; only needed on the first
     /// start
     #[arg(long, env = "BEACH_JOIN", value_name = "ADDRESS", requires = "peer_listen")]
+    #[arg(value_parser = |text: &str| Ok::<_, String>(with_host(text)))]
     pub join: Option<String>,
     /// Trust peers whose certificate is in FILE or is signed by one in FILE; required if the
     /// cluster spans machines or clients need a password
@@ -99,14 +107,22 @@ pub(crate) struct ServeArgs {
     pub attended: bool,
 }
 
-/// Parses a host name or IP address with a port.
-pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
+/// Completes a bare port with the loopback address, and returns any other text unchanged.
+fn with_host(text: &str) -> String {
+    text.parse::<u16>().map_or_else(|_| text.to_owned(), |port| format!("127.0.0.1:{port}"))
+}
+
+/// Parses a host name or IP address with a port, or a bare port.
+pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    let text = with_host(text);
     let found = text.to_socket_addrs().ok().and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
-    found.ok_or_else(|| "expected an address and a port, like 127.0.0.1:7379".to_owned())
+    found.ok_or_else(|| "expected an address and a port, like 127.0.0.1:7379, or a port".to_owned())
 }
 
 /// Like [`parse_address`], but also returns the host name, unless the host is an IP address.
 fn parse_address_and_host(text: &str) -> Result<(SocketAddr, Option<String>), String> {
+    let text = with_host(text);
+    let text = text.as_str();
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     Ok((parse_address(text)?, is_name.then(|| host.to_owned())))
@@ -157,7 +173,17 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         );
         return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
     }
+    let memory_warning = (serve_args.memory < MEMORY_SIZE_MIN).then(|| {
+        format!(
+            "--memory is only {}, so the server would flush constantly and cache almost nothing; give at least {}M",
+            size(serve_args.memory),
+            MEMORY_SIZE_MIN >> 20
+        )
+    });
     if serve_args.check_config {
+        if let Some(what) = &memory_warning {
+            out.warn(what);
+        }
         return check(args, &options, out);
     }
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -186,12 +212,14 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     };
     let http = http.map(|http| format!("{web}://{http}"));
     tracing::info!(%address, http, store = %dir.display(), "listening");
-    if let Some(error) = server.socket_error() {
-        let what = format!(
+    let socket_warning = server.socket_error().map(|error| {
+        format!(
             "could not create a socket in {} ({}): while the server runs, only its clients can write, not beach put, del and incr",
             dir.display(),
             error.kind()
-        );
+        )
+    });
+    for what in [memory_warning, socket_warning].into_iter().flatten() {
         // With --log, standard error is reserved for the log.
         if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }

@@ -350,21 +350,49 @@ fn flip(path: &Path, place: impl FnOnce(&[u8]) -> Option<usize>) -> CliResult<bo
     fs::write(path, bytes).map(|()| true).map_err(CommandError::file("write", path))
 }
 
-/// The number of lines shown of a tool's output.
-const LINES_MAX: usize = 8;
+/// A dump program, and how the tour presents its terminal view.
+struct DumpTool {
+    program: &'static str,
+    /// The command of `beach` that runs the program.
+    command: &'static str,
+    introduction: &'static str,
+    /// The number of lines shown from the start of the view, and from its end.
+    line_counts: (usize, usize),
+}
 
-/// The dump tools, in the order in which recovery reads their files: manifest, WAL, SSTables.
-const TOOLS: [&str; 3] = ["beach-manifest", "beach-walDump", "beach-sstDump"];
+/// The dump programs, in the order in which recovery reads their files.
+const TOOLS: [DumpTool; 3] = [
+    DumpTool {
+        program: "beach-manifest",
+        command: "manifest",
+        introduction: "The manifest has a row for each change to the files; the tree follows:",
+        line_counts: (20, 12),
+    },
+    DumpTool {
+        program: "beach-walDump",
+        command: "wal",
+        introduction: "The WAL has a row for each write that is not in an SSTable yet:",
+        line_counts: (7, 4),
+    },
+    DumpTool {
+        program: "beach-sstDump",
+        command: "sst",
+        introduction: "Each SSTable has a row; give one file to see its summary and entries:",
+        line_counts: (7, 4),
+    },
+];
+
+/// The columns that the tour leaves free to the left of a dump.
+const DUMP_INDENT: usize = 5;
+
+/// The name of a temporary store, which is also the placeholder in the commands that are shown.
+const TEMPORARY_NAME: &str = "DIR";
 
 impl Guide<'_> {
     fn look_inside(&mut self, place: &TourDir) -> CliResult<()> {
         self.title("Look inside: every file can be dumped on its own, without a lock")?;
-        let store = &place.store;
-        for tool in TOOLS {
-            match dump(tool, store) {
-                Some(lines) => self.show_dump(tool, place, &lines)?,
-                None => self.print_note(&format!("{tool} {}", display_dir(place)))?,
-            }
+        for tool in &TOOLS {
+            self.show_dump(tool, place)?;
         }
         if !place.keep {
             self.print_note("beach tour --dir DIR builds the same store and keeps it; then try:")?;
@@ -373,37 +401,49 @@ impl Guide<'_> {
         self.print_note(&format!("beach --db {} lsm", display_dir(place)))
     }
 
-    fn show_dump(&mut self, tool: &str, place: &TourDir, lines: &[String]) -> CliResult<()> {
+    fn show_dump(&mut self, tool: &DumpTool, place: &TourDir) -> CliResult<()> {
+        let command = format!("{} {}", tool.program, display_dir(place));
+        let width = self.out.width().unwrap_or(80).saturating_sub(DUMP_INDENT);
+        let text = dump(tool, place, width);
         self.shutdown.check()?;
-        let command = format!("{tool} {}", display_dir(place));
-        let text =
-            lines.join("\n").replace(&place.store.display().to_string(), &display_dir(place));
+        let Some(text) = text else { return self.print_note(&command) };
         if self.out.is_json() {
             return self.out.report(fields!("output", step: self.step, command, text));
         }
+        self.print_note(tool.introduction)?;
         self.print_note(&format!("$ {command}"))?;
-        for line in text.lines().take(LINES_MAX) {
-            self.print_note(&format!("  {line}"))?;
+        let (head, tail) = tool.line_counts;
+        let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+        let omitted = lines.len().saturating_sub(head + tail);
+        if omitted > 1 {
+            lines.drain(head + 1..head + omitted);
+            lines[head] = format!("… {omitted} more lines …");
         }
-        match lines.len().saturating_sub(LINES_MAX) {
-            0 => Ok(()),
-            more => self.print_note(&format!("  … and {more} more lines")),
+        for line in lines {
+            self.print_note(format!("  {line}").trim_end())?;
         }
+        self.out.line("")
     }
 }
 
 /// The store's directory, or a placeholder for a temporary one.
 fn display_dir(place: &TourDir) -> String {
-    if place.keep { place.store.display().to_string() } else { "DIR".to_owned() }
+    if place.keep { place.store.display().to_string() } else { TEMPORARY_NAME.to_owned() }
 }
 
-/// The tool's output for the store; `None` if the program is missing or fails.
-fn dump(tool: &str, store: &Path) -> Option<Vec<String>> {
-    let program = std::env::current_exe().ok()?.with_file_name(tool);
-    let output = Command::new(program).arg(store).output().ok()?;
+/// Returns the tool's terminal view of the store, or `None` if the tool fails.
+fn dump(tool: &DumpTool, place: &TourDir, width: usize) -> Option<String> {
+    let mut command = Command::new(std::env::current_exe().ok()?);
+    command.args([tool.command, "--pretty", "--color=never", "--"]);
+    if place.keep {
+        command.arg(&place.store);
+    } else {
+        // A relative path keeps the temporary directory out of the view.
+        command.arg(TEMPORARY_NAME).current_dir(&place.scratch.0);
+    }
+    let output = command.env("COLUMNS", width.to_string()).output().ok()?;
     let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
-    let lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    (!lines.is_empty()).then_some(lines)
+    Some(text.trim_end().to_owned())
 }
 
 /// The store and a temporary directory for copies; the store is temporary too unless `--dir` was given.
@@ -422,7 +462,7 @@ impl TourDir {
             return Err(CommandError::Usage(text));
         }
         let scratch = ScratchDir::create("tour")?;
-        let store = named.map_or_else(|| scratch.0.join("store"), Path::to_owned);
+        let store = named.map_or_else(|| scratch.0.join(TEMPORARY_NAME), Path::to_owned);
         Ok(TourDir { store, keep: named.is_some(), scratch })
     }
 

@@ -25,7 +25,7 @@ use campaign::{CampaignArgs, ExtentArgs};
 use mutants::MutantsArgs;
 use run::{BankArgs, RunArgs};
 
-/// Crash, corrupt and repair stores, and check that the guarantees hold
+/// Crash-test your own program or BeachDB itself, and check that no acknowledged write is lost
 #[derive(Clone, Debug, Parser)]
 #[command(name = "beach-crash")]
 pub(crate) struct CrashArgs {
@@ -38,10 +38,10 @@ pub(crate) struct CrashArgs {
 /// The subcommands of `beach-crash`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum CrashVerb {
-    /// Kill writers or your own program with SIGKILL, then check the store; exit 7 on lost, torn or
+    /// Kill your own program with SIGKILL, then check its store; exit 7 on lost, torn or
     /// unexpected data
     ///
-    /// With --dir, the built-in writers are tested. To test your own program, in any language, put
+    /// To test your own program, in any language, put
     /// its command after `--`. The program must write to the store given by --db, or to any
     /// database that --dump can print. Before each operation, it must print that operation to
     /// standard output, unbuffered, in the format of `beach apply`. It must print a line `ok` once
@@ -52,8 +52,12 @@ pub(crate) enum CrashVerb {
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
     /// time. Power loss is not tested. See docs/your-program.md.
-    #[command(override_usage = "beach-crash run [OPTIONS] --dir <DIR>
-       beach-crash run [OPTIONS] <--db <DIR>|--dump <COMMAND>> -- <PROGRAM>...")]
+    ///
+    /// With --dir instead of a program, BeachDB's built-in writers are tested.
+    #[command(
+        override_usage = "beach-crash run [OPTIONS] <--db <DIR>|--dump <COMMAND>> -- <PROGRAM>...
+       beach-crash run [OPTIONS] --dir <DIR>"
+    )]
     Run(RunArgs),
     /// Simulate a power loss at every disk operation, with every allowed outcome; exit 7 if a
     /// guarantee is violated

@@ -64,6 +64,13 @@ pub(crate) struct ManifestArgs {
     pub common: Common,
 }
 
+impl ManifestArgs {
+    /// Runs the program with these arguments, as a command of `beach`.
+    pub(crate) fn run(&self, out: &mut Output) -> CliResult {
+        run(self, out)
+    }
+}
+
 /// The subcommands of `beach-manifest`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum ManifestVerb {

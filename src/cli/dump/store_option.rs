@@ -10,18 +10,21 @@ pub(crate) struct StoreOption {
     /// The store's directory, in place of the path argument [default: $BEACH_DB]
     #[arg(long, value_name = "DIR")]
     db: Option<PathBuf>,
+    /// The store that `beach` selects, if the program runs as one of its commands.
+    #[arg(skip)]
+    pub fallback: Option<PathBuf>,
 }
 
 impl StoreOption {
-    /// Returns the given paths, followed by `--db`. If there are none, returns `$BEACH_DB`. An
-    /// empty `BEACH_DB` counts as unset.
+    /// Returns the given paths, followed by `--db`. If there are none, returns the fallback or
+    /// `$BEACH_DB`. An empty `BEACH_DB` counts as unset.
     pub(super) fn paths(&self, given: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
         let paths: Vec<_> = given.iter().chain(&self.db).cloned().collect();
         if !paths.is_empty() {
             return Ok(paths);
         }
         let named = std::env::var_os("BEACH_DB").filter(|name| !name.is_empty());
-        named.map(|dir| vec![PathBuf::from(dir)]).ok_or_else(|| {
+        self.fallback.clone().or(named.map(PathBuf::from)).map(|dir| vec![dir]).ok_or_else(|| {
             let what = "no file or store named; give FILE|DIR or --db DIR, or set BEACH_DB=DIR";
             CommandError::Usage(what.to_owned())
         })

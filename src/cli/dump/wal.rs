@@ -88,6 +88,13 @@ pub(crate) struct WalArgs {
     pub common: Common,
 }
 
+impl WalArgs {
+    /// Runs the program with these arguments, as a command of `beach`.
+    pub(crate) fn run(&self, out: &mut Output) -> CliResult {
+        dump(self, out)
+    }
+}
+
 /// The subcommands of `beach-walDump`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum WalVerb {

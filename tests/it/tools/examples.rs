@@ -16,7 +16,7 @@ use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{BEACH, MINUTE, RunResult, TestDir, terminal};
+use super::{BEACH, MINUTE, TestDir, help, terminal};
 use crate::server::free_port;
 use crate::support::skips::{Need, has};
 
@@ -48,23 +48,16 @@ fn programs() -> &'static Path {
 /// Returns the example blocks of a command and all its subcommands. The help is printed for a
 /// narrow terminal, where clap wraps as much as it can.
 fn blocks(words: &[&str]) -> Vec<(String, Vec<String>)> {
-    let [long, short] = ["--help", "-h"].map(|flag| {
-        let mut command = assert_cmd::Command::new(programs().join(words[0]));
-        command.args(&words[1..]).arg(flag).env("COLUMNS", "60");
-        RunResult::of(&mut command).expect(0).quietly().text().to_owned()
-    });
-    let section = |help: &str, heading: &str| -> Vec<String> {
-        let lines = help.lines().skip_while(|line| *line != heading).skip(1);
-        lines.take_while(|line| !line.is_empty()).map(str::to_owned).collect()
-    };
-    let examples = section(&long, "Examples:");
-    assert!(long.starts_with("Examples:\n  "), "{words:?} has no examples");
-    assert_eq!(examples, section(&short, "Examples:"));
+    let long = help::output(&[words, &["--help"]].concat(), "60");
+    let lines = long.lines().skip_while(|line| *line != "Examples:").skip(1);
+    let examples: Vec<String> =
+        lines.take_while(|line| !line.is_empty()).map(str::to_owned).collect();
+    assert!(!examples.is_empty(), "{words:?} has no examples");
     let mut found = vec![(words.join(" "), examples)];
-    for line in section(&long, "Commands:") {
-        // Continuation lines of a description are indented further.
-        let name = line[2..].split(' ').next().filter(|name| !name.is_empty());
-        found.extend(name.into_iter().flat_map(|name| blocks(&[words, &[name]].concat())));
+    // These commands show the help of another command or program.
+    let forwards = ["help", "wal", "sst", "manifest"];
+    for name in help::listed_commands(&long).into_iter().filter(|it| !forwards.contains(it)) {
+        found.extend(blocks(&[words, &[name]].concat()));
     }
     found
 }

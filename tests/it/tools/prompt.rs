@@ -136,3 +136,22 @@ fn a_script_holds_its_store_only_while_lines_are_waiting() {
     script.write("put tide low\nput --if-equals low tide turned\nget tide\n");
     assert_eq!(script.read_line(), "turned");
 }
+
+/// `use` overrides the keyspace of the command line, and a line's own option overrides `use`.
+#[test]
+fn a_script_ignores_case_and_can_change_its_keyspace() {
+    let place = TestDir::new();
+    let script = "SET Key 1\nUSE users\nPut Key 2\nflush\nget Key --in first\nGET Key\n";
+    place.feed(&["--in", "first"], script).expect(0).prints("1\n2\n");
+    place.feed(&[], "use users\nget Key\nuse default\nexists Key\n").expect(1).prints("2\n");
+    place.feed(&[], "use\n").expect(2).stderr_has("line 1: `use` takes one keyspace");
+}
+
+#[test]
+fn help_in_a_script_is_short_and_writes_nothing() {
+    let place = TestDir::new();
+    let ran = place.feed(&[], "help\n").expect(0);
+    assert!(ran.text().contains("use KEYSPACE") && ran.text().lines().count() <= 24);
+    assert!(place.feed(&[], "HELP PUT key\n").expect(0).text().starts_with("Store a value"));
+    assert!(!place.db().exists());
+}

@@ -33,7 +33,12 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
         ".wal@0x",
         ".sst@0x",
         "each as it was written",
-        "beach-walDump DIR",
+        "$ beach-manifest DIR",
+        "time (UTC)",
+        "$ beach-walDump DIR",
+        "crash:00",
+        "$ beach-sstDump DIR",
+        "first key",
     ] {
         assert!(ran.text().contains(text), "{text:?} is not in\n{}", ran.text());
     }

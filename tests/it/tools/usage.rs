@@ -48,6 +48,8 @@ fn completions_and_manual_pages_are_generated() {
     run(&["man", "--dir", pages.to_str().expect("text")]).expect(0).stderr_has("manual pages");
     let alias = std::fs::read_to_string(pages.join("beach-set.1")).expect("a page");
     assert_eq!(alias, ".so man1/beach-put.1\n");
+    let manifest = std::fs::read_to_string(pages.join("beach-manifest.1")).expect("a page");
+    assert!(manifest.contains("summarize"), "`beach manifest` has replaced the program's page");
     for name in ["beach", "beach-put", "beach-cluster-status", "beach-walDump", "beach-sstDump-at"]
     {
         let page = std::fs::read_to_string(pages.join(name.to_owned() + ".1")).expect(name);

@@ -62,6 +62,13 @@ pub(crate) struct TableArgs {
     pub verb: Option<TableVerb>,
 }
 
+impl TableArgs {
+    /// Runs the program with these arguments, as a command of `beach`.
+    pub(crate) fn run(&self, out: &mut Output) -> CliResult {
+        dump(self, out)
+    }
+}
+
 /// The subcommands of `beach-sstDump`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum TableVerb {
@@ -81,7 +88,7 @@ pub(crate) enum TableVerb {
         /// The key
         key: OsString,
         /// The keyspace of the key, given by its number as the dump shows it, such as `#2`
-        #[arg(long = "in", value_name = "KEYSPACE", default_value = "default")]
+        #[arg(long, visible_alias = "in", value_name = "KEYSPACE", default_value = "default")]
         keyspace: Keyspace,
     },
     /// Show histograms of key sizes, value sizes, entries per block and entries per prefix

@@ -1,0 +1,100 @@
+//! `beach wal`, `beach sst` and `beach manifest`, which run the dump programs in this process.
+
+use std::ffi::OsString;
+
+use clap::FromArgMatches as _;
+
+use super::{Args, ClapResult, Common, Verb, definition, parse_matches};
+use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
+use crate::cli::output::Color;
+use crate::cli::{CliResult, Output};
+
+/// The part of the command line that `beach` passes on to a dump program.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ForwardedArgs {
+    /// The arguments of the dump program
+    #[arg(value_name = "ARGUMENT", trailing_var_arg = true, allow_hyphen_values = true)]
+    words: Vec<OsString>,
+}
+
+/// A dump program with its parsed arguments.
+#[derive(Clone, Debug)]
+pub(crate) enum DumpProgram {
+    Wal(Box<WalArgs>),
+    Table(Box<TableArgs>),
+    Manifest(Box<ManifestArgs>),
+}
+
+impl DumpProgram {
+    pub(crate) fn run(&self, out: &mut Output) -> CliResult {
+        match self {
+            DumpProgram::Wal(args) => args.run(out),
+            DumpProgram::Table(args) => args.run(out),
+            DumpProgram::Manifest(args) => args.run(out),
+        }
+    }
+
+    /// Parses the words after `beach NAME`. Returns `None` if NAME is not a dump program.
+    fn parse(name: &str, words: &[OsString]) -> ClapResult<Option<DumpProgram>> {
+        let words = [&[OsString::from(format!("beach {name}"))][..], words].concat();
+        Ok(Some(match name {
+            "wal" => {
+                let matches = parse_matches(definition::<WalArgs>, &words)?;
+                DumpProgram::Wal(Box::new(WalArgs::from_arg_matches(&matches)?))
+            }
+            "sst" => {
+                let matches = parse_matches(definition::<TableArgs>, &words)?;
+                DumpProgram::Table(Box::new(TableArgs::from_arg_matches(&matches)?))
+            }
+            "manifest" => {
+                let matches = parse_matches(definition::<ManifestArgs>, &words)?;
+                DumpProgram::Manifest(Box::new(ManifestArgs::from_arg_matches(&matches)?))
+            }
+            _ => return Ok(None),
+        }))
+    }
+}
+
+/// Parses the arguments of the dump program, if the command is one. The global options of `beach`
+/// apply to the program too, and `--db` names the store to dump if no path is given.
+pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
+    let (name, forwarded) = match &args.verb {
+        Some(Verb::Wal(forwarded)) => ("wal", forwarded),
+        Some(Verb::Sst(forwarded)) => ("sst", forwarded),
+        Some(Verb::Manifest(forwarded)) => ("manifest", forwarded),
+        _ => return Ok(()),
+    };
+    // Clap has removed a leading `--`, which the dump program needs too.
+    let (before, _) = args.words.split_at(args.words.len() - forwarded.words.len());
+    let start = before.len() - usize::from(before.last().is_some_and(|word| word == "--"));
+    let Some(mut program) = DumpProgram::parse(name, &args.words[start..])? else { return Ok(()) };
+    let (common, store) = match &mut program {
+        DumpProgram::Wal(it) => (&mut it.common, &mut it.store),
+        DumpProgram::Table(it) => (&mut it.common, &mut it.store),
+        DumpProgram::Manifest(it) => (&mut it.common, &mut it.store),
+    };
+    store.fallback = args.store.dir_if_given().map(ToOwned::to_owned);
+    args.common = merge(&args.common, common);
+    common.clone_from(&args.common);
+    args.dump_program = Some(program);
+    Ok(())
+}
+
+/// Returns the dump program's own help for a command line like `beach help wal`.
+pub(super) fn forwarded_help(words: &[OsString]) -> Option<clap::Error> {
+    let help = words.iter().position(|word| word == "help")?;
+    let (name, rest) = words[help + 1..].split_first()?;
+    DumpProgram::parse(name.to_str()?, &[rest, &[OsString::from("--help")][..]].concat()).err()
+}
+
+/// Combines the options that `beach` has parsed with the later ones that the dump program has parsed.
+fn merge(earlier: &Common, later: &Common) -> Common {
+    Common {
+        enc: later.enc.or(earlier.enc),
+        decode: later.decode.or(earlier.decode),
+        decode_keys: later.decode_keys.or(earlier.decode_keys),
+        json: later.json || earlier.json,
+        quiet: later.quiet || earlier.quiet,
+        color: if later.color == Color::Auto { earlier.color } else { later.color },
+    }
+}

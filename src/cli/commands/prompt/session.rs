@@ -1,0 +1,95 @@
+//! The state of a prompt or script, and the commands that exist only there: `use` and `help`.
+
+use std::ffi::OsString;
+
+use crate::Keyspace;
+use crate::cli::args::{self, definition, help};
+use crate::cli::commands::takes_keyspace;
+use crate::cli::{Args, CliResult, CommandError, Output};
+
+/// The spellings of the option that selects a keyspace.
+const KEYSPACE_OPTIONS: [&str; 3] = ["--keyspace", "--in", "--cf"];
+
+const OWN_COMMANDS: &str = "\
+help COMMAND        Show the arguments of a command
+use KEYSPACE        Run the following commands in this keyspace
+exit                Leave the prompt";
+
+/// The options that apply to every line.
+pub(super) struct Session {
+    /// The program's name and its options, except the keyspace.
+    words: Vec<OsString>,
+    pub(super) keyspace: Option<String>,
+}
+
+impl Session {
+    pub(super) fn new(args: &Args) -> Session {
+        let (mut words, mut given) = (Vec::new(), args.words.iter());
+        while let Some(word) = given.next() {
+            let text = word.to_string_lossy();
+            let name = text.split('=').next().unwrap_or_default();
+            if !KEYSPACE_OPTIONS.contains(&name) {
+                words.push(word.clone());
+            } else if !text.contains('=') {
+                given.next();
+            }
+        }
+        Session { words, keyspace: args.store.keyspace.clone() }
+    }
+
+    /// Returns the complete command line for a line of input. Returns `None` if the line is empty,
+    /// or if the session has handled it. The case of the command's name is ignored.
+    pub(super) fn interpret(
+        &mut self,
+        mut words: Vec<OsString>,
+        out: &mut Output,
+    ) -> CliResult<Option<Vec<OsString>>> {
+        let Some(name) = words.first_mut() else { return Ok(None) };
+        if !name.as_encoded_bytes().starts_with(b"-") {
+            name.make_ascii_lowercase();
+        }
+        if words[0] == "use" {
+            self.select_keyspace(&words[1..])?;
+            return Ok(None);
+        }
+        if words[0] == "help" || words[0] == "?" {
+            words = words[1..].iter().map(|word| word.to_ascii_lowercase()).collect();
+            if words.first().is_none_or(|it| it == "help" || it == "use" || it == "exit") {
+                out.bytes(format!("{}\n\n{OWN_COMMANDS}\n", help::overview()).as_bytes())?;
+                out.flush_stdout()?;
+                return Ok(None);
+            }
+            // Drop any arguments, because `put KEY -h` would store `-h` as the value.
+            let program = definition::<Args>();
+            let is_nested =
+                program.find_subcommand(&words[0]).is_some_and(clap::Command::has_subcommands);
+            words.truncate(if is_nested { 2 } else { 1 });
+            words.push("-h".into());
+        }
+        Ok(Some(self.words.iter().cloned().chain(words).collect()))
+    }
+
+    /// Parses a complete command line. A command that works on keys gets the session's keyspace,
+    /// unless the line names another.
+    pub(super) fn parse(&self, words: Vec<OsString>) -> Result<Args, clap::Error> {
+        let mut args = args::parse_beach(words)?;
+        if let Some(name) = &self.keyspace
+            && args.store.keyspace.is_none()
+            && args.verb.as_ref().is_none_or(takes_keyspace)
+        {
+            args.words.insert(1, format!("--keyspace={name}").into());
+            args.store.keyspace = Some(name.clone());
+        }
+        Ok(args)
+    }
+
+    fn select_keyspace(&mut self, words: &[OsString]) -> CliResult<()> {
+        let name = if let [name] = words { name.to_str() } else { None };
+        let name = name.ok_or_else(|| {
+            CommandError::Usage("`use` takes one keyspace, as in: use users".to_owned())
+        })?;
+        Keyspace::check_name(name).map_err(CommandError::Usage)?;
+        self.keyspace = (name != "default").then(|| name.to_owned());
+        Ok(())
+    }
+}

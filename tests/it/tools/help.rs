@@ -1,0 +1,95 @@
+//! The layout of the help of all five programs, and the command `help`.
+
+use std::path::Path;
+
+use super::{BEACH, RunResult, TestDir};
+
+fn program(name: &str) -> assert_cmd::Command {
+    let mut command = assert_cmd::Command::new(Path::new(BEACH).with_file_name(name));
+    command.env_remove("BEACH_DB").env_remove("CLICOLOR_FORCE");
+    command
+}
+
+/// Returns the output of a command line, which starts with the program's name, at this width.
+pub(super) fn output(words: &[&str], columns: &str) -> String {
+    let ran = RunResult::of(program(words[0]).args(&words[1..]).env("COLUMNS", columns));
+    ran.expect(0).quietly().text().to_owned()
+}
+
+/// Returns the names of the commands that the output of `--help` lists.
+pub(super) fn listed_commands(help: &str) -> Vec<&str> {
+    let ends = ["Arguments:", "Options:", "Other programs:", "Global options:"];
+    let lines = help.lines().skip_while(|line| !line.starts_with("Usage:"));
+    let lines = lines.take_while(|line| !ends.contains(line));
+    // The continuation lines of a description are indented further.
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| !name.is_empty()).collect()
+}
+
+fn help(line: &str) -> String {
+    output(&line.split(' ').collect::<Vec<_>>(), "80")
+}
+
+#[track_caller]
+fn assert_in_order(text: &str, parts: &[&str]) {
+    let mut rest = text;
+    for part in parts {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part:?} is not next in\n{text}")).1;
+    }
+}
+
+#[test]
+fn every_program_describes_itself_first_and_has_a_help_command() {
+    for (name, command, start) in [
+        ("beach", "put", "An LSM key-value store"),
+        ("beach-walDump", "salvage", "Show the operations"),
+        ("beach-sstDump", "doctor", "Show an SSTable"),
+        ("beach-manifest", "lsm", "Show a manifest"),
+        ("beach-crash", "run", "Crash-test your own program"),
+    ] {
+        let text = help(&format!("{name} --help"));
+        assert!(text.starts_with(start), "{text}");
+        assert_in_order(&text, &["\nUsage:", "\nGlobal options:", "\nExamples:", "\nExit status:"]);
+        assert_eq!(help(&format!("{name} help")), text);
+        let text = help(&format!("{name} {command} --help"));
+        assert_eq!(help(&format!("{name} help {command}")), text);
+    }
+    assert_eq!(help("beach help wal"), help("beach wal --help"));
+    assert!(help("beach help sst doctor").contains("Usage: beach sst doctor"));
+}
+
+#[test]
+fn commands_are_grouped_and_the_other_programs_are_named() {
+    let groups = ["\nData:\n  put ", "\nImport and export:", "\nInspect:", "\nBack up and repair:"];
+    let programs =
+        ["\n  beach-walDump", "\n  beach-sstDump", "\n  beach-manifest", "\n  beach-crash"];
+    assert_in_order(&help("beach --help"), &[&groups[..], &["\nLearn:"], &programs].concat());
+    let crash = ["\nTest your own program:\n  run ", "\nTest BeachDB itself:\n  power "];
+    assert_in_order(&help("beach-crash --help"), &crash);
+}
+
+#[test]
+fn the_short_help_of_an_everyday_command_fits_one_screen() {
+    for name in "put get del scan exists ttl expire rename incr dump check backup".split(' ') {
+        let text = help(&format!("beach {name} -h"));
+        assert!(text.lines().count() <= 24 && text.contains("\nExamples"), "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    }
+}
+
+#[test]
+fn a_command_names_only_the_global_options_that_apply_but_accepts_all() {
+    let (flush, get) = (help("beach flush --help"), help("beach get --help"));
+    assert!(flush.contains("--wait") && !flush.contains("--decode"), "{flush}");
+    assert!(get.contains("--decode") && !get.contains("--wait"), "{get}");
+    assert!(!get.contains("Print NDJSON") && help("beach --help").contains("Print NDJSON"));
+    TestDir::with(&[("k", "v")]).run(["flush", "--decode-keys", "json", "--enc", "hex"]).expect(0);
+}
+
+#[test]
+fn a_dump_program_still_reads_a_store_named_help() {
+    let place = TestDir::with(&[("tide", "low")]);
+    std::fs::rename(place.db(), place.path("help")).expect("renamed");
+    let ran = RunResult::of(program("beach-walDump").arg("help").current_dir(place.0.path()));
+    assert!(ran.expect(0).text().contains("tide"));
+}
