@@ -4,12 +4,16 @@
 //! are fixed beforehand. [`TextTable`](super::TextTable) is for tables that fit into memory.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use textwrap::core::display_width;
 
 use crate::cli::output::{BOLD, PLAIN};
-use crate::cli::{CliResult, Output};
+use crate::cli::{CliResult, Output, waiting};
+use crate::inspect::utc;
 use crate::text::encode::printable;
+use crate::{Db, Keyspace};
 
 /// The spaces between two columns.
 const GAP: &str = "  ";
@@ -128,6 +132,19 @@ pub(crate) fn print_labelled(
         out.spans(&[(BOLD, &label), (PLAIN, line)])?;
     }
     Ok(())
+}
+
+/// Returns the keyspace names of the store in `dir`. If there is no store, or if it cannot be
+/// opened, there are no names, and a view shows keyspaces by number.
+pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
+    let read = || Db::open_read_only(dir)?.snapshot().keyspace_names();
+    waiting::retry_while_moved(read).unwrap_or_default()
+}
+
+/// Formats a time in UTC to the second, as in `2026-03-01 13:30:05`.
+pub(crate) fn date_and_time(time_ms: u64) -> String {
+    let text = utc(time_ms).replace('T', " ");
+    text[..text.len() - ".000Z".len()].to_owned()
 }
 
 /// The mark for omitted text.

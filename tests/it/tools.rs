@@ -15,7 +15,7 @@ mod cost;
 mod disk;
 mod examples;
 mod habits;
-mod help;
+pub(crate) mod help;
 mod import;
 mod incomplete;
 mod json;
@@ -36,6 +36,7 @@ mod terminal;
 mod tour;
 mod usage;
 mod user_text;
+mod views;
 mod wal_history;
 mod watch;
 

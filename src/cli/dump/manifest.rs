@@ -289,7 +289,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
             continue;
         }
         if view.is_some() {
-            ManifestView::name_keyspaces(dump.out, path);
+            dump.out.keyspaces = crate::cli::view::keyspace_names(path);
         }
         dump.dump_paths(
             std::slice::from_ref(path),

@@ -195,7 +195,9 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
 }
 
 /// The commands of `beach` that write, or that do not inspect a store.
-const NOT_INSPECTING: [&str; 21] = [
+const NOT_INSPECTING: [&str; 23] = [
+    "expire",
+    "rename",
     "backup",
     "restore",
     "user",
@@ -225,6 +227,10 @@ const NOT_INSPECTING: [&str; 21] = [
 const INSPECTING: &[(&str, &str)] = &[
     (BEACH, "--db sand get key001"),
     (BEACH, "--db sand scan"),
+    (BEACH, "--db sand keys key*"),
+    (BEACH, "wal sand"),
+    (BEACH, "sst sand"),
+    (BEACH, "manifest sand"),
     (BEACH, "--db sand exists key001"),
     (BEACH, "--db sand ttl key001"),
     (BEACH, "--db sand keyspaces"),
@@ -268,10 +274,7 @@ const INSPECTING: &[(&str, &str)] = &[
 /// The commands that a tool's help lists.
 fn commands(beach: &Beach, tool: &str) -> BTreeSet<String> {
     let help = beach.run(tool, &["--help"]).out;
-    let Some((_, list)) = help.split_once("\nCommands:\n") else { return BTreeSet::new() };
-    let lines = list.lines().take_while(|line| !line.is_empty());
-    let command = |line: &str| line.strip_prefix("  ")?.split(' ').next().map(str::to_owned);
-    lines.filter_map(command).filter(|command| !command.is_empty()).collect()
+    crate::tools::help::listed_commands(&help).into_iter().map(str::to_owned).collect()
 }
 
 /// Content, size, inode and times of every file, and of the directory.

@@ -17,7 +17,7 @@ pub(super) fn output(words: &[&str], columns: &str) -> String {
 }
 
 /// Returns the names of the commands that the output of `--help` lists.
-pub(super) fn listed_commands(help: &str) -> Vec<&str> {
+pub(crate) fn listed_commands(help: &str) -> Vec<&str> {
     let ends = ["Arguments:", "Options:", "Other programs:", "Global options:"];
     let lines = help.lines().skip_while(|line| !line.starts_with("Usage:"));
     let lines = lines.take_while(|line| !ends.contains(line));

@@ -103,7 +103,7 @@ fn text_wraps_at_the_width_in_columns() {
     }
     let help = shown(&["get", "--help"], &[("COLUMNS", "60"), ("TERM", "dumb")]);
     // Examples are not wrapped, so that they can be copied.
-    let mut lines = help.lines().skip_while(|line| !line.trim_end().is_empty());
+    let mut lines = help.lines().take_while(|line| !line.starts_with("Examples:"));
     assert!(lines.clone().count() > 5, "{help}");
     assert!(lines.all(|line| line.trim_end().chars().count() <= 60), "{help}");
 }

@@ -5,11 +5,11 @@ use textwrap::core::display_width;
 use super::{details, range_delete, written};
 use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED};
-use crate::cli::view::{Rows, Width, print_labelled, print_wrapped};
+use crate::cli::view::{Rows, Width, date_and_time, print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
 use crate::inspect::find::{FindTotals, VersionFate};
 use crate::inspect::versions::{DeadReason, KeyVersion, VersionPlace};
-use crate::inspect::{Period, Timeline, utc};
+use crate::inspect::{Period, Timeline};
 
 const SEQNO_WIDTH: usize = 8;
 const SIZE_WIDTH: usize = 10;
@@ -143,8 +143,7 @@ impl FindView {
         let Some(period) = period else { return "-".to_owned() };
         let is_long = period.to_string().contains("..");
         self.has_period |= is_long;
-        let time = utc(period.from_ms).replace('T', " ");
-        format!("{}{}", &time[..time.len() - ".000Z".len()], if is_long { "+" } else { "" })
+        format!("{}{}", date_and_time(period.from_ms), if is_long { "+" } else { "" })
     }
 }
 

@@ -166,10 +166,10 @@ fn note(applied: &AppliedEdit<'_>) -> String {
         return String::new();
     }
     let edit = applied.edit;
-    let begun = edit.logs_added.iter().map(|log| format!("log {} begins", log.number));
+    let begun = edit.logs_added.iter().map(|log| format!("WAL {} begins", log.number));
     let grown =
-        edit.logs_grown.iter().map(|(log, size)| format!("log {log} grows to {size} bytes"));
-    let ended = edit.logs_ended.iter().map(|(log, end)| format!("log {log} ends at {end:#x}"));
-    let dropped = edit.logs_dropped.iter().map(|log| format!("log {log} is no longer needed"));
+        edit.logs_grown.iter().map(|(log, size)| format!("WAL {log} grows to {size} bytes"));
+    let ended = edit.logs_ended.iter().map(|(log, end)| format!("WAL {log} ends at {end:#x}"));
+    let dropped = edit.logs_dropped.iter().map(|log| format!("WAL {log} is no longer needed"));
     begun.chain(grown).chain(ended).chain(dropped).take(4).collect::<Vec<_>>().join(", ")
 }

@@ -5,15 +5,14 @@ mod tree;
 
 use std::path::Path;
 
-use crate::Db;
 use crate::cli::dump::foreign_log::engines;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, print_wrapped};
+use crate::cli::view::{Rows, Width, date_and_time, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, plural, size};
+use crate::inspect::Finding;
 use crate::inspect::foreign::journal::{ForeignEdit, ForeignJournal};
 use crate::inspect::frames::Hole;
 use crate::inspect::manifest::{ManifestEdit, ManifestItem};
-use crate::inspect::{Finding, utc};
 use files::FileList;
 
 /// The widest that a column of files or keys becomes, so that a wide terminal keeps a row together.
@@ -31,13 +30,6 @@ pub(super) struct ManifestView {
 }
 
 impl ManifestView {
-    /// Looks up the keyspace names of the store at `path`. If `path` is a file, or the store cannot
-    /// be opened, keyspaces appear by number.
-    pub(super) fn name_keyspaces(out: &mut Output, path: &Path) {
-        let names = Db::open_read_only(path).and_then(|db| db.snapshot().keyspace_names());
-        out.keyspaces = names.unwrap_or_default();
-    }
-
     /// Prints a part of a BeachDB manifest.
     pub(super) fn item(&mut self, out: &mut Output, item: &ManifestItem<'_>) -> CliResult<()> {
         match item {
@@ -120,8 +112,7 @@ impl ManifestView {
 
     fn edit(&mut self, out: &mut Output, report: &ManifestEdit) -> CliResult<()> {
         let Some(edit) = &report.edit else { return Ok(()) };
-        let time = utc(edit.time_ms).replace('T', " ");
-        let (time, cause) = (&time[..time.len() - ".000Z".len()], edit.reason.to_string());
+        let (time, cause) = (&*date_and_time(edit.time_ms), edit.reason.to_string());
         let columns = [("time (UTC)", 19), ("cause", 10)];
         self.row(out, report.number, (columns, [time, cause.as_str()]), &FileList::of(edit))
     }

@@ -7,12 +7,14 @@ use textwrap::core::display_width;
 
 use super::size_bar;
 use super::summary::{EntryRow, TableSummary};
+use crate::Level;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
-use crate::cli::view::{Rows, Width, ellipsis, print_labelled, print_wrapped, shorten};
-use crate::cli::{CliResult, Dump, Output, plural, quoted, size, waiting};
+use crate::cli::view::{
+    Rows, Width, ellipsis, keyspace_names, print_labelled, print_wrapped, shorten,
+};
+use crate::cli::{CliResult, Dump, Output, plural, quoted, size};
 use crate::inspect::{Finding, live_files};
 use crate::text::encode::printable;
-use crate::{Db, Level};
 
 /// The width of the labels in a file's summary.
 const LABEL_WIDTH: usize = 12;
@@ -130,18 +132,12 @@ impl View {
         dump.report_corrupt_file(dir, totals.damaged)
     }
 
-    /// Looks up the keyspace names of the store in `dir`. If there is no store, or if it cannot be
-    /// opened, keyspaces appear by number.
+    /// Looks up the keyspace names of the store in `dir`, unless the output has them already.
     fn load_keyspace_names(&mut self, out: &mut Output, dir: &Path) {
         if self.named_dir.as_deref() == Some(dir) {
             return;
         }
-        let names = waiting::retry_while_moved(|| {
-            let db = Db::open_read_only(dir)?;
-            let snapshot = db.snapshot();
-            snapshot.keyspace_names()
-        });
-        out.keyspaces = names.unwrap_or_default();
+        out.keyspaces = keyspace_names(dir);
         self.named_dir = Some(dir.to_owned());
     }
 

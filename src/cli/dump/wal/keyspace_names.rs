@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::cli::waiting;
+use crate::cli::view;
 use crate::inspect::frames::FileHeader;
 use crate::inspect::{Header, Op, live_files};
 use crate::vfs::os::OsVfs;
@@ -63,7 +63,6 @@ impl KeyspaceNames {
         if self.header.as_ref().is_some_and(|header| header.store != store) {
             return None;
         }
-        let db = waiting::retry_while_moved(|| Db::open_read_only(&self.dir)).ok()?;
-        db.snapshot().keyspace_names().ok()
+        Some(view::keyspace_names(&self.dir))
     }
 }

@@ -1,0 +1,160 @@
+//! The default output of the dump programs: golden files hold the terminal views, and the output in
+//! a pipe is still what earlier versions printed.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use assert_cmd::Command;
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::vfs::sim::SimVfs;
+use beachdb::{Db, Durability, Options, Result, WriteBatch};
+
+use super::{RunResult, TestDir};
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
+}
+
+/// Runs a command line in `dir`, for a terminal of the given width.
+fn run(dir: &Path, line: &str, columns: usize) -> RunResult {
+    let mut words = line.split(' ');
+    let mut command = Command::cargo_bin(words.next().expect("a program")).expect("the program");
+    command.args(words).current_dir(dir).env_remove("BEACH_DB").env("COLUMNS", columns.to_string());
+    RunResult::of(&mut command)
+}
+
+/// Creates the store `db` on a simulated disk, whose ids and times are the same in every run, and
+/// copies it to a real directory.
+fn store(fill: fn(&Db) -> Result<()>) -> Result<TestDir> {
+    let vfs = SimVfs::new();
+    let options = Options::new().vfs(Arc::new(vfs.clone())).table_size(64 << 10);
+    let db = options.runtime(Arc::new(InlineRuntime::new(1))).open("db")?;
+    fill(&db)?;
+    db.close()?;
+    let place = TestDir::new();
+    fs::create_dir(place.db()).expect("a directory");
+    for (path, bytes) in vfs.dump() {
+        fs::write(place.db().join(path.file_name().expect("a name")), bytes).expect("a file");
+    }
+    Ok(place)
+}
+
+fn few_writes(db: &Db) -> Result<()> {
+    let users = db.keyspace("users")?;
+    db.put("tide", "low at six")?;
+    db.put(users.key("ada"), r#"{"name":"Ada Lovelace","city":"London","buckets":2}"#)?;
+    let mut batch = WriteBatch::new();
+    batch.put_with("seat:14", "ada", db.expiring_in(Duration::from_mins(90)));
+    batch.delete("wind").delete_range("cart:1".."cart:5");
+    db.write(batch, Durability::Sync).map(drop)
+}
+
+fn many_writes(db: &Db) -> Result<()> {
+    let orders = db.keyspace("orders")?;
+    for number in 0..6000_u64 {
+        let mut batch = WriteBatch::new();
+        let value = format!(r#"{{"total":{},"state":"paid"}}"#, number.pow(3) % 99_991);
+        batch.put(orders.key(format!("order:{:05}", number * 7 % 5003)), value);
+        db.write(batch, Durability::Buffered)?;
+        match number {
+            4999 => drop(
+                db.compact("a".."z").and_then(|_| db.compact(orders.key("a")..orders.key("z")))?,
+            ),
+            1999 | 5999 => db.flush()?,
+            _ => {}
+        }
+    }
+    few_writes(db)
+}
+
+/// Returns the name of the store's first file with this extension.
+fn first_file(dir: &Path, extension: &str) -> String {
+    let names = fs::read_dir(dir).expect("a store").map(|it| it.expect("an entry").file_name());
+    let names = names.map(|name| name.into_string().expect("text"));
+    names.filter(|name| name.ends_with(extension)).min().expect("such a file")
+}
+
+/// Compares the terminal views of the store `name` in `dir` with a golden file.
+fn assert_views(golden: &str, dir: &Path, name: &str, more: &[&str]) {
+    let mut text = String::new();
+    let dumps =
+        ["beach-walDump", "beach-sstDump", "beach-manifest"].map(|it| format!("{it} {name}"));
+    for columns in [80, 120] {
+        for line in dumps.iter().map(String::as_str).chain(more.iter().copied()) {
+            let ran = run(dir, &format!("{line} --pretty"), columns);
+            for row in ran.text().lines() {
+                assert!(row.chars().count() <= columns, "{line}: wider than {columns}: {row}");
+            }
+            text += &format!("$ {line}  # {columns} columns\n{}exit {}\n\n", ran.text(), ran.code);
+        }
+    }
+    let path = fixture(&format!("golden/view-{golden}.txt"));
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        fs::write(&path, &text).expect("the golden file");
+    }
+    let expected = fs::read_to_string(path).unwrap_or_default();
+    assert!(
+        text == expected,
+        "UPDATE_GOLDEN=1 rewrites view-{golden}.txt, which differs from:\n{text}"
+    );
+}
+
+#[test]
+fn the_views_of_a_tiny_store_match_the_golden_file() -> Result<()> {
+    let place = store(few_writes)?;
+    assert_views("tiny", place.0.path(), "db", &["beach --db db find tide"]);
+    Ok(())
+}
+
+#[test]
+fn the_views_of_a_large_store_match_the_golden_file() -> Result<()> {
+    let place = store(many_writes)?;
+    let table = format!("beach-sstDump db/{}", first_file(&place.db(), ".sst"));
+    let find = "beach --db db --in orders find order:0000 --prefix";
+    assert_views("large", place.0.path(), "db", &[&table, find]);
+    Ok(())
+}
+
+#[test]
+fn the_views_of_a_corrupt_store_match_the_golden_file() -> Result<()> {
+    let place = store(many_writes)?;
+    let names = [".sst", ".wal"].map(|extension| first_file(&place.db(), extension));
+    for (name, offset) in names.iter().zip([100, 200]) {
+        let mut bytes = fs::read(place.db().join(name)).expect("a file");
+        bytes[offset..offset + 8].fill(0xee);
+        fs::write(place.db().join(name), bytes).expect("a file");
+    }
+    let table = format!("beach-sstDump db/{}", names[0]);
+    assert_views("corrupt", place.0.path(), "db", &[&table, "beach --db db repair"]);
+    Ok(())
+}
+
+#[test]
+fn the_views_of_a_rocksdb_store_match_the_golden_file() {
+    let table = format!("beach-sstDump base/{}", first_file(&fixture("rocksdb/base"), ".sst"));
+    assert_views("rocksdb", &fixture("rocksdb"), "base", &[&table]);
+}
+
+/// The programs of commit `6d340b8` wrote `piped.txt`, and it is never rewritten. The one
+/// difference that is allowed is the indented operations of `beach-walDump`.
+#[test]
+fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
+    let transcript = fs::read_to_string(fixture("golden/piped.txt")).expect("the transcript");
+    let commands: Vec<_> = transcript.split("\n$ ").skip(1).collect();
+    assert!(commands.len() > 10, "{}", commands.len());
+    for command in commands {
+        let (line, expected) = command.split_once('\n').expect("a command and its output");
+        let ran = run(&fixture(""), line, 80).expect(0);
+        if line.starts_with("beach-walDump") && !line.contains("--") {
+            let frames = ran.text().split_inclusive('\n').filter(|it| !it.starts_with("    "));
+            assert_eq!(frames.collect::<String>(), expected, "{line}");
+            assert_ne!(ran.text(), expected, "{line} prints no operations");
+            run(&fixture(""), &format!("{line} --ops"), 80).prints(ran.text());
+            run(&fixture(""), &format!("{line} --physical"), 80).prints(expected);
+        } else {
+            assert_eq!(ran.text(), expected, "{line}");
+        }
+    }
+}
