@@ -201,7 +201,7 @@ async function examine() {
     await check(view);
   }
   await listingAgrees(HOME);
-  for (const [line, words] of [['beach --db x put a b', 'installed program'], ['beach --db x repair', 'installed program'], ['ls', 'a line begins with beach'], ['beach --db x stats --watch', 'installed program'], ['beach-walDump --since 14:30 x', '+01:00']]) {
+  for (const [line, words] of [['beach --db x put a b', 'installed program'], ['beach --db x repair', 'installed program'], ['ls', 'must begin with beach'], ['beach --db x stats --watch', 'installed program'], ['beach-walDump --since 14:30 x', '+01:00']]) {
     await submit({line});
     assert.deepEqual([await status(), (await text('#notes')).includes(words)], [2, true], `${line}: ${await text('#notes')}`);
   }
