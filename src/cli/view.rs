@@ -18,6 +18,9 @@ use crate::{Db, Keyspace};
 /// The spaces between two columns.
 const GAP: &str = "  ";
 
+/// The name that the views give to the keyspace of the store's own metadata.
+pub(crate) const INTERNAL: &str = "internal";
+
 /// The options that choose between the terminal view and the physical view.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct ViewArgs {
@@ -46,6 +49,9 @@ pub(crate) enum Width {
     Number(usize),
     /// Left-aligned text that gets this many shares of the space that the other columns leave.
     Share(usize),
+    /// Like `Share(1)`, for the first or last key of an SSTable. Such keys tend to differ only at
+    /// their ends, so a long key loses its middle.
+    Key,
 }
 
 /// A table that is printed row by row and fits [`Output::view_width`].
@@ -88,22 +94,25 @@ impl Rows {
                     used += width.max(cells.get(index).map_or(0, |it| it.len()))
                 }
                 Width::Share(share) => shares += share,
+                Width::Key => shares += 1,
             }
         }
         let mut left = self.width.saturating_sub(used);
         let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
         let lay_out_cell = |(index, (cell, (_, width))): (usize, (&Cow<'_, str>, &(_, Width)))| {
             let gap = if index + 1 == count { "" } else { GAP };
-            let width = match *width {
-                Width::Number(width) => return format!("{cell:>width$}{gap}"),
-                Width::Text(width) => width,
-                Width::Share(share) => {
-                    let width = left * share / shares;
-                    (left, shares) = (left - width, shares - share);
-                    width.max(Rows::SHARE_MIN)
-                }
+            let mut take = |share: usize| {
+                let width = left * share / shares;
+                (left, shares) = (left - width, shares - share);
+                width.max(Rows::SHARE_MIN)
             };
-            let text = shorten(cell, width, &self.ellipsis);
+            let (width, is_key) = match *width {
+                Width::Number(width) => return format!("{cell:>width$}{gap}"),
+                Width::Text(width) => (width, false),
+                Width::Share(share) => (take(share), false),
+                Width::Key => (take(1), true),
+            };
+            let text = if is_key { shorten_middle } else { shorten }(cell, width, &self.ellipsis);
             let padding =
                 if gap.is_empty() { 0 } else { width.saturating_sub(display_width(&text)) };
             format!("{text}{:padding$}{gap}", "")
@@ -135,10 +144,12 @@ pub(crate) fn print_labelled(
 }
 
 /// Returns the keyspace names of the store in `dir`. If there is no store, or if it cannot be
-/// opened, there are no names, and a view shows keyspaces by number.
+/// opened, a view shows the user's keyspaces by number.
 pub(crate) fn keyspace_names(dir: &Path) -> BTreeMap<Keyspace, String> {
     let read = || Db::open_read_only(dir)?.snapshot().keyspace_names();
-    waiting::retry_while_moved(read).unwrap_or_default()
+    let mut names = waiting::retry_while_moved(read).unwrap_or_default();
+    names.insert(Keyspace::SYSTEM, INTERNAL.to_owned());
+    names
 }
 
 /// Formats a time in UTC to the second, as in `2026-03-01 13:30:05`.
@@ -168,6 +179,16 @@ pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a
     text.into()
 }
 
+/// Like [`shorten`], but keeps the end of the text in two thirds of the width.
+fn shorten_middle<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
+    if display_width(text) <= width {
+        return text.into();
+    }
+    let reversed: String = text.chars().rev().collect();
+    let end: String = shorten(&reversed, width * 2 / 3, "").chars().rev().collect();
+    format!("{}{end}", shorten(text, width - display_width(&end), ellipsis)).into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,6 +205,12 @@ mod tests {
         assert_eq!(row(["1", "tide", ""]), "  1  tide");
         assert_eq!(row(["1", "customer:1", &"v".repeat(99)]), "  1  custom…  vvvvvvvvvvvvv…");
         assert_eq!(row(["123456", "customer:1", &"v".repeat(99)]), "123456  custo…  vvvvvvvvvvv…");
+    }
+
+    #[test]
+    fn a_long_key_keeps_its_end() {
+        assert_eq!(shorten_middle("[orders] order:04834", 13, "…"), "[ord…er:04834");
+        assert_eq!(shorten_middle("order:1", 13, "…"), "order:1");
     }
 
     #[test]

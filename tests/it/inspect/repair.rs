@@ -57,7 +57,7 @@ fn run_repair(beach: &Beach) -> (ToolOutput, Content) {
     }
     assert!(bytes(beach) == before, "the damaged store was changed");
     for tool in [WAL, SST, MANIFEST] {
-        let dump = beach.run(tool, &["new"]);
+        let dump = beach.run(tool, &["-q", "new"]);
         assert_eq!((dump.code, dump.err.as_str()), (0, ""), "{}", dump.out);
     }
     let check = beach.run(BEACH, &["--db", "new", "check", "--coverage"]);

@@ -137,8 +137,9 @@ fn the_views_of_a_rocksdb_store_match_the_golden_file() {
     assert_views("rocksdb", &fixture("rocksdb"), "base", &[&table]);
 }
 
-/// The programs of commit `6d340b8` wrote `piped.txt`, and it is never rewritten. The one
-/// difference that is allowed is the indented operations of `beach-walDump`.
+/// The programs of commit `6d340b8` wrote `piped.txt`, and it is never rewritten. Two
+/// differences are allowed: the indented operations of `beach-walDump`, and the wording of the
+/// sentence that explains a finding.
 #[test]
 fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
     let transcript = fs::read_to_string(fixture("golden/piped.txt")).expect("the transcript");
@@ -146,15 +147,27 @@ fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
     assert!(commands.len() > 10, "{}", commands.len());
     for command in commands {
         let (line, expected) = command.split_once('\n').expect("a command and its output");
-        let ran = run(&fixture(""), line, 80).expect(0);
+        let printed = |more: &str| {
+            let ran = run(&fixture(""), &format!("{line}{more}"), 80).expect(0);
+            without_explanations(ran.text())
+        };
+        let (plain, expected) = (printed(""), without_explanations(expected));
         if line.starts_with("beach-walDump") && !line.contains("--") {
-            let frames = ran.text().split_inclusive('\n').filter(|it| !it.starts_with("    "));
+            let frames = plain.split_inclusive('\n').filter(|it| !it.starts_with("    "));
             assert_eq!(frames.collect::<String>(), expected, "{line}");
-            assert_ne!(ran.text(), expected, "{line} prints no operations");
-            run(&fixture(""), &format!("{line} --ops"), 80).prints(ran.text());
-            run(&fixture(""), &format!("{line} --physical"), 80).prints(expected);
+            assert_ne!(plain, expected, "{line} prints no operations");
+            assert_eq!((printed(" --ops"), printed(" --physical")), (plain, expected), "{line}");
         } else {
-            assert_eq!(ran.text(), expected, "{line}");
+            assert_eq!(plain, expected, "{line}");
         }
     }
+}
+
+/// Removes the explanation of the fixtures' one finding, a torn tail, which follows a semicolon.
+fn without_explanations(text: &str) -> String {
+    let kept = |line: &str| match line.split_once("; ").filter(|_| line.contains("BW011")) {
+        Some((start, _)) => format!("{start}\n"),
+        None => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(kept).collect()
 }

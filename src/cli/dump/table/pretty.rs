@@ -101,8 +101,8 @@ impl View {
             ("size", Width::Number(10)),
             ("entries", Width::Number(7)),
             ("tombstones", Width::Number(10)),
-            ("first key", Width::Share(1)),
-            ("last key", Width::Share(1)),
+            ("first key", Width::Key),
+            ("last key", Width::Key),
         ];
         let (rows, mut totals) = (Rows::new(dump.out, columns), StoreTotals::default());
         let is_complete = dump.tables_at(dir, &mut |dump, file, level| {

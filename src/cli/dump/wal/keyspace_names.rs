@@ -46,7 +46,7 @@ impl KeyspaceNames {
             return None;
         }
         if keyspace == Keyspace::SYSTEM {
-            return Some("internal".to_owned());
+            return Some(view::INTERNAL.to_owned());
         }
         if !self.names.contains_key(&keyspace) && !self.has_read_store {
             self.has_read_store = true;

@@ -122,7 +122,7 @@ impl ManifestView {
             ("size", Width::Number(widths[2])),
         ];
         columns.extend(widths.get(3).map(|width| ("entries", Width::Number(*width))));
-        columns.extend([("first key", Width::Text(key_width)), ("last key", Width::Share(1))]);
+        columns.extend([("first key", Width::Key), ("last key", Width::Key)]);
         let rows = Rows::new(out, columns);
         rows.print_headings(out)?;
         for table in tables {
