@@ -21,11 +21,14 @@ const GAP: &str = "  ";
 /// The name that the views give to the keyspace of the store's own metadata.
 pub(crate) const INTERNAL: &str = "internal";
 
+/// The browser build has no terminal, and leaves out the terminal views to keep its download small.
+const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
+
 /// The options that choose between the terminal view and the physical view.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct ViewArgs {
     /// Print the terminal view, with headings, even into a pipe such as `less`
-    #[arg(long, conflicts_with = "physical")]
+    #[arg(long, conflicts_with = "physical", hide = !HAS_TERMINAL_VIEW)]
     pub pretty: bool,
     /// Print the physical view, with every record and offset, even on a terminal
     #[arg(long)]
@@ -34,8 +37,9 @@ pub(crate) struct ViewArgs {
 
 impl ViewArgs {
     /// Whether to print the terminal view. JSON output has no views.
+    #[inline]
     pub(crate) fn is_pretty(self, out: &Output) -> bool {
-        !out.is_json() && !self.physical && (self.pretty || out.is_terminal())
+        HAS_TERMINAL_VIEW && !out.is_json() && !self.physical && (self.pretty || out.is_terminal())
     }
 }
 

@@ -101,7 +101,7 @@ pub(crate) enum Verb {
     Flush,
     /// Write a snapshot of the store to a new directory, hard-linking SSTables where possible
     #[cfg_attr(not(unix), command(skip))]
-    #[command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty")))]
+    #[cfg_attr(unix, command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty"))))]
     Checkpoint(Destination),
     /// Back up the store into a directory of backups and print the backup's path
     ///
@@ -113,7 +113,7 @@ pub(crate) enum Verb {
     /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
     /// whole backup from time to time, with: beach --db BACKUP check
     #[cfg_attr(not(unix), command(skip))]
-    #[command(mut_arg("dir", |it| it.help("The directory for this store's backups")))]
+    #[cfg_attr(unix, command(mut_arg("dir", |it| it.help("The directory for this store's backups"))))]
     Backup(BackupArgs),
     /// Create a store from a backup
     ///
