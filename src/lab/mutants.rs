@@ -109,6 +109,7 @@ pub const CAMPAIGNS: &[Campaign] = &[
     short("power", &["power", "--length", "1", "--cycles", "8"]),
     short("run", &["run", "--cycles", "12", "--seed", "1"]),
     short("bank", &["bank", "--cycles", "8", "--seed", "1"]),
+    short("repair", &["repair", "--cycles", "24"]),
     long("mixed, long", &["mixed", "--cycles", "300"]),
     long("repair, long", &["repair", "--cycles", "400"]),
     long("variants, long", &["variants", "--cycles", "400"]),

@@ -264,7 +264,9 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> 
     };
     let program = cargo(&["build", "--bin", PROGRAM])?;
     let needs_tests = campaigns.iter().any(|campaign| campaign.name == SIMULATION);
-    let tests = if needs_tests { cargo(&["test", "--no-run", "--lib"])? } else { PathBuf::new() };
+    // Some mutants are detected only by tests that the quick tier leaves out.
+    let build_tests = ["test", "--no-run", "--lib", "--features", "full-tests"];
+    let tests = if needs_tests { cargo(&build_tests)? } else { PathBuf::new() };
     Ok((program, tests))
 }
 
