@@ -55,7 +55,7 @@ pub struct StoreLog {
     pub number: FileNumber,
     /// The file.
     pub file: Arc<dyn File>,
-    /// What the manifest records about this WAL. The file is checked against it.
+    /// The manifest's record of this WAL, against which the file is checked.
     pub expect: FileExpectation,
     /// Whether recovery reads the WAL.
     pub is_live: bool,

@@ -52,7 +52,7 @@ pub(crate) struct ServeArgs {
     /// Serve HTTP too [default address: 127.0.0.1:7380]
     #[arg(long, env = "BEACH_HTTP", value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:7380", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
-    /// What the web UI, served with --http, may do with the store
+    /// The access that the web UI of --http has to the store
     #[arg(long, env = "BEACH_PAGE", value_name = "WHAT", default_value = "watch")]
     pub page: ServePage,
     /// Accept only TLS connections, with this certificate (PEM); `beach cert` creates one for testing

@@ -9,7 +9,7 @@ const DROPPED_LOGS: u8 = 129;
 const PAST_TREES: u8 = 130;
 const LAST_INGEST: u8 = 131;
 
-/// What the removed manifests recorded about a dropped WAL. This information is kept because a
+/// The record of a dropped WAL, carried over from the removed manifests. It is kept because a
 /// change feed position may still refer to that WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedLog {
