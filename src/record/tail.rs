@@ -86,3 +86,28 @@ impl Tail {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::testing::MemoryFile;
+
+    /// A refresh must try again after a partly written header. If it took that header for the end
+    /// of the file, it would report that it has read everything.
+    #[test]
+    fn a_partly_written_header_is_not_the_end_of_the_file() -> Result<()> {
+        let is_at_end = |bytes: &[u8]| -> Result<bool> {
+            let mut tail = Tail::default();
+            assert_eq!(tail.head(&MemoryFile::new(bytes.to_vec()))?, None);
+            Ok(tail.is_at_end())
+        };
+        assert!(is_at_end(&[])? && is_at_end(&[0; 100])?);
+        assert!(!is_at_end(&[0xbe])?);
+        for position in 0..FRAME_HEADER_SIZE {
+            let mut bytes = [0; 100];
+            bytes[position] = 1;
+            assert!(!is_at_end(&bytes)?, "byte {position}");
+        }
+        Ok(())
+    }
+}
