@@ -114,6 +114,10 @@ pub enum Error {
     /// [`Db::changes`](crate::Db::changes).
     #[error("{0}; resync by reading the change feed without a position")]
     BeginAgain(&'static str),
+
+    /// A typed keyspace could not encode a value, or found a key or a value of another type.
+    #[error("{0}")]
+    Codec(String),
 }
 
 impl Error {

@@ -67,6 +67,7 @@ pub mod error;
 pub mod format;
 #[doc(hidden)]
 pub mod inspect;
+mod keyspace;
 #[cfg(all(feature = "lab", unix))]
 #[doc(hidden)]
 pub mod lab;
@@ -97,8 +98,9 @@ pub mod vfs;
 pub use engine::{
     Action, Cause, Change, ChangePosition, Changes, Checkpoint, Clock, Cursor, Db, DroppedTail,
     Durability, Event, IngestWriter, Iter, LevelStats, Listener, MemoryStats, NextWrite, Options,
-    ReadStats, Recovery, Snapshot, StallStats, Stats, Strategy, SyncTimes, TableBuilder, Trace,
-    TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction, UndoMark, Value,
+    ReadStats, Readable, Recovery, Snapshot, StallStats, Stats, Strategy, SyncTimes, TableBuilder,
+    Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction, UndoMark, Value,
+    WriteFuture,
 };
 #[doc(inline)]
 pub use error::{Corruption, Error, Result};
@@ -112,6 +114,12 @@ pub use format::batch::{Op, WriteBatch};
 pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 #[doc(inline)]
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
+#[doc(inline)]
+pub use format::tuple::{KeyReader, KeyWriter};
+pub use keyspace::{
+    CodecError, EncodeKey, HandleKey, KeyPrefix, KeyRange, KeyspaceHandle, KeyspaceIter, NoBound,
+    TypedKey, TypedKeyspace, TypedValue, UserKey, Writable,
+};
 #[cfg(all(feature = "lab", unix))]
 #[doc(hidden)]
 pub use lab as crash;

@@ -28,6 +28,7 @@ pub use db::Db;
 pub use db::changes::{Change, ChangePosition, Changes};
 pub use db::checkpoint::Checkpoint;
 pub(crate) use db::checkpoint::{TableSource, check_vacant};
+pub use db::readable::Readable;
 pub use events::{Event, Listener};
 pub(crate) use open::create_dir;
 pub use options::{Clock, Options};
@@ -39,6 +40,7 @@ pub use read::value::Value;
 pub use stats::{
     DroppedTail, LevelStats, MemoryStats, ReadStats, Recovery, StallStats, Stats, SyncTimes,
 };
+pub use write::future::WriteFuture;
 pub use write::ingest::{IngestWriter, TableBuilder};
 pub use write::notifier::NextWrite;
 pub use write::queue::Durability;

@@ -11,6 +11,7 @@ use super::block::HUGE_SIZE;
 use super::coding::{ByteReader, put_sized, put_varint};
 use super::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 use super::keyspace::{Key, KeyBounds, Keyspace, StoredKey};
+use super::origin::Origin;
 use super::range_tombstone;
 use crate::types::ValueKind;
 
@@ -56,7 +57,8 @@ const OP_OVERHEAD_MAX: usize = 11;
 /// batch.put([0; 70_000], "a key has at most 65,535 bytes");
 /// assert!(batch.check().is_err());
 /// ```
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
+#[doc(alias("Batch", "atomic"))]
 pub struct WriteBatch {
     /// The encoded batch. It is a valid encoding after every method call.
     bytes: Vec<u8>,
@@ -67,6 +69,15 @@ pub struct WriteBatch {
     names_keyspace: bool,
     /// The first limit that was exceeded.
     refused: Option<String>,
+    /// The store whose keyspace handles supplied keys, if any did.
+    pub(crate) origin: Origin,
+}
+
+/// Compares the operations, wherever their keys came from.
+impl PartialEq for WriteBatch {
+    fn eq(&self, other: &WriteBatch) -> bool {
+        self.bytes == other.bytes && self.refused == other.refused
+    }
 }
 
 /// A position between two operations of a batch.
@@ -149,12 +160,17 @@ impl WriteBatch {
         // Enough for a typical key-value pair, so that such a batch needs only one allocation.
         let mut bytes = Vec::with_capacity(256);
         bytes.extend_from_slice(&[BATCH_VERSION, 0, 0, 0, 0]);
-        WriteBatch { bytes, count: 0, time_ms: None, names_keyspace: false, refused: None }
+        WriteBatch::with_encoding(bytes, 0)
+    }
+
+    fn with_encoding(bytes: Vec<u8>, count: u32) -> WriteBatch {
+        let origin = Origin::ANY;
+        WriteBatch { bytes, count, time_ms: None, names_keyspace: false, refused: None, origin }
     }
 
     /// Sets a key's value. The key may have at most 65,535 bytes and the value at most 256 MiB.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> &mut WriteBatch {
-        self.push(ValueKind::Put, &key.stored(), value.as_ref())
+        self.add_origin(key.origin()).push(ValueKind::Put, &key.stored(), value.as_ref())
     }
 
     /// Sets a key's value, with attributes. They count 9 bytes towards the value's size limit.
@@ -165,7 +181,12 @@ impl WriteBatch {
         attributes: Attributes,
     ) -> &mut WriteBatch {
         let (kind, head) = attributes.stored(&[]);
-        self.push_with_attributes(kind, &key.stored(), &head, value.as_ref())
+        self.add_origin(key.origin()).push_with_attributes(
+            kind,
+            &key.stored(),
+            &head,
+            value.as_ref(),
+        )
     }
 
     /// Sets the store's time, in milliseconds since 1970, for a store whose clock is [`Clock::Written`](crate::Clock).
@@ -184,7 +205,7 @@ impl WriteBatch {
 
     /// Deletes a key, whether or not it exists.
     pub fn delete(&mut self, key: impl Key) -> &mut WriteBatch {
-        self.push(ValueKind::Delete, &key.stored(), &[])
+        self.add_origin(key.origin()).push(ValueKind::Delete, &key.stored(), &[])
     }
 
     /// Deletes all keys in a range with a single operation, however many there are.
@@ -198,10 +219,17 @@ impl WriteBatch {
     }
 
     fn delete_within(&mut self, range: &KeyBounds) -> &mut WriteBatch {
+        self.add_origin(range.origin);
         match range_tombstone::ends(range) {
             Some((from, to)) => self.push(ValueKind::DeleteRange, &from, &to),
             None => self,
         }
+    }
+
+    #[inline]
+    fn add_origin(&mut self, origin: Origin) -> &mut WriteBatch {
+        self.origin = self.origin.and(origin);
+        self
     }
 
     /// Adds an operation on a stored key.
@@ -267,7 +295,7 @@ impl WriteBatch {
         self.bytes.extend_from_slice(&[0; 4]);
         self.count = 0;
         (self.time_ms, self.names_keyspace) = (None, false);
-        self.refused = None;
+        (self.refused, self.origin) = (None, Origin::ANY);
     }
 
     /// The operations, in the order in which they were added.
@@ -360,8 +388,7 @@ impl WriteBatch {
     pub(crate) fn take_buffer(&mut self, size_max: usize) -> Option<WriteBatch> {
         (1..=size_max).contains(&self.bytes.capacity()).then(|| {
             let bytes = std::mem::take(&mut self.bytes);
-            let mut batch =
-                WriteBatch { bytes, count: 0, time_ms: None, names_keyspace: false, refused: None };
+            let mut batch = WriteBatch::with_encoding(bytes, 0);
             batch.clear();
             batch
         })
@@ -373,13 +400,7 @@ impl WriteBatch {
     /// Why the bytes are not a valid batch.
     pub fn from_bytes(bytes: &[u8]) -> Result<WriteBatch, String> {
         let count = validate(bytes)?;
-        let mut batch = WriteBatch {
-            bytes: bytes.to_vec(),
-            count,
-            time_ms: None,
-            names_keyspace: false,
-            refused: None,
-        };
+        let mut batch = WriteBatch::with_encoding(bytes.to_vec(), count);
         (batch.time_ms, batch.names_keyspace) = (batch.last_time(), batch.has_keyspace_name());
         Ok(batch)
     }

@@ -9,6 +9,7 @@ use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::str::FromStr;
 
+use super::origin::Origin;
 use super::range_tombstone::after_prefix;
 
 /// The first two bytes of every keyspace prefix.
@@ -23,7 +24,10 @@ const WIDE: u32 = 1 << 31;
 /// store records `bytewise` instead. SSTables always record `bytewise`.
 pub const STORE_ORDER: &str = "bytewise in keyspaces";
 
-/// A named set of keys in a store, separate from all others.
+/// The number of a keyspace, which is a named set of keys in a store.
+///
+/// Most programs should use a [`KeyspaceHandle`](crate::KeyspaceHandle) instead. A number does not
+/// remember its store, and an iterator over it yields keys without their keyspace.
 ///
 /// Wherever a key is expected, `users.key("ada")` is the key `ada` in the keyspace `users`. A
 /// keyspace can itself be used as a key. It then means its empty key, which is a prefix of all its
@@ -36,7 +40,7 @@ pub const STORE_ORDER: &str = "bytewise in keyspaces";
 /// let users = db.keyspace("users")?;
 /// db.put(users.key("ada"), "1")?;
 /// assert!(db.get("ada")?.is_none() && db.get(users.key("ada"))?.is_some());
-/// assert_eq!(db.prefix(users).count(), 1);
+/// assert_eq!(db.prefix(users).try_count()?, 1);
 /// db.delete_prefix(users)?;                         // all of it at once, however large
 /// # Ok(()) }
 /// ```
@@ -136,12 +140,18 @@ impl Keyspace {
     }
 
     fn prefix(self) -> Vec<u8> {
-        let mut prefix = LEAD.to_vec();
+        self.prefixed(&[])
+    }
+
+    fn prefixed(self, key: &[u8]) -> Vec<u8> {
+        let mut stored = Vec::with_capacity(LEAD.len() + size_of::<u32>() + key.len());
+        stored.extend_from_slice(&LEAD);
         match self.0 {
-            small @ ..WIDE_FROM => prefix.push(small as u8),
-            wide => prefix.extend_from_slice(&(wide | WIDE).to_be_bytes()),
+            small @ ..WIDE_FROM => stored.push(small as u8),
+            wide => stored.extend_from_slice(&(wide | WIDE).to_be_bytes()),
         }
-        prefix
+        stored.extend_from_slice(key);
+        stored
     }
 
     /// The first stored key after this keyspace.
@@ -151,10 +161,10 @@ impl Keyspace {
     }
 
     #[inline]
-    fn stored(self, key: &[u8]) -> Cow<'_, [u8]> {
+    pub(crate) fn stored(self, key: &[u8]) -> Cow<'_, [u8]> {
         match self {
             Keyspace::DEFAULT if !key.starts_with(&LEAD) => Cow::Borrowed(key),
-            _ => Cow::Owned([&self.prefix(), key].concat()),
+            _ => Cow::Owned(self.prefixed(key)),
         }
     }
 }
@@ -216,6 +226,13 @@ impl StoredKey {
 pub trait Key {
     /// The key in its stored form.
     fn stored(&self) -> Cow<'_, [u8]>;
+
+    /// The store that this key is limited to, if the key came from a keyspace handle.
+    #[doc(hidden)]
+    #[inline]
+    fn origin(&self) -> Origin {
+        Origin::ANY
+    }
 }
 
 impl<T: AsRef<[u8]> + ?Sized> Key for T {
@@ -266,6 +283,7 @@ pub struct KeyBounds {
     /// Whether the reader uses stored keys as they are, without adding or stripping a keyspace
     /// prefix.
     is_plain: bool,
+    pub(crate) origin: Origin,
 }
 
 impl KeyBounds {
@@ -279,7 +297,7 @@ impl KeyBounds {
     #[must_use]
     pub fn everything() -> KeyBounds {
         let (from, to) = (Bound::Unbounded, Bound::Unbounded);
-        KeyBounds { from, to, keyspace: Keyspace::DEFAULT, is_plain: true }
+        KeyBounds { from, to, keyspace: Keyspace::DEFAULT, is_plain: true, origin: Origin::ANY }
     }
 
     /// The keys in a range, limited to the keyspace of the range's first bound. `..` is the whole
@@ -288,7 +306,12 @@ impl KeyBounds {
         let owned = |bound: Bound<&K>| bound.map(|key| key.stored().into_owned());
         let (from, to) = (owned(range.start_bound()), owned(range.end_bound()));
         let keyspace = edge(&from).or(edge(&to)).map(|(key, _)| Keyspace::split(key).0);
-        KeyBounds::within(keyspace.unwrap_or_default(), from, to)
+        let origin = |bound: Bound<&K>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => key.origin(),
+            Bound::Unbounded => Origin::ANY,
+        };
+        let origin = origin(range.start_bound()).and(origin(range.end_bound()));
+        KeyBounds { origin, ..KeyBounds::within(keyspace.unwrap_or_default(), from, to) }
     }
 
     /// Like [`KeyBounds::range`], except that `..` is the whole store.
@@ -301,9 +324,10 @@ impl KeyBounds {
 
     /// The keys that begin with `prefix`.
     pub fn prefix(prefix: impl Key) -> KeyBounds {
-        let prefix = prefix.stored();
+        let (origin, prefix) = (prefix.origin(), prefix.stored());
         let to = after_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        KeyBounds::within(Keyspace::split(&prefix).0, Bound::Included(prefix.to_vec()), to)
+        let from = Bound::Included(prefix.to_vec());
+        KeyBounds { origin, ..KeyBounds::within(Keyspace::split(&prefix).0, from, to) }
     }
 
     fn within(keyspace: Keyspace, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> KeyBounds {
@@ -315,7 +339,7 @@ impl KeyBounds {
         // Rule 18: clamp the upper bound, so that the range never extends into the next keyspace.
         let is_inside = edge(&to).is_some_and(|(to, _)| to < end.as_slice());
         let to = if is_inside { to } else { Bound::Excluded(end) };
-        KeyBounds { from, to, keyspace, is_plain: false }
+        KeyBounds { from, to, keyspace, is_plain: false, origin: Origin::ANY }
     }
 
     /// Converts the range for a store whose format predates keyspaces.

@@ -15,10 +15,12 @@ pub mod header;
 pub(crate) mod identity;
 pub mod key;
 pub mod keyspace;
+pub mod origin;
 pub mod range_tombstone;
 pub mod state;
 pub mod table;
 pub mod timeline;
+pub mod tuple;
 
 /// The format version this code writes, and the newest it reads.
 pub const FORMAT_VERSION: u16 = 3;

@@ -45,7 +45,7 @@ impl Transaction {
         value: impl AsRef<[u8]>,
         attributes: Attributes,
     ) -> Result<Vec<u8>> {
-        let stored = prefix.stored();
+        let stored = self.reader.stored(&prefix)?;
         let (keyspace, prefix) = Keyspace::split(&stored);
         let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
         let counter = counter_key(&stored);
@@ -86,8 +86,13 @@ impl Transaction {
         Some((key.strip_prefix(COUNTER_PREFIX)?, parse_number(op.value())?))
     }
 
-    /// As [`crate::Db::increment`].
-    pub(crate) fn increment(&mut self, key: &StoredKey, by: i64) -> Result<i64> {
+    /// Adds `by` to the decimal number stored under `key`, and returns the sum; see
+    /// [`Db::increment`](crate::Db::increment).
+    ///
+    /// # Errors
+    /// As [`Db::increment`](crate::Db::increment) and [`Transaction::get`].
+    pub fn increment(&mut self, key: impl Key, by: i64) -> Result<i64> {
+        let key = &StoredKey::from_stored(self.reader.stored(&key)?);
         let found = self.get(key)?;
         let sum = Transaction::sum(Keyspace::split(&key.stored()).1, found.as_deref(), by)?;
         self.put_with(

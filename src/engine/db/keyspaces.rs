@@ -52,26 +52,6 @@ impl Db {
         self.transact_with(Durability::Buffered, move |tx| get_or_assign(tx, &name))
     }
 
-    /// Writes a batch that contains keyspace names from another store. Fails if this store uses
-    /// those names or their numbers differently.
-    pub(super) fn write_with_names(
-        &self,
-        batch: WriteBatch,
-        durability: Durability,
-    ) -> Result<SeqNo> {
-        batch.check().map_err(Error::InvalidArgument)?;
-        self.transact_with(durability, move |tx| {
-            let mut known = None;
-            for op in batch.ops() {
-                if let Some((keyspace, name)) = Db::keyspace_named(op) {
-                    adopt_name(tx, keyspace, name, &mut known)?;
-                }
-                tx.write(op.key(), op.kind(), op.value());
-            }
-            Ok(tx.last_seqno())
-        })
-    }
-
     /// If `op` assigns a keyspace name, returns the keyspace and the name.
     pub(crate) fn keyspace_named(op: crate::Op<'_>) -> Option<(Keyspace, String)> {
         let (Keyspace::SYSTEM, key) = Keyspace::split(op.key()) else { return None };
@@ -97,6 +77,20 @@ impl Transaction {
     pub fn keyspace(&mut self, name: &str) -> Result<Keyspace> {
         Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
         name.parse().or_else(|_| get_or_assign(self, name))
+    }
+
+    /// Writes a batch that contains keyspace names from another store. Fails if this store uses
+    /// those names or their numbers differently.
+    pub(super) fn write_with_names(&mut self, batch: &WriteBatch) -> Result<SeqNo> {
+        batch.check().map_err(Error::InvalidArgument)?;
+        let mut known = None;
+        for op in batch.ops() {
+            if let Some((keyspace, name)) = Db::keyspace_named(op) {
+                adopt_name(self, keyspace, name, &mut known)?;
+            }
+            self.write(op.key(), op.kind(), op.value());
+        }
+        Ok(self.last_seqno())
     }
 }
 

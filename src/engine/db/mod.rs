@@ -6,6 +6,7 @@ mod increment;
 mod keyspaces;
 #[cfg(any(feature = "server", feature = "browser"))]
 mod memtable_summary;
+pub(super) mod readable;
 #[cfg(feature = "server")]
 mod server_hooks;
 mod stats;
@@ -34,7 +35,9 @@ use super::write::writer::StoreWriter;
 use crate::error::{self, Result};
 use crate::format::attributes::Attributes;
 use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::origin::Origin;
 use crate::table::NoObserver;
+use crate::vfs::sim::SimVfs;
 
 /// An open store. Clones are cheap, refer to the same store, and can be used from any thread or
 /// task.
@@ -76,6 +79,14 @@ impl Options {
         Ok(Db::new(Some(writer), reader))
     }
 
+    /// Creates an empty store in memory with these options; see [`Db::in_memory`].
+    ///
+    /// # Errors
+    /// As [`Options::open`].
+    pub fn open_in_memory(self) -> Result<Db> {
+        self.vfs(Arc::new(SimVfs::new())).create(true).open("memory")
+    }
+
     /// Opens the store in `dir` read-only: takes no lock, writes nothing, works alongside a writer,
     /// and sees the store as of now.
     ///
@@ -107,6 +118,22 @@ impl Db {
         Options::new().open(dir)
     }
 
+    /// Creates an empty store that exists only in memory, for example for a test. It runs the same
+    /// engine on a simulated disk, and its data is gone when the last handle is dropped. The paths
+    /// of checkpoints and ingested files refer to that simulated disk too.
+    ///
+    /// # Errors
+    /// As [`Options::open`].
+    #[doc(alias("temporary", "InMemoryBackend", "mem_env"))]
+    pub fn in_memory() -> Result<Db> {
+        Options::new().open_in_memory()
+    }
+
+    /// The identity that ties keyspace handles to this store.
+    pub(crate) fn origin(&self) -> Origin {
+        self.reader.origin
+    }
+
     /// Opens the store in `dir` read-only: takes no lock, writes nothing, and works alongside a
     /// writer. The handle shows the store as of now until [`Db::refresh`].
     ///
@@ -136,7 +163,8 @@ impl Db {
     /// cannot be read: `None` always means that the key is absent.
     /// [`crate::Error::InvalidArgument`] for a key of more than 65,535 bytes.
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        Ok(self.reader.get(&key.stored(), None, &mut NoObserver)?.map(PinnedValue::into_value))
+        let key = self.reader.stored(&key)?;
+        Ok(self.reader.get(&key, None, &mut NoObserver)?.map(PinnedValue::into_value))
     }
 
     /// Passes the value of `key` to `read` and returns the result, or `None` if the key is absent. The
@@ -145,7 +173,8 @@ impl Db {
     /// # Errors
     /// As [`Db::get`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
-        Ok(self.reader.get(&key.stored(), None, &mut NoObserver)?.map(|found| read(found.bytes())))
+        let key = self.reader.stored(&key)?;
+        Ok(self.reader.get(&key, None, &mut NoObserver)?.map(|found| read(found.bytes())))
     }
 
     /// Like [`Db::get`], with a trace: every memtable and SSTable that was searched or skipped, and
@@ -154,7 +183,10 @@ impl Db {
     /// # Errors
     /// As [`Db::get`].
     pub fn get_traced(&self, key: impl Key) -> (Trace, Result<Option<Value>>) {
-        let (trace, found) = self.reader.get_traced(&key.stored(), true, |_| true);
+        let (trace, found) = match self.reader.stored(&key) {
+            Ok(key) => self.reader.get_traced(&key, true, |_| true),
+            Err(error) => (None, Err(error)),
+        };
         (trace.unwrap_or_default(), found)
     }
 

@@ -4,6 +4,7 @@ use std::ops::RangeBounds;
 use std::path::Path;
 
 use super::Db;
+use crate::engine::write::future::WriteFuture;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::notifier::NextWrite;
 use crate::engine::write::queue::Durability;
@@ -74,11 +75,32 @@ impl Db {
         self.write_one(|batch| batch.delete_prefix(prefix))
     }
 
+    /// Stores a key-value pair without an fsync; see [`Durability::Buffered`].
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    #[doc(alias("no_sync", "nosync"))]
+    pub fn put_buffered(&self, key: impl Key, value: impl AsRef<[u8]>) -> Result<SeqNo> {
+        self.write(batch_of(|batch| batch.put(key, value)), Durability::Buffered)
+    }
+
+    /// Deletes a key without an fsync; see [`Durability::Buffered`].
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn delete_buffered(&self, key: impl Key) -> Result<SeqNo> {
+        self.write(batch_of(|batch| batch.delete(key)), Durability::Buffered)
+    }
+
+    /// Stores a key-value pair without blocking. The future is ready once the pair is durable; see
+    /// [`Db::write_async`].
+    pub fn put_async(&self, key: impl Key, value: impl AsRef<[u8]>) -> WriteFuture {
+        self.write_async(batch_of(|batch| batch.put(key, value)), Durability::Sync)
+    }
+
     /// Commits a single operation, durably.
     fn write_one(&self, add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> Result<SeqNo> {
-        let mut batch = WriteBatch::new();
-        add(&mut batch);
-        self.write(batch, Durability::Sync)
+        self.write(batch_of(add), Durability::Sync)
     }
 
     /// Commits a batch atomically and returns the sequence number of its last operation.
@@ -90,21 +112,89 @@ impl Db {
     /// write fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
     /// flush is reported by the next write, which then writes nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
+        batch.origin.check(self.origin())?;
         if batch.names_keyspace() {
-            return self.write_with_names(batch, durability);
+            return self.transact_with(durability, move |tx| tx.write_with_names(&batch));
         }
         self.writer()?.write(batch, durability)
     }
 
-    /// Runs a transaction: if `work` returns `Ok`, all its writes are committed atomically and durably; if it
-    /// returns an error, nothing changes. Transactions are serializable: each sees the result of all earlier
-    /// writes, and no other write comes in between.
+    /// Like [`Db::write`], but returns at once. The future works with any async runtime, and yields
+    /// the result that `write` would have returned.
     ///
-    /// `work` runs when it reaches the front of the commit queue, possibly on another writer's
-    /// thread. All other writers wait meanwhile, so keep it short. It may run more than once: a
-    /// read that needs the disk fails, the next writer proceeds, and `work` runs again once the
-    /// data is in memory. It may read the store directly, but must write only through the
-    /// transaction.
+    /// The write is queued by this call, so writes commit in the order of the calls. A background
+    /// thread commits the queued writes in groups that share one fsync. The queue has no size
+    /// limit, so limit the number of futures that you have not awaited yet.
+    #[doc(alias("async", "await", "future", "flush_async", "tokio"))]
+    pub fn write_async(&self, batch: WriteBatch, durability: Durability) -> WriteFuture {
+        let (future, complete) = WriteFuture::pending();
+        let queued = batch.origin.check(self.origin()).and_then(|()| {
+            if !batch.names_keyspace() {
+                return self.writer()?.submit_batch(batch, durability, Box::new(complete));
+            }
+            let work =
+                move |tx: &mut Transaction| tx.without_giving_way(|tx| tx.write_with_names(&batch));
+            self.submit(durability, work, complete)
+        });
+        queued.map_or_else(WriteFuture::failed, |()| future)
+    }
+
+    /// Runs a serializable transaction. If `work` returns `Ok`, its writes are committed atomically
+    /// and durably. If it returns an error or panics, nothing changes.
+    ///
+    /// `work` runs exactly once, on this thread, and may borrow local variables. No other write
+    /// comes between its reads and its writes, so there are no conflicts and no retries.
+    ///
+    /// **All other writers wait while `work` runs, also while it reads from disk.** Readers do not
+    /// wait. If a busy store has transactions that read uncached data, use [`Db::transact`], which
+    /// lets other writers proceed during those reads. `work` must write only through the
+    /// transaction: a direct write to a store fails.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// let db = beachdb::Db::in_memory()?;
+    /// let carts = db.open_keyspace("carts")?;
+    /// let mut names = vec!["ada", "bob"];
+    /// db.transaction(|tx| -> beachdb::Result<()> {
+    ///     while let Some(name) = names.pop() {
+    ///         tx.put(carts.key(name), "empty");
+    ///     }
+    ///     Ok(())
+    /// })?;
+    /// assert_eq!(carts.len()?, 2);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The error that `work` returns, and as [`Db::write`]. If the store cannot accept writes at
+    /// all, `work` does not run.
+    #[doc(alias("begin_write", "write_tx", "commit", "rollback"))]
+    pub fn transaction<T, E: From<Error>>(
+        &self,
+        work: impl FnOnce(&mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.transaction_with(Durability::Sync, work)
+    }
+
+    /// Like [`Db::transaction`], with a choice of durability. With [`Durability::Buffered`], the
+    /// data that the transaction wrote or read may not be on stable storage when this call returns.
+    ///
+    /// # Errors
+    /// As [`Db::transaction`].
+    pub fn transaction_with<T, E: From<Error>>(
+        &self,
+        durability: Durability,
+        work: impl FnOnce(&mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.writer()?.transact_once(durability, work)
+    }
+
+    /// Like [`Db::transaction`], but other writers do not wait for this transaction's disk reads.
+    ///
+    /// **`work` may run more than once.** If a read needs the disk, it fails with
+    /// [`Error::NotInMemory`], the writes of that attempt are discarded, and `work` runs again once
+    /// the data is in memory. A small test rarely triggers this. So `work` must not change what it
+    /// captures, and must have no other side effects. It may run on another writer's thread.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -185,7 +275,7 @@ impl Db {
         old: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<bool> {
-        let key = StoredKey::from_stored(key.stored());
+        let key = StoredKey::from_stored(self.reader.stored(&key)?);
         let [old, new] = [old, new].map(|bytes| bytes.map(<[u8]>::to_vec));
         self.transact(move |tx| {
             let is_old = tx.get(&key)?.as_deref() == old.as_deref();
@@ -196,6 +286,28 @@ impl Db {
             };
             Ok(is_old)
         })
+    }
+
+    /// Like [`Db::compare_and_set`], for values of any type that [`Db::put`] accepts.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// let db = beachdb::Db::in_memory()?;
+    /// assert!(db.compare_and_swap("tide", None, Some("low"))?);
+    /// assert!(!db.compare_and_swap("tide", Some("high"), None)?);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    #[doc(alias("cas"))]
+    pub fn compare_and_swap<V: AsRef<[u8]>>(
+        &self,
+        key: impl Key,
+        old: Option<V>,
+        new: Option<V>,
+    ) -> Result<bool> {
+        self.compare_and_set(key, old.as_ref().map(V::as_ref), new.as_ref().map(V::as_ref))
     }
 
     /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
@@ -213,8 +325,19 @@ impl Db {
     /// [`Error::InvalidArgument`] when the value is not an integer from −2⁶³ to 2⁶³ − 1 in canonical form, or the sum is
     /// out of range; nothing is changed then. Otherwise as [`Db::write`].
     pub fn increment(&self, key: impl Key, by: i64) -> Result<i64> {
-        let key = StoredKey::from_stored(key.stored());
+        let key = StoredKey::from_stored(self.reader.stored(&key)?);
         self.transact(move |tx| tx.increment(&key, by))
+    }
+
+    /// Stores a value under the next key of an append log, durably, and returns that key without
+    /// its keyspace; see [`Transaction::append`].
+    ///
+    /// # Errors
+    /// As [`Db::write`].
+    pub fn append(&self, prefix: impl Key, value: impl AsRef<[u8]>) -> Result<Vec<u8>> {
+        let prefix = StoredKey::from_stored(self.reader.stored(&prefix)?);
+        let value = value.as_ref().to_vec();
+        self.transact(move |tx| tx.append(&prefix, &value, Attributes::default()))
     }
 
     /// Returns a handle for waiting until the next write. Writers pay no cost while there is no
@@ -274,7 +397,9 @@ impl Db {
     /// As [`Db::flush`], and [`crate::Error::Corruption`] when an SSTable in the range is corrupt.
     /// That SSTable is left unchanged.
     pub fn compact<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<()> {
-        let (from, to) = KeyBounds::range_or_everything(range).outer();
+        let bounds = KeyBounds::range_or_everything(range);
+        bounds.origin.check(self.origin())?;
+        let (from, to) = bounds.outer();
         self.writer()?.compact(from, to)
     }
 
@@ -327,4 +452,10 @@ impl Db {
         let files: Vec<_> = files.into_iter().map(|path| path.as_ref().to_owned()).collect();
         self.writer()?.ingest(&files)
     }
+}
+
+fn batch_of(add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    add(&mut batch);
+    batch
 }

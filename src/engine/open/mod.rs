@@ -42,6 +42,7 @@ use super::write::writer::{StoreWriter, WriteState};
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::keyspace::STORE_ORDER;
+use crate::format::origin::Origin;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
 use crate::format::{FORMAT_VERSION, filename};
@@ -341,6 +342,7 @@ pub(super) fn new_reader(
         clock,
         snapshots: SnapshotList::default(),
         last_keyspace: AtomicU32::new(0),
+        origin: Origin::unique(),
     };
     reader.restore_clock_offset();
     Ok(reader)

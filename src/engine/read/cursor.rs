@@ -195,7 +195,7 @@ impl Cursor {
     /// [`crate::Error::Corruption`] or [`crate::Error::Io`] when an SSTable cannot be read. The
     /// cursor then has no position; a new seek tries again.
     pub fn first(&mut self) -> Result<()> {
-        self.reader.check_process()?;
+        self.reader.check_bounds(&self.bounds)?;
         self.state = CursorState::Unpositioned;
         match self.bounds.from() {
             Some((from, true)) => self.merge.seek(from, Trailer::FIRST)?,
@@ -211,7 +211,7 @@ impl Cursor {
     /// # Errors
     /// As [`Cursor::first`].
     pub fn last(&mut self) -> Result<()> {
-        self.reader.check_process()?;
+        self.reader.check_bounds(&self.bounds)?;
         self.state = CursorState::Unpositioned;
         match self.bounds.to() {
             Some((to, false)) => self.merge.seek_before(to, Trailer::FIRST)?,
@@ -230,7 +230,7 @@ impl Cursor {
         if !self.bounds.begins_before(&key) {
             return self.first();
         }
-        self.reader.check_process()?;
+        self.reader.check_bounds(&self.bounds)?;
         self.state = CursorState::Unpositioned;
         self.merge.seek(&key, Trailer::FIRST)?;
         self.skip_to_visible(false)
@@ -245,7 +245,7 @@ impl Cursor {
         if !self.bounds.ends_after(&key) {
             return self.last();
         }
-        self.reader.check_process()?;
+        self.reader.check_bounds(&self.bounds)?;
         self.state = CursorState::Unpositioned;
         self.merge.seek_before(&successor(&key), Trailer::FIRST)?;
         self.skip_back_to_visible()

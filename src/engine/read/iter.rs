@@ -91,7 +91,7 @@ impl Iter {
     /// As for reads; the iterator then yields nothing more. [`Error::InvalidArgument`] for a key of
     /// another keyspace. Plain bytes are treated as a key in the iterator's keyspace.
     pub fn seek(&mut self, key: impl Key) -> Result<()> {
-        let stored = key.stored();
+        let stored = self.reader.stored(&key)?;
         let key = self.bounds.user_key(&stored).map_err(Error::InvalidArgument)?;
         self.from = Bound::Included(key.to_vec());
         self.front_ended = false;
@@ -101,6 +101,21 @@ impl Iter {
         self.front = Some(front);
         self.failed |= placed.is_err();
         placed
+    }
+
+    /// Yields only the keys.
+    pub fn keys(self) -> impl DoubleEndedIterator<Item = Result<Vec<u8>>> + Send + 'static {
+        self.map(|pair| pair.map(|(key, _)| key))
+    }
+
+    /// Counts the remaining pairs. Use this instead of [`Iterator::count`], which counts a read
+    /// error as a pair and then stops.
+    ///
+    /// # Errors
+    /// As [`Db::get`](crate::Db::get).
+    #[doc(alias("count", "len"))]
+    pub fn try_count(mut self) -> Result<usize> {
+        self.try_fold(0, |count, pair| pair.map(|_| count + 1))
     }
 
     fn cursor(&self) -> Cursor {
@@ -188,6 +203,11 @@ impl Iterator for Iter {
         }
         let taken = self.take_front();
         self.fuse(taken)
+    }
+
+    /// Seeks to the last pair instead of reading the whole range.
+    fn last(mut self) -> Option<Self::Item> {
+        self.next_back()
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Readers take no lock: they load `superversion`, then `visible`.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use crate::engine::tree::table_cache::TableCache;
 use crate::engine::tree::version::Version;
 use crate::error::{Error, LockHolder, Result};
 use crate::format::edit;
+use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::origin::Origin;
 use crate::types::SeqNo;
 use crate::vfs::Lock;
 
@@ -34,6 +37,7 @@ pub(crate) struct StoreReader {
     pub(crate) tables: Arc<TableCache>,
     pub(crate) counters: Arc<HandleCounters>,
     pub(crate) recovery: Recovery,
+    pub(crate) origin: Origin,
     /// Whether the store predates keyspaces and has keys that would be mistaken for
     /// keyspace-prefixed keys.
     pub(crate) has_plain_keys: bool,
@@ -90,6 +94,22 @@ impl<C: Deref<Target = StoreReader>> Drop for ReadPin<C> {
 }
 
 impl StoreReader {
+    /// Returns the stored form of a key.
+    ///
+    /// # Errors
+    /// Fails if the key came from a keyspace handle of another store.
+    #[inline]
+    pub(crate) fn stored<'k>(&self, key: &'k impl Key) -> Result<Cow<'k, [u8]>> {
+        key.origin().check(self.origin).map(|()| key.stored())
+    }
+
+    /// Checks that this process may read within these bounds of this store.
+    #[inline]
+    pub(crate) fn check_bounds(&self, bounds: &KeyBounds) -> Result<()> {
+        bounds.origin.check(self.origin)?;
+        self.check_process()
+    }
+
     pub(crate) fn visible_seqno(&self) -> SeqNo {
         SeqNo(self.visible.load(Ordering::Acquire))
     }

@@ -156,7 +156,7 @@ impl Snapshot {
     /// # Errors
     /// As [`crate::Db::get`].
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        Ok(self.find(&key.stored())?.map(PinnedValue::into_value))
+        Ok(self.find(&self.reader.stored(&key)?)?.map(PinnedValue::into_value))
     }
 
     /// Passes the value of `key` at this snapshot to `read` and returns the result, or `None`.
@@ -164,7 +164,7 @@ impl Snapshot {
     /// # Errors
     /// As [`crate::Db::get_with`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
-        Ok(self.find(&key.stored())?.map(|found| read(found.bytes())))
+        Ok(self.find(&self.reader.stored(&key)?)?.map(|found| read(found.bytes())))
     }
 
     /// Like [`Snapshot::get`], but never reads from disk.
@@ -196,7 +196,7 @@ impl Snapshot {
     ) -> Result<Vec<Option<Value>>> {
         let (mut values, mut pending) = (Vec::new(), VecDeque::new());
         for key in keys {
-            match table::from_memory(|| self.find(&key.stored())) {
+            match table::from_memory(|| self.find(&self.reader.stored(&key)?)) {
                 // The SSTable is not open yet, so no block read can be started. Do a blocking get
                 // instead.
                 (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
@@ -256,7 +256,7 @@ impl Snapshot {
         self.cursor_of(KeyBounds::range(range))
     }
 
-    fn iter_within(&self, bounds: KeyBounds) -> Iter {
+    pub(crate) fn iter_within(&self, bounds: KeyBounds) -> Iter {
         // The iterator pins the current files, which have every version that this snapshot sees, so
         // it may outlive the snapshot.
         Iter::of(&self.reader, self.superversion(), self.at, bounds)

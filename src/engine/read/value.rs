@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::str::Utf8Error;
 
 use crate::engine::memtable::MemValue;
 use crate::error::{Error, Result};
@@ -36,6 +37,14 @@ impl Value {
         Attributes::of(self.1, self.stored()).0
     }
 
+    /// Returns the value as text.
+    ///
+    /// # Errors
+    /// Fails if the value is not valid UTF-8.
+    pub fn to_str(&self) -> Result<&str, Utf8Error> {
+        str::from_utf8(self)
+    }
+
     fn stored(&self) -> &[u8] {
         match &self.0 {
             ValueSource::Memtable(value) => value,
@@ -58,6 +67,20 @@ impl AsRef<[u8]> for Value {
     }
 }
 
+impl From<Value> for Vec<u8> {
+    fn from(value: Value) -> Vec<u8> {
+        value.to_vec()
+    }
+}
+
+impl TryFrom<Value> for String {
+    type Error = Utf8Error;
+
+    fn try_from(value: Value) -> Result<String, Utf8Error> {
+        value.to_str().map(str::to_owned)
+    }
+}
+
 impl PartialEq for Value {
     fn eq(&self, other: &Value) -> bool {
         **self == **other
@@ -66,15 +89,21 @@ impl PartialEq for Value {
 
 impl Eq for Value {}
 
-impl PartialEq<[u8]> for Value {
-    fn eq(&self, other: &[u8]) -> bool {
-        **self == *other
-    }
+macro_rules! impl_partial_eq {
+    ($($other:ty),*) => {$(
+        impl PartialEq<$other> for Value {
+            fn eq(&self, other: &$other) -> bool {
+                **self == *AsRef::<[u8]>::as_ref(other)
+            }
+        }
+    )*};
 }
 
-impl PartialEq<&[u8]> for Value {
-    fn eq(&self, other: &&[u8]) -> bool {
-        **self == **other
+impl_partial_eq!([u8], &[u8], Vec<u8>, str, &str, String);
+
+impl<const N: usize> PartialEq<[u8; N]> for Value {
+    fn eq(&self, other: &[u8; N]) -> bool {
+        **self == other[..]
     }
 }
 

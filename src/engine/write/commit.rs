@@ -15,8 +15,10 @@
 
 use std::sync::Arc;
 
-use super::queue::{Durability, Entered, QueuedWriter, Request, WaitOutcome, is_in_callback};
-use super::transaction;
+use super::evaluate;
+use super::queue::{
+    Callback, Durability, Entered, LocalWork, QueuedWriter, Request, WaitOutcome, is_in_callback,
+};
 use super::wal::{TIME_MARK_SIZE, Wal};
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::events::Event;
@@ -47,24 +49,40 @@ impl StoreWriter {
         if batch.is_empty() {
             return self.write_empty_batch(durability);
         }
-        self.enqueue_write(Request { batch, durability, evaluate: None })
+        self.enqueue_write(Request { batch, durability, evaluate: None }, LocalWork::NONE)
+    }
+
+    /// Like `write`, for a caller that never blocks. `done` is called only if this returns `Ok`.
+    pub(crate) fn submit_batch(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+        done: Callback,
+    ) -> Result<()> {
+        batch.check().map_err(Error::InvalidArgument)?;
+        self.poison.check()?;
+        self.queue.submit(Request { batch, durability, evaluate: None }, done)
     }
 
     /// Joins the commit queue, and returns when the batch or transaction has been committed, alone
     /// or in a group.
-    pub(super) fn enqueue_write(&self, request: Request) -> Result<SeqNo> {
+    pub(super) fn enqueue_write(
+        &self,
+        request: Request,
+        mut local: LocalWork<'_>,
+    ) -> Result<SeqNo> {
         if is_in_callback() {
             let detail = "a submitted transaction's callback must not block: use `Db::submit` for this write too";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
         let (leader, request) = match self.queue.enter(request)? {
             Entered::Lead(request) => (LeaderGuard::alone(self), request),
-            Entered::Wait(queued) => match queued.wait(&self.queue.worker) {
+            Entered::Wait(queued) => match queued.wait(&self.queue.worker, &mut local) {
                 WaitOutcome::Lead(request) => (LeaderGuard::with_followers(self), request),
                 WaitOutcome::Done(result) => return result,
             },
         };
-        self.commit(leader, request)
+        self.commit(leader, request, local)
     }
 
     /// One step of the commit worker: commits one group as its leader, on behalf of a caller that
@@ -77,7 +95,7 @@ impl StoreWriter {
             Request { batch: WriteBatch::new(), durability: Durability::Buffered, evaluate: None };
         // The submitted request is the first follower, and gets its result like the other
         // followers.
-        let _ = self.commit(leader, empty);
+        let _ = self.commit(leader, empty, LocalWork::NONE);
         Step::Worked
     }
 
@@ -114,18 +132,23 @@ impl StoreWriter {
     }
 
     /// Commits the batches of the leader and its followers, and reports the results to the followers.
-    fn commit(&self, leader: LeaderGuard<'_>, mut own: Request) -> Result<SeqNo> {
+    fn commit(
+        &self,
+        leader: LeaderGuard<'_>,
+        mut own: Request,
+        local: LocalWork<'_>,
+    ) -> Result<SeqNo> {
         self.write_due_time();
         if leader.followers.is_empty() {
             // By far the most common case, and it needs no list of batches.
-            let committed = self.commit_group(&mut [&mut own]);
+            let committed = self.commit_group(&mut [&mut own], local);
             leader.finish();
             return committed.map(|first| last_seqno_of(first, &own));
         }
         let mut requests: Vec<Request> =
             leader.followers.iter().filter_map(|queued| queued.take_request()).collect();
         let mut group: Vec<&mut Request> = std::iter::once(&mut own).chain(&mut requests).collect();
-        let committed = self.commit_group(&mut group);
+        let committed = self.commit_group(&mut group, local);
         let followers = leader.finish();
         let first = match committed {
             Ok(first) => first,
@@ -147,7 +170,11 @@ impl StoreWriter {
     }
 
     /// Commits a group of requests, and returns the group's first sequence number.
-    pub(super) fn commit_group(&self, group: &mut [&mut Request]) -> Result<SeqNo> {
+    pub(super) fn commit_group(
+        &self,
+        group: &mut [&mut Request],
+        local: LocalWork<'_>,
+    ) -> Result<SeqNo> {
         let size = group.iter().map(|request| request.batch.size_bytes() as u64).sum();
         // Sleep before taking the lock, so that a throttled writer delays only the writers behind
         // it.
@@ -165,7 +192,8 @@ impl StoreWriter {
         if transaction.is_some() {
             let superversion = self.superversion.load_full();
             let before = ReadPoint { seqno: write_state.last_seqno, now_ms: self.read_ms() };
-            transaction::evaluate_group(self, superversion, before, group, &mut write_state.spare);
+            let spare = &mut write_state.spare;
+            evaluate::evaluate_group(self, superversion, before, group, spare, local);
         }
         self.make_room(group.iter().map(|request| request.batch.size_bytes()).sum())?;
         let count: u64 = group.iter().map(|request| request.batch.len() as u64).sum();

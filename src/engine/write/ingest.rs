@@ -117,7 +117,7 @@ impl<'a> IngestWriter<'a> {
     /// [`Error::InvalidArgument`] when the key is out of order or a limit is exceeded: the pair is rejected,
     /// and the writer can be used further. After [`Error::Io`] nothing more can be added or committed.
     pub fn put(&mut self, key: impl Key, value: impl AsRef<[u8]>) -> Result<()> {
-        self.add(&key.stored(), ValueKind::Put, value.as_ref())
+        self.add(&self.store.stored(&key)?, ValueKind::Put, value.as_ref())
     }
 
     /// Adds a key-value pair with attributes.
@@ -131,7 +131,7 @@ impl<'a> IngestWriter<'a> {
         attributes: Attributes,
     ) -> Result<()> {
         let (kind, value) = attributes.stored(value.as_ref());
-        self.add(&key.stored(), kind, &value)
+        self.add(&self.store.stored(&key)?, kind, &value)
     }
 
     /// Deletes a key, whether or not it exists. Keys must come in ascending order.
@@ -139,7 +139,7 @@ impl<'a> IngestWriter<'a> {
     /// # Errors
     /// As [`IngestWriter::put`].
     pub fn delete(&mut self, key: impl Key) -> Result<()> {
-        self.add(&key.stored(), ValueKind::Delete, &[])
+        self.add(&self.store.stored(&key)?, ValueKind::Delete, &[])
     }
 
     /// Makes the writer also accept keys in the system keyspace, for copying a whole store.

@@ -5,6 +5,8 @@
 mod background;
 pub(super) mod close;
 mod commit;
+mod evaluate;
+pub(crate) mod future;
 pub(super) mod ingest;
 pub(super) mod manifest;
 pub(super) mod notifier;

@@ -6,6 +6,7 @@ use std::hint;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::thread::{self, ThreadId};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -41,10 +42,39 @@ const FOLLOWERS_MAX: usize = 4096;
 /// as committing a group without a sync. Sleeping and waking up would take longer.
 const SPINS_MAX: u32 = 100;
 
-/// Runs a transaction against a superversion, at the given read point. Takes an empty batch, and
-/// returns it filled with the transaction's writes.
-pub(crate) type Evaluate =
-    Box<dyn FnOnce(&Arc<SuperVersion>, ReadPoint, WriteBatch) -> WriteBatch + Send>;
+/// What a transaction gets when its turn comes. It returns `batch`, filled with its writes.
+pub(crate) struct Turn {
+    pub(super) superversion: Arc<SuperVersion>,
+    /// The sequence number and the time just before the transaction's first write.
+    pub(super) before: ReadPoint,
+    pub(super) batch: WriteBatch,
+}
+
+/// How a queued transaction is run.
+pub(crate) enum Evaluate {
+    /// Whichever thread leads the group calls this function.
+    Anywhere(Box<dyn FnOnce(Turn) -> WriteBatch + Send>),
+    /// The transaction is the [`LocalWork`] of this thread, which is waiting in the queue.
+    OnThread(ThreadId),
+}
+
+/// The transaction of the current thread, if its closure cannot move to another thread.
+pub(crate) struct LocalWork<'w>(Option<&'w mut dyn FnMut(Turn) -> WriteBatch>);
+
+impl<'w> LocalWork<'w> {
+    pub(super) const NONE: LocalWork<'w> = LocalWork(None);
+
+    pub(super) fn of(work: &'w mut dyn FnMut(Turn) -> WriteBatch) -> LocalWork<'w> {
+        LocalWork(Some(work))
+    }
+
+    pub(super) fn run(&mut self, turn: Turn) -> WriteBatch {
+        match &mut self.0 {
+            Some(work) => work(turn),
+            None => turn.batch,
+        }
+    }
+}
 
 /// A queued batch or transaction.
 pub(crate) struct Request {
@@ -70,12 +100,14 @@ pub(crate) fn is_in_callback() -> bool {
 
 /// A writer that waits until a leader commits its batch, or until it becomes the leader itself.
 pub(crate) struct QueuedWriter {
+    /// The only thread that can run this request's transaction, if there is such a limit.
+    thread: Option<ThreadId>,
     state: Mutex<QueuedState>,
     /// The callback that receives the result of a non-blocking request. If such a request becomes
     /// the leader, the commit worker commits the group on its behalf.
     callback: Mutex<Option<Callback>>,
-    /// Whether the state is `Leading` or `Done`. A spinning writer can read this flag without
-    /// taking the lock.
+    /// Whether the state has left `Waiting`. A spinning writer can read this flag without taking
+    /// the lock.
     is_notified: AtomicBool,
     changed: Condvar,
 }
@@ -84,6 +116,10 @@ enum QueuedState {
     Waiting(Option<Request>),
     /// The previous leader has finished, and this writer leads.
     Leading(Option<Request>),
+    /// The leader waits for this writer to run its own transaction.
+    Asked(Option<Turn>),
+    /// This writer has run its transaction, and the leader takes the batch.
+    Answered(Option<WriteBatch>),
     Done(Result<SeqNo>),
 }
 
@@ -174,7 +210,9 @@ impl CommitQueue {
         let mut group = Vec::new();
         while let Some(queued) = state.waiting.front() {
             size += queued.size_bytes();
-            if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX {
+            // With an inline commit worker, a waiting thread can lead a group on behalf of another
+            // request. It could not answer its own call to run a transaction, so it leads later.
+            if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX || queued.needs_this_thread() {
                 break;
             }
             group.extend(state.waiting.pop_front());
@@ -199,7 +237,12 @@ impl CommitQueue {
 
 impl QueuedWriter {
     fn new(request: Request, callback: Option<Callback>) -> Arc<QueuedWriter> {
+        let thread = match request.evaluate {
+            Some(Evaluate::OnThread(id)) => Some(id),
+            _ => None,
+        };
         Arc::new(QueuedWriter {
+            thread,
             state: Mutex::new(QueuedState::Waiting(Some(request))),
             callback: Mutex::new(callback),
             is_notified: AtomicBool::new(false),
@@ -214,10 +257,33 @@ impl QueuedWriter {
         }
     }
 
-    pub(super) fn take_request(&self) -> Option<Request> {
-        match &mut *self.state.lock() {
-            QueuedState::Waiting(request) => request.take(),
-            _ => None,
+    fn needs_this_thread(&self) -> bool {
+        self.thread.is_some_and(|id| id == thread::current().id())
+    }
+
+    /// Takes a follower's request, in a form that the leader can evaluate.
+    pub(super) fn take_request(self: &Arc<Self>) -> Option<Request> {
+        let mut request = match &mut *self.state.lock() {
+            QueuedState::Waiting(request) => request.take()?,
+            _ => return None,
+        };
+        if self.thread.is_some() {
+            let follower = Arc::clone(self);
+            request.evaluate = Some(Evaluate::Anywhere(Box::new(move |turn| follower.ask(turn))));
+        }
+        Some(request)
+    }
+
+    /// Lets this follower run its transaction on its own thread, and returns the batch.
+    fn ask(&self, turn: Turn) -> WriteBatch {
+        *self.state.lock() = QueuedState::Asked(Some(turn));
+        self.notify();
+        let mut state = self.state.lock();
+        loop {
+            match &mut *state {
+                QueuedState::Answered(batch) => return batch.take().unwrap_or_default(),
+                _ => self.changed.wait(&mut state),
+            }
         }
     }
 
@@ -248,7 +314,12 @@ impl QueuedWriter {
         self.changed.notify_one();
     }
 
-    pub(super) fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>) -> WaitOutcome {
+    /// Waits until this writer leads or its request is committed. Runs `local` if the leader asks.
+    pub(super) fn wait(
+        &self,
+        worker: &OnceLock<Arc<dyn Worker>>,
+        local: &mut LocalWork<'_>,
+    ) -> WaitOutcome {
         // An inline worker has no thread of its own. If the commit worker is inline and must lead a
         // group, run it on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
@@ -260,7 +331,12 @@ impl QueuedWriter {
         let mut state = self.state.lock();
         loop {
             match &mut *state {
-                QueuedState::Waiting(_) => self.changed.wait(&mut state),
+                QueuedState::Waiting(_) | QueuedState::Answered(_) => self.changed.wait(&mut state),
+                QueuedState::Asked(turn) => {
+                    // The leader is the only other user of the lock, and it waits for the answer.
+                    *state = QueuedState::Answered(turn.take().map(|turn| local.run(turn)));
+                    self.changed.notify_one();
+                }
                 QueuedState::Leading(request) => {
                     // The request is always present: a queued writer is created with one, and leads
                     // only once.

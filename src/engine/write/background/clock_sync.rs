@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::engine::tree::files::WriteFailure;
-use crate::engine::write::queue::{Durability, Request};
+use crate::engine::write::queue::{Durability, LocalWork, Request};
 use crate::engine::write::writer::{PoisonOnPanic, StoreWriter};
 use crate::error::Result;
 use crate::format::batch::WriteBatch;
@@ -30,7 +30,7 @@ impl StoreWriter {
         let mut batch = WriteBatch::new();
         self.add_time_to_batch(&mut batch, self.now_ms());
         let mut time = Request { batch, durability: Durability::Buffered, evaluate: None };
-        self.commit_group(&mut [&mut time]).map(drop)
+        self.commit_group(&mut [&mut time], LocalWork::NONE).map(drop)
     }
 
     /// One step of the clock worker. It has two tasks, each due one second after it was scheduled:

@@ -1,0 +1,259 @@
+//! Runs transactions in the commit queue.
+//!
+//! A transaction is a closure. The leader of a commit group runs the group's transactions one after
+//! the other, in order of arrival, before it writes the group. Each transaction reads the latest
+//! state, the writes queued before it, and its own writes. So transactions are serializable without
+//! conflicts, and the writes of each form one batch of the group.
+//!
+//! A closure of `Db::transact` reads only from memory, so that no writer waits for its disk reads.
+//! If a block is missing, the transaction leaves the queue, fetches the block, and queues again.
+//! Only a block that is too large for the cache is read while other writers wait.
+//!
+//! A closure of `Db::transaction` may borrow, so it cannot move to the leader's thread. The leader
+//! hands the turn to the closure's own thread and waits for the batch. Such transactions therefore
+//! still share an fsync with the rest of their group.
+
+use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+use std::thread;
+
+use parking_lot::Mutex;
+
+use super::queue::{Durability, Evaluate, LocalWork, Request, Turn};
+use super::transaction::{Transaction, push_memtable};
+use super::writer::StoreWriter;
+use crate::engine::memtable::MemtableWriter;
+use crate::engine::read::clock::{ReadPoint, TransactionScope};
+use crate::engine::read::reader::StoreReader;
+use crate::engine::tree::superversion::SuperVersion;
+use crate::error::{Error, Result};
+use crate::format::batch::WriteBatch;
+use crate::table::{self, MissingPart};
+use crate::types::SeqNo;
+
+/// The maximum number of attempts for a transaction that needs uncached blocks. The last attempt
+/// reads from disk while other writers wait.
+const ATTEMPTS_MAX: u32 = 16;
+
+/// Inserts a valid batch into a memtable. Only iterators and future reads use this memtable. Every
+/// iterator is registered in `snapshots`, so that list is enough to decide which range tombstones
+/// are still needed.
+fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
+    let inserted = writer.insert_batch(first, batch.as_bytes());
+    writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
+    debug_assert!(inserted.is_ok(), "{inserted:?}");
+}
+
+/// Runs the transactions of a group, and replaces each with the batch that it wrote. `before` is
+/// the sequence number and the time just before the group's first write. `local` is the leader's
+/// own closure, if that closure borrows.
+pub(super) fn evaluate_group(
+    reader: &StoreReader,
+    mut superversion: Arc<SuperVersion>,
+    mut before: ReadPoint,
+    group: &mut [&mut Request],
+    spare: &mut Option<WriteBatch>,
+    mut local: LocalWork<'_>,
+) {
+    let mut queued = None;
+    let count =
+        group.iter().rposition(|request| request.evaluate.is_some()).map_or(0, |last| last + 1);
+    for (index, request) in group[..count].iter_mut().enumerate() {
+        if let Some(evaluate) = request.evaluate.take() {
+            let (superversion, batch) = (Arc::clone(&superversion), spare.take());
+            let turn = Turn { superversion, before, batch: batch.unwrap_or_default() };
+            request.batch = match evaluate {
+                Evaluate::Anywhere(evaluate) => evaluate(turn),
+                Evaluate::OnThread(_) => local.run(turn),
+            };
+        }
+        // Make these writes readable for the group's later transactions. After the last
+        // transaction, nothing reads them.
+        if index + 1 < count && !request.batch.is_empty() {
+            let queued = queued.get_or_insert_with(|| push_memtable(&mut superversion));
+            insert(reader, queued, before.seqno.plus(1), &request.batch);
+        }
+        before.seqno = before.seqno.plus(request.batch.len() as u64);
+        before.now_ms = request.batch.time_ms().unwrap_or(before.now_ms);
+    }
+}
+
+type Panic = Box<dyn Any + Send>;
+
+/// The outcome of one attempt to run a transaction.
+enum AttemptOutcome<T, E> {
+    /// The transaction finished. Holds its result and the number of bytes that it wrote.
+    Done(Result<Result<T, E>, Panic>, u64),
+    /// The transaction needs these blocks first, and wrote nothing.
+    Missing(Vec<MissingPart>),
+}
+
+/// Receives the outcome of an attempt, together with the closure. The closure must not be dropped
+/// by the leader: it may hold the store's last handle, and the store cannot be closed during a
+/// commit.
+type OutcomeSlot<T, E, F> = Arc<Mutex<Option<(AttemptOutcome<T, E>, F)>>>;
+
+impl StoreWriter {
+    /// Runs `work` in the commit queue and commits its writes; see [`crate::Db::transact`].
+    pub(crate) fn transact<T, E, F>(&self, durability: Durability, mut work: F) -> Result<T, E>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.poison.check()?;
+        for attempt in 1.. {
+            let (request, slot) = self.request(durability, work, attempt < ATTEMPTS_MAX);
+            self.enqueue_write(request, LocalWork::NONE)?;
+            let end = slot.lock().take();
+            match end {
+                Some((AttemptOutcome::Done(done, size), _)) => return self.deliver(done, size),
+                Some((AttemptOutcome::Missing(missing), again)) => {
+                    // A get needs only one block, so a transaction that keeps finding blocks
+                    // missing must be scanning a range. Double the readahead with each attempt.
+                    self.fetch(&missing, 1 << (attempt - 1))?;
+                    work = again;
+                }
+                None => break,
+            }
+        }
+        Err(never_ran_error().into())
+    }
+
+    /// Runs `work` once, on this thread, and commits its writes; see [`crate::Db::transaction`].
+    pub(crate) fn transact_once<T, E: From<Error>>(
+        &self,
+        durability: Durability,
+        work: impl FnOnce(&mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.poison.check()?;
+        let (mut work, mut outcome) = (Some(work), None);
+        let mut evaluate = |turn| {
+            let Some(work) = work.take() else { return WriteBatch::new() };
+            let (done, batch) = run(&self.reader, turn, work);
+            outcome = Some((done, batch.size_bytes() as u64));
+            batch
+        };
+        let on_this_thread = Some(Evaluate::OnThread(thread::current().id()));
+        let request = Request { batch: WriteBatch::new(), durability, evaluate: on_this_thread };
+        self.enqueue_write(request, LocalWork::of(&mut evaluate))?;
+        let (done, size) = outcome.ok_or_else(never_ran_error)?;
+        self.deliver(done, size)
+    }
+
+    /// Returns the result of a committed transaction that wrote `size` bytes, or resumes its panic.
+    fn deliver<T, E>(&self, done: Result<Result<T, E>, Panic>, size: u64) -> Result<T, E> {
+        // A transaction is throttled by its size like any writer, but the size is known only now.
+        self.throttle.delay(&*self.files.runtime, &self.throttle.writers, size);
+        done.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    /// Like `transact`, for a caller that never blocks; see [`crate::Db::submit`].
+    pub(crate) fn submit_transaction<T, E, F>(
+        &self,
+        durability: Durability,
+        work: F,
+        done: impl FnOnce(Result<T, E>) + Send + 'static,
+    ) -> Result<()>
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        self.poison.check()?;
+        let (request, slot) = self.request(durability, work, true);
+        let callback = move |committed: Result<SeqNo>| {
+            let (end, _work) = slot.lock().take().unzip();
+            done(match (committed, end) {
+                (Err(error), _) => Err(error.into()),
+                (Ok(_), Some(AttemptOutcome::Done(Ok(result), _))) => result,
+                (Ok(_), Some(AttemptOutcome::Missing(..))) => Err(Error::NotInMemory.into()),
+                (Ok(_), _) => {
+                    Err(Error::InvalidArgument("the transaction panicked".to_owned()).into())
+                }
+            });
+        };
+        self.queue.submit(request, Box::new(callback))
+    }
+
+    /// Creates a request that runs `work` in the commit queue, and the slot for its outcome.
+    fn request<T, E, F>(
+        &self,
+        durability: Durability,
+        mut work: F,
+        from_memory: bool,
+    ) -> (Request, OutcomeSlot<T, E, F>)
+    where
+        F: FnMut(&mut Transaction) -> Result<T, E> + Send + 'static,
+        T: Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        // Use a weak reference, so that closing the store does not wait for another writer to drop
+        // this request.
+        let (reader, slot) = (Arc::downgrade(&self.reader), Arc::new(Mutex::new(None)));
+        let end = Arc::clone(&slot);
+        let evaluate = Evaluate::Anywhere(Box::new(move |turn| {
+            let Some(reader) = reader.upgrade() else { return WriteBatch::new() };
+            let attempt = || run(&reader, turn, &mut work);
+            let ((done, batch), missing) = if from_memory {
+                table::from_memory_if_cacheable(attempt)
+            } else {
+                (attempt(), Vec::new())
+            };
+            if !missing.is_empty() {
+                // Discard the result, even if the closure succeeded.
+                *end.lock() = Some((AttemptOutcome::Missing(missing), work));
+                return WriteBatch::new();
+            }
+            *end.lock() = Some((AttemptOutcome::Done(done, batch.size_bytes() as u64), work));
+            batch
+        }));
+        (Request { batch: WriteBatch::new(), durability, evaluate: Some(evaluate) }, slot)
+    }
+
+    /// Reads the missing parts into memory. For a missing data block, reads `count` consecutive
+    /// blocks.
+    fn fetch(&self, missing: &[MissingPart], count: usize) -> Result<()> {
+        let superversion = self.superversion.load_full();
+        for missing in missing {
+            let Some(file) = superversion.version.tables().find(|it| it.meta.id == missing.table)
+            else {
+                continue;
+            };
+            file.table()?.fetch(missing.part, count)?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs a transaction's closure. Returns its result, and the batch to commit. The batch holds the
+/// closure's writes only if the closure succeeded.
+fn run<T, E: From<Error>>(
+    reader: &Arc<StoreReader>,
+    turn: Turn,
+    work: impl FnOnce(&mut Transaction) -> Result<T, E>,
+) -> (Result<Result<T, E>, Panic>, WriteBatch) {
+    let mut transaction = Transaction::new(reader, &turn.superversion, turn.before);
+    transaction.batch = turn.batch;
+    let running = TransactionScope::begin(reader);
+    let done = catch_unwind(AssertUnwindSafe(|| {
+        let done = work(&mut transaction)?;
+        transaction.batch.check().map_err(Error::InvalidArgument)?;
+        transaction.batch.origin.check(reader.origin)?;
+        Ok(done)
+    }));
+    drop(running);
+    let writes = matches!(done, Ok(Ok(_)));
+    let mut batch = if writes { transaction.batch } else { WriteBatch::new() };
+    if let now_ms @ 1.. = TransactionScope::relied_on_ms() {
+        // The transaction found an expired value, so persist the time of that read. Do so even if
+        // the transaction failed, because its error may reveal the expiry to the caller.
+        reader.add_time_to_batch(&mut batch, now_ms);
+    }
+    (done, batch)
+}
+
+fn never_ran_error() -> Error {
+    Error::Poisoned("a transaction was queued but never ran".to_owned())
+}

@@ -1,0 +1,208 @@
+//! [`KeyspaceHandle`] and its reads.
+
+use super::iter::KeyspaceIter;
+use super::key::{HandleKey, KeyRange, Scope, UserKey};
+use super::writes::Writable;
+use crate::engine::{Cursor, Db, Readable, Trace, Value};
+use crate::error::Result;
+use crate::format::keyspace::Keyspace;
+
+/// One keyspace of an open store, with the reads and writes of [`Db`].
+///
+/// [`Db::open_keyspace`] returns a handle. It is cheap to clone, can be used from any thread, and
+/// keeps the store open like a clone of the `Db`. [`at`](Self::at) directs the same reads to a
+/// snapshot, and [`within`](Self::within) directs the writes to a batch or a transaction. `S` is
+/// that target.
+///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// let db = beachdb::Db::in_memory()?;
+/// let carts = db.open_keyspace("carts")?;
+/// carts.put("ada", "two buckets")?;
+///
+/// let before = db.snapshot();
+/// for pair in carts.iter() {
+///     carts.delete(pair?.0)?;
+/// }
+/// assert!(carts.is_empty()? && carts.at(&before).contains_key("ada")?);
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+#[doc(alias("column family", "ColumnFamily", "partition", "tree", "table", "bucket"))]
+pub struct KeyspaceHandle<S = Db> {
+    pub(super) source: S,
+    pub(super) scope: Scope,
+}
+
+impl Db {
+    /// Returns a handle to the keyspace with this name, and creates the keyspace if it is missing.
+    /// A name has 1 to 255 bytes and no control characters. `default` is the keyspace that the
+    /// methods of `Db` use for plain keys.
+    ///
+    /// The handle works only with this `Db` and its clones. On a read-only `Db`, a missing keyspace
+    /// stays empty: open it again after a [`Db::refresh`].
+    ///
+    /// # Errors
+    /// As [`Db::keyspace`].
+    #[doc(alias("open_tree", "open_table", "open_partition", "cf_handle", "create_cf"))]
+    pub fn open_keyspace(&self, name: &str) -> Result<KeyspaceHandle> {
+        let scope = Scope { keyspace: self.keyspace(name)?, origin: self.origin() };
+        Ok(KeyspaceHandle { source: self.clone(), scope })
+    }
+}
+
+impl<S> KeyspaceHandle<S> {
+    /// Returns a key of this keyspace, for the methods of a [`Db`], a batch, a snapshot or a
+    /// transaction.
+    #[must_use]
+    pub fn key(&self, key: impl UserKey) -> HandleKey {
+        self.scope.owned(key.user_key().to_vec())
+    }
+
+    /// The number of this keyspace, as [`Keyspace::split`] returns it for the keys in a change feed.
+    #[must_use]
+    pub fn id(&self) -> Keyspace {
+        self.scope.keyspace
+    }
+
+    /// Returns this keyspace as `view` sees it. `view` is a snapshot, a transaction or the store.
+    /// If it belongs to another store, every read fails.
+    pub fn at<'v, R: Readable>(&self, view: &'v R) -> KeyspaceHandle<&'v R> {
+        KeyspaceHandle { source: view, scope: self.scope }
+    }
+
+    /// Returns this keyspace as a part of a transaction or a batch, which receives its writes. In a
+    /// transaction, the result can read too. If another store commits the writes, the commit fails.
+    ///
+    /// ```
+    /// # fn main() -> beachdb::Result<()> {
+    /// let db = beachdb::Db::in_memory()?;
+    /// let (open, done) = (db.open_keyspace("open")?, db.open_keyspace("done")?);
+    /// open.put("task 1", "build a castle")?;
+    /// db.transaction(|tx| -> beachdb::Result<()> {
+    ///     if let Some((key, task)) = open.within(tx).pop_first()? {
+    ///         done.within(tx).put(key, task);
+    ///     }
+    ///     Ok(())
+    /// })?;
+    /// assert_eq!((open.len()?, done.len()?), (0, 1));
+    /// # Ok(()) }
+    /// ```
+    pub fn within<'w, W: Writable>(&self, writes: &'w mut W) -> KeyspaceHandle<&'w mut W> {
+        KeyspaceHandle { source: writes, scope: self.scope }
+    }
+}
+
+/// The reads, which work in the store, at a snapshot and in a transaction. They fail as
+/// [`Db::get`] does.
+impl<S: Readable> KeyspaceHandle<S> {
+    /// Returns the value of `key`, or `None` if the key is absent.
+    #[inline]
+    pub fn get(&self, key: impl UserKey) -> Result<Option<Value>> {
+        self.source.get(self.scope.borrowed(&key))
+    }
+
+    /// Returns whether `key` has a value.
+    #[doc(alias("exists", "key_may_exist"))]
+    pub fn contains_key(&self, key: impl UserKey) -> Result<bool> {
+        self.source.contains_key(self.scope.borrowed(&key))
+    }
+
+    /// Every pair in key order.
+    #[doc(alias("scan", "iterator"))]
+    pub fn iter(&self) -> KeyspaceIter {
+        self.range(..)
+    }
+
+    /// The pairs with a key in `range`.
+    pub fn range(&self, range: impl KeyRange<Key: UserKey>) -> KeyspaceIter {
+        KeyspaceIter::new(self.source.range(self.scope.range(&range)), self.scope)
+    }
+
+    /// The pairs whose key begins with `prefix`.
+    #[doc(alias("scan_prefix", "prefix_iterator"))]
+    pub fn prefix(&self, prefix: impl UserKey) -> KeyspaceIter {
+        KeyspaceIter::new(self.source.prefix(self.scope.borrowed(&prefix)), self.scope)
+    }
+
+    /// Every key in order.
+    pub fn keys(&self) -> KeyspaceIter<HandleKey> {
+        self.iter().keys()
+    }
+
+    /// Returns the pair with the smallest key.
+    #[doc(alias("first_key_value", "min"))]
+    pub fn first(&self) -> Result<Option<(HandleKey, Value)>> {
+        self.iter().next().transpose()
+    }
+
+    /// Returns the pair with the greatest key.
+    #[doc(alias("last_key_value", "max"))]
+    pub fn last(&self) -> Result<Option<(HandleKey, Value)>> {
+        self.iter().next_back().transpose()
+    }
+
+    /// Counts the keys exactly, by reading the whole keyspace.
+    #[doc(alias("count"))]
+    pub fn len(&self) -> Result<usize> {
+        self.iter().count()
+    }
+
+    /// Returns whether the keyspace has no key. It reads at most one pair.
+    pub fn is_empty(&self) -> Result<bool> {
+        Ok(self.first()?.is_none())
+    }
+}
+
+/// The reads that go directly to the store. Each fails as the method of [`Db`] with the same name.
+impl KeyspaceHandle {
+    /// The store that this keyspace belongs to.
+    #[must_use]
+    pub fn db(&self) -> &Db {
+        &self.source
+    }
+
+    /// Passes the borrowed value of `key` to `read`; see [`Db::get_with`].
+    pub fn get_with<R>(
+        &self,
+        key: impl UserKey,
+        read: impl FnOnce(&[u8]) -> R,
+    ) -> Result<Option<R>> {
+        self.source.get_with(self.scope.borrowed(&key), read)
+    }
+
+    /// Like `get`, but never reads from disk; see [`Db::get_in_memory`].
+    pub fn get_in_memory(&self, key: impl UserKey) -> Result<Option<Value>> {
+        self.source.get_in_memory(self.scope.borrowed(&key))
+    }
+
+    /// Like `get`, with a trace of the search; see [`Db::get_traced`].
+    pub fn get_traced(&self, key: impl UserKey) -> (Trace, Result<Option<Value>>) {
+        self.source.get_traced(self.scope.borrowed(&key))
+    }
+
+    /// Returns the values of `keys` from one snapshot; see [`Db::multi_get`].
+    pub fn multi_get<K: UserKey>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<Value>>> {
+        self.source.multi_get(keys.into_iter().map(|key| self.key(key)))
+    }
+
+    /// A cursor over every pair. Its keys are plain bytes, so pass them only to this handle.
+    #[must_use]
+    pub fn cursor(&self) -> Cursor {
+        self.cursor_within(..)
+    }
+
+    /// A cursor over the pairs with a key in `range`.
+    #[must_use]
+    pub fn cursor_within(&self, range: impl KeyRange<Key: UserKey>) -> Cursor {
+        self.source.cursor_within(self.scope.range(&range))
+    }
+
+    /// Estimates the bytes that `range` takes in SSTables; see [`Db::approximate_size`].
+    pub fn approximate_size(&self, range: impl KeyRange<Key: UserKey>) -> Result<u64> {
+        self.source.approximate_size(self.scope.range(&range))
+    }
+}

@@ -1,0 +1,319 @@
+//! [`TypedKeyspace`], which encodes keys and values and passes them to a [`KeyspaceHandle`].
+
+use std::any::type_name;
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::{Bound, Range};
+
+use super::handle::KeyspaceHandle;
+use super::iter::KeyspaceIter;
+use super::key::{HandleKey, KeyRange};
+use super::typed_key::{EncodeKey, KeyPrefix, TypedKey};
+use super::typed_value::TypedValue;
+use super::writes::Writable;
+use crate::engine::{Db, Readable, Transaction, Value, WriteFuture};
+use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
+use crate::format::tuple;
+use crate::types::SeqNo;
+
+/// A keyspace with keys of type `K` and values of type `V`. The keys sort as `K` does.
+///
+/// The store does not record the types. A stored pair of other types is reported as
+/// [`Error::Codec`] when it is read. Otherwise each method behaves and fails like the method of
+/// [`KeyspaceHandle`] with the same name.
+///
+/// ```
+/// # fn main() -> beachdb::Result<()> {
+/// let db = beachdb::Db::in_memory()?;
+/// let readings = db.open_keyspace("readings")?.typed::<(String, i64), u64>();
+/// readings.put(("tide", 10), &21)?;
+/// readings.put(("tide", -5), &17)?;
+/// readings.put(("wind", 0), &3)?;
+///
+/// let latest = readings.prefix(("tide",)).next_back().transpose()?;
+/// assert_eq!(latest, Some((("tide".to_owned(), 10), 21)));
+/// # Ok(()) }
+/// ```
+#[doc(alias("TableDefinition", "typed table"))]
+pub struct TypedKeyspace<K, V, S = Db> {
+    raw: KeyspaceHandle<S>,
+    /// A function pointer, so that the handle is `Send` and `Sync` whatever `K` and `V` are.
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<S> KeyspaceHandle<S> {
+    /// Converts this handle to one with typed keys and values.
+    #[must_use]
+    pub fn typed<K: TypedKey, V: TypedValue>(self) -> TypedKeyspace<K, V, S> {
+        TypedKeyspace { raw: self, types: PhantomData }
+    }
+}
+
+impl<K: TypedKey, V: TypedValue, S> TypedKeyspace<K, V, S> {
+    /// The same keyspace with keys and values as bytes.
+    #[must_use]
+    pub fn raw(&self) -> &KeyspaceHandle<S> {
+        &self.raw
+    }
+
+    /// Returns the encoded key, for the methods that accept bytes.
+    #[must_use]
+    pub fn key(&self, key: impl EncodeKey<K>) -> HandleKey {
+        self.raw.scope.owned(key.to_key_bytes())
+    }
+
+    /// Returns this keyspace as a snapshot, a transaction or the store sees it.
+    pub fn at<'v, R: Readable>(&self, view: &'v R) -> TypedKeyspace<K, V, &'v R> {
+        self.raw.at(view).typed()
+    }
+
+    /// Returns this keyspace as a part of a transaction or a batch, which receives its writes.
+    pub fn within<'w, W: Writable>(&self, writes: &'w mut W) -> TypedKeyspace<K, V, &'w mut W> {
+        self.raw.within(writes).typed()
+    }
+}
+
+/// The reads, which work in the store, at a snapshot and in a transaction.
+impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
+    /// Returns the value of `key`, or `None` if the key is absent.
+    pub fn get(&self, key: impl EncodeKey<K>) -> Result<Option<V>> {
+        let key = key.to_key_bytes();
+        self.raw.get(&key)?.map(|value| decode_value(&key, &value)).transpose()
+    }
+
+    /// Returns whether `key` has a value.
+    pub fn contains_key(&self, key: impl EncodeKey<K>) -> Result<bool> {
+        self.raw.contains_key(key.to_key_bytes())
+    }
+
+    /// Every pair in key order.
+    pub fn iter(&self) -> KeyspaceIter<(K, V)> {
+        self.range(..)
+    }
+
+    /// The pairs with a key in `range`.
+    pub fn range(&self, range: impl KeyRange<Key: EncodeKey<K>>) -> KeyspaceIter<(K, V)> {
+        self.raw.range(encode_range(&range)).converted(decode_pair)
+    }
+
+    /// The pairs whose tuple key begins with exactly these elements. `("tide",)` does not match a
+    /// key that begins with `"tide2"`.
+    pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> KeyspaceIter<(K, V)> {
+        self.raw.range(prefix_range(&prefix)).converted(decode_pair)
+    }
+
+    /// Every key in order. The values are not decoded.
+    pub fn keys(&self) -> KeyspaceIter<K> {
+        self.raw.iter().converted(|key, _| decode_key(&key))
+    }
+
+    /// Returns the pair with the smallest key.
+    pub fn first(&self) -> Result<Option<(K, V)>> {
+        self.iter().next().transpose()
+    }
+
+    /// Returns the pair with the greatest key.
+    pub fn last(&self) -> Result<Option<(K, V)>> {
+        self.iter().next_back().transpose()
+    }
+
+    /// Counts the keys exactly, by reading the whole keyspace.
+    pub fn len(&self) -> Result<usize> {
+        self.raw.len()
+    }
+
+    /// Returns whether the keyspace has no key.
+    pub fn is_empty(&self) -> Result<bool> {
+        self.raw.is_empty()
+    }
+}
+
+/// The writes that go directly to the store. Each is durable when it returns, unless its name says
+/// otherwise.
+impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
+    /// Stores a key-value pair.
+    pub fn put(&self, key: impl EncodeKey<K>, value: &V) -> Result<SeqNo> {
+        self.raw.put(key.to_key_bytes(), encode_value(value)?)
+    }
+
+    /// Stores a key-value pair with attributes, such as those of [`Db::expiring_in`].
+    pub fn put_with(
+        &self,
+        key: impl EncodeKey<K>,
+        value: &V,
+        attributes: Attributes,
+    ) -> Result<SeqNo> {
+        self.raw.put_with(key.to_key_bytes(), encode_value(value)?, attributes)
+    }
+
+    /// Stores a key-value pair without an fsync.
+    pub fn put_buffered(&self, key: impl EncodeKey<K>, value: &V) -> Result<SeqNo> {
+        self.raw.put_buffered(key.to_key_bytes(), encode_value(value)?)
+    }
+
+    /// Stores a key-value pair without blocking; see [`Db::put_async`].
+    pub fn put_async(&self, key: impl EncodeKey<K>, value: &V) -> WriteFuture {
+        let put = |value| self.raw.put_async(key.to_key_bytes(), value);
+        encode_value(value).map_or_else(WriteFuture::failed, put)
+    }
+
+    /// Deletes a key, whether or not it exists.
+    pub fn delete(&self, key: impl EncodeKey<K>) -> Result<SeqNo> {
+        self.raw.delete(key.to_key_bytes())
+    }
+
+    /// Deletes a key without an fsync.
+    pub fn delete_buffered(&self, key: impl EncodeKey<K>) -> Result<SeqNo> {
+        self.raw.delete_buffered(key.to_key_bytes())
+    }
+
+    /// Deletes all keys in a range with a single operation.
+    pub fn delete_range(&self, range: impl KeyRange<Key: EncodeKey<K>>) -> Result<SeqNo> {
+        self.raw.delete_range(encode_range(&range))
+    }
+
+    /// Deletes all tuple keys that begin with exactly these elements, with a single operation.
+    pub fn delete_prefix(&self, prefix: impl KeyPrefix<K>) -> Result<SeqNo> {
+        self.raw.delete_range(prefix_range(&prefix))
+    }
+
+    /// Deletes all keys of this keyspace with a single operation.
+    pub fn clear(&self) -> Result<SeqNo> {
+        self.raw.clear()
+    }
+
+    /// Sets `key` to `new` if its decoded value equals `old`, and returns whether it did. `None`
+    /// means that the key is absent.
+    pub fn compare_and_swap(
+        &self,
+        key: impl EncodeKey<K>,
+        old: Option<&V>,
+        new: Option<&V>,
+    ) -> Result<bool>
+    where
+        V: PartialEq,
+    {
+        // Comparing bytes would not do: equal values, such as two hash maps, can differ in bytes.
+        self.raw.db().transaction(|tx| {
+            let mut keyspace = self.within(tx);
+            let is_old = keyspace.get(&key)?.as_ref() == old;
+            match new {
+                Some(new) if is_old => keyspace.put(&key, new)?,
+                None if is_old => keyspace.delete(&key),
+                _ => &mut keyspace,
+            };
+            Ok(is_old)
+        })
+    }
+
+    /// Atomically removes and returns the pair with the smallest key. A pair that cannot be decoded
+    /// stays in the store.
+    pub fn pop_first(&self) -> Result<Option<(K, V)>> {
+        self.raw.db().transaction(|tx| self.within(tx).pop_first())
+    }
+}
+
+/// The writes that go to a batch or a transaction.
+impl<K: TypedKey, V: TypedValue, W: Writable> TypedKeyspace<K, V, &mut W> {
+    /// Stores a key-value pair.
+    pub fn put(&mut self, key: impl EncodeKey<K>, value: &V) -> Result<&mut Self> {
+        self.raw.put(key.to_key_bytes(), encode_value(value)?);
+        Ok(self)
+    }
+
+    /// Stores a key-value pair with attributes.
+    pub fn put_with(
+        &mut self,
+        key: impl EncodeKey<K>,
+        value: &V,
+        attributes: Attributes,
+    ) -> Result<&mut Self> {
+        self.raw.put_with(key.to_key_bytes(), encode_value(value)?, attributes);
+        Ok(self)
+    }
+
+    /// Deletes a key, whether or not it exists.
+    pub fn delete(&mut self, key: impl EncodeKey<K>) -> &mut Self {
+        self.raw.delete(key.to_key_bytes());
+        self
+    }
+
+    /// Deletes all keys in a range.
+    pub fn delete_range(&mut self, range: impl KeyRange<Key: EncodeKey<K>>) -> &mut Self {
+        self.raw.delete_range(encode_range(&range));
+        self
+    }
+
+    /// Deletes all tuple keys that begin with exactly these elements.
+    pub fn delete_prefix(&mut self, prefix: impl KeyPrefix<K>) -> &mut Self {
+        self.raw.delete_range(prefix_range(&prefix));
+        self
+    }
+
+    /// Deletes all keys of this keyspace.
+    pub fn clear(&mut self) -> &mut Self {
+        self.raw.clear();
+        self
+    }
+}
+
+impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
+    /// Removes and returns the pair with the smallest key. A pair that cannot be decoded is not
+    /// removed.
+    pub fn pop_first(&mut self) -> Result<Option<(K, V)>> {
+        let first = self.first()?;
+        if let Some((key, _)) = &first {
+            self.delete(key);
+        }
+        Ok(first)
+    }
+}
+
+impl<K, V, S: Clone> Clone for TypedKeyspace<K, V, S> {
+    fn clone(&self) -> Self {
+        TypedKeyspace { raw: self.raw.clone(), types: PhantomData }
+    }
+}
+
+impl<K, V, S: fmt::Debug> fmt::Debug for TypedKeyspace<K, V, S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TypedKeyspace").field(&self.raw).finish()
+    }
+}
+
+fn encode_range<K>(range: &impl KeyRange<Key: EncodeKey<K>>) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+    let (from, to) = range.ends();
+    (from.map(EncodeKey::to_key_bytes), to.map(EncodeKey::to_key_bytes))
+}
+
+/// A plain byte prefix would be wrong: the encoding of `"a"` is a prefix of the encoding of `"a\0"`.
+fn prefix_range<K>(prefix: &impl KeyPrefix<K>) -> Range<Vec<u8>> {
+    let from = prefix.to_prefix_bytes();
+    let to = [&from[..], &[tuple::ESCAPE]].concat();
+    from..to
+}
+
+fn encode_value<V: TypedValue>(value: &V) -> Result<Vec<u8>> {
+    value.encode().map_err(|error| {
+        Error::Codec(format!("cannot encode a value of type {}: {error}", type_name::<V>()))
+    })
+}
+
+fn decode_pair<K: TypedKey, V: TypedValue>(key: HandleKey, value: Value) -> Result<(K, V)> {
+    Ok((decode_key(&key)?, decode_value(&key, &value)?))
+}
+
+fn decode_key<K: TypedKey>(key: &[u8]) -> Result<K> {
+    K::from_key_bytes(key).ok_or_else(|| {
+        let (key, name) = (key.escape_ascii(), type_name::<K>());
+        Error::Codec(format!("cannot decode the key \"{key}\" as {name}"))
+    })
+}
+
+fn decode_value<V: TypedValue>(key: &[u8], value: &[u8]) -> Result<V> {
+    V::decode(value).map_err(|error| {
+        let (key, name) = (key.escape_ascii(), type_name::<V>());
+        Error::Codec(format!("cannot decode the value of the key \"{key}\" as {name}: {error}"))
+    })
+}

@@ -1,0 +1,208 @@
+//! The writes of a [`KeyspaceHandle`]: to the store, to a batch and to a transaction.
+
+use std::time::Duration;
+
+use super::handle::KeyspaceHandle;
+use super::key::{HandleKey, KeyRange, UserKey};
+use crate::engine::{Transaction, Value, WriteFuture};
+use crate::error::Result;
+use crate::format::attributes::Attributes;
+use crate::format::batch::WriteBatch;
+use crate::types::SeqNo;
+
+/// A [`WriteBatch`] or a [`Transaction`]: the targets of [`KeyspaceHandle::within`].
+pub trait Writable: sealed::HasBatch {}
+
+impl Writable for WriteBatch {}
+impl Writable for Transaction {}
+
+mod sealed {
+    use super::{Transaction, WriteBatch};
+
+    pub trait HasBatch {
+        fn batch(&mut self) -> &mut WriteBatch;
+    }
+
+    impl HasBatch for WriteBatch {
+        fn batch(&mut self) -> &mut WriteBatch {
+            self
+        }
+    }
+
+    impl HasBatch for Transaction {
+        fn batch(&mut self) -> &mut WriteBatch {
+            &mut self.batch
+        }
+    }
+}
+
+/// The writes that go directly to the store. Each is durable when it returns, unless its name says
+/// otherwise. They fail as [`Db::write`](crate::Db::write) does.
+impl KeyspaceHandle {
+    /// Stores a key-value pair.
+    #[doc(alias("insert", "set", "put_cf"))]
+    pub fn put(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<SeqNo> {
+        self.source.put(self.scope.borrowed(&key), value)
+    }
+
+    /// Stores a key-value pair with attributes, such as those of [`Self::expiring_in`].
+    #[doc(alias("ttl", "expire"))]
+    pub fn put_with(
+        &self,
+        key: impl UserKey,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> Result<SeqNo> {
+        self.source.put_with(self.scope.borrowed(&key), value, attributes)
+    }
+
+    /// Returns the attributes for a value with a TTL of `lifetime`.
+    #[must_use]
+    pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
+        self.source.expiring_in(lifetime)
+    }
+
+    /// Stores a key-value pair without an fsync; see [`Durability::Buffered`](crate::Durability::Buffered).
+    pub fn put_buffered(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<SeqNo> {
+        self.source.put_buffered(self.scope.borrowed(&key), value)
+    }
+
+    /// Stores a key-value pair without blocking; see [`Db::put_async`](crate::Db::put_async).
+    pub fn put_async(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> WriteFuture {
+        self.source.put_async(self.scope.borrowed(&key), value)
+    }
+
+    /// Deletes a key, whether or not it exists.
+    #[doc(alias("remove"))]
+    pub fn delete(&self, key: impl UserKey) -> Result<SeqNo> {
+        self.source.delete(self.scope.borrowed(&key))
+    }
+
+    /// Deletes a key without an fsync; see [`Durability::Buffered`](crate::Durability::Buffered).
+    pub fn delete_buffered(&self, key: impl UserKey) -> Result<SeqNo> {
+        self.source.delete_buffered(self.scope.borrowed(&key))
+    }
+
+    /// Deletes all keys in a range with a single operation, however many there are.
+    pub fn delete_range(&self, range: impl KeyRange<Key: UserKey>) -> Result<SeqNo> {
+        self.source.delete_range(self.scope.range(&range))
+    }
+
+    /// Deletes all keys that begin with `prefix` with a single operation.
+    pub fn delete_prefix(&self, prefix: impl UserKey) -> Result<SeqNo> {
+        self.source.delete_prefix(self.scope.borrowed(&prefix))
+    }
+
+    /// Deletes all keys of this keyspace with a single operation. The handle stays valid.
+    #[doc(alias("truncate", "drop_cf", "drop_tree"))]
+    pub fn clear(&self) -> Result<SeqNo> {
+        self.delete_range(..)
+    }
+
+    /// Sets `key` to `new` if its value is `old`; see
+    /// [`Db::compare_and_swap`](crate::Db::compare_and_swap).
+    #[doc(alias("cas"))]
+    pub fn compare_and_swap<V: AsRef<[u8]>>(
+        &self,
+        key: impl UserKey,
+        old: Option<V>,
+        new: Option<V>,
+    ) -> Result<bool> {
+        self.source.compare_and_swap(self.scope.borrowed(&key), old, new)
+    }
+
+    /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
+    pub fn put_if_absent(&self, key: impl UserKey, value: impl AsRef<[u8]>) -> Result<bool> {
+        self.source.put_if_absent(self.scope.borrowed(&key), value)
+    }
+
+    /// Adds `by` to a decimal counter; see [`Db::increment`](crate::Db::increment).
+    pub fn increment(&self, key: impl UserKey, by: i64) -> Result<i64> {
+        self.source.increment(self.scope.borrowed(&key), by)
+    }
+
+    /// Stores a value under the next key of an append log, and returns that key; see
+    /// [`Transaction::append`].
+    pub fn append(&self, prefix: impl UserKey, value: impl AsRef<[u8]>) -> Result<HandleKey> {
+        self.source.append(self.scope.borrowed(&prefix), value).map(|key| self.scope.owned(key))
+    }
+
+    /// Atomically removes and returns the pair with the smallest key.
+    #[doc(alias("pop_min", "dequeue"))]
+    pub fn pop_first(&self) -> Result<Option<(HandleKey, Value)>> {
+        self.source.transaction(|tx| self.within(tx).pop_first())
+    }
+
+    /// Compacts `range`; see [`Db::compact`](crate::Db::compact).
+    pub fn compact(&self, range: impl KeyRange<Key: UserKey>) -> Result<()> {
+        self.source.compact(self.scope.range(&range))
+    }
+}
+
+/// The writes that go to a batch or a transaction. An invalid write makes the commit fail.
+impl<W: Writable> KeyspaceHandle<&mut W> {
+    /// Stores a key-value pair.
+    pub fn put(&mut self, key: impl UserKey, value: impl AsRef<[u8]>) -> &mut Self {
+        self.source.batch().put(self.scope.borrowed(&key), value);
+        self
+    }
+
+    /// Stores a key-value pair with attributes.
+    pub fn put_with(
+        &mut self,
+        key: impl UserKey,
+        value: impl AsRef<[u8]>,
+        attributes: Attributes,
+    ) -> &mut Self {
+        self.source.batch().put_with(self.scope.borrowed(&key), value, attributes);
+        self
+    }
+
+    /// Deletes a key, whether or not it exists.
+    pub fn delete(&mut self, key: impl UserKey) -> &mut Self {
+        self.source.batch().delete(self.scope.borrowed(&key));
+        self
+    }
+
+    /// Deletes all keys in a range.
+    pub fn delete_range(&mut self, range: impl KeyRange<Key: UserKey>) -> &mut Self {
+        self.source.batch().delete_range(self.scope.range(&range));
+        self
+    }
+
+    /// Deletes all keys that begin with `prefix`.
+    pub fn delete_prefix(&mut self, prefix: impl UserKey) -> &mut Self {
+        self.source.batch().delete_prefix(self.scope.borrowed(&prefix));
+        self
+    }
+
+    /// Deletes all keys of this keyspace.
+    pub fn clear(&mut self) -> &mut Self {
+        self.delete_range(..)
+    }
+}
+
+/// The writes that read first, and therefore need a transaction. They fail as
+/// [`Transaction::get`] does.
+impl KeyspaceHandle<&mut Transaction> {
+    /// Adds `by` to a decimal counter; see [`Db::increment`](crate::Db::increment).
+    pub fn increment(&mut self, key: impl UserKey, by: i64) -> Result<i64> {
+        self.source.increment(self.scope.borrowed(&key), by)
+    }
+
+    /// Stores a value under the next key of an append log, and returns that key; see
+    /// [`Transaction::append`].
+    pub fn append(&mut self, prefix: impl UserKey, value: impl AsRef<[u8]>) -> Result<HandleKey> {
+        let key = self.source.append(self.scope.borrowed(&prefix), value, Attributes::default())?;
+        Ok(self.scope.owned(key))
+    }
+
+    /// Removes and returns the pair with the smallest key.
+    pub fn pop_first(&mut self) -> Result<Option<(HandleKey, Value)>> {
+        let first = self.first()?;
+        if let Some((key, _)) = &first {
+            self.delete(key);
+        }
+        Ok(first)
+    }
+}
