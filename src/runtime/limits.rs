@@ -1,6 +1,14 @@
 //! System limits of a process.
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The highest limit on open files that the system is certain to honor, if the hard limit does not
+/// show it.
+///
+/// The hard limit on macOS is infinite. Older versions reject a soft limit above `OPEN_MAX`, which
+/// is 10,240. Newer versions accept an infinite one, but still enforce `kern.maxfilesperproc`.
+const OPEN_FILES_CEILING: Option<u64> =
+    if cfg!(target_vendor = "apple") { Some(10_240) } else { None };
 
 /// Number of threads that can run at the same time.
 #[must_use]
@@ -11,21 +19,62 @@ pub fn processors() -> usize {
 /// Maximum number of open files of this process.
 #[must_use]
 pub fn open_files_max() -> u64 {
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+    usable(getrlimit(Resource::Nofile), OPEN_FILES_CEILING)
 }
 
-/// Raises the limit on open files to the hard limit. The tools open all files of a store at once,
-/// so that a writer cannot remove any of them mid-read, and the usual limit of 1024 may be too low
-/// for that.
+/// Raises the limit on open files to the hard limit, and on macOS to at most 10,240. The tools open
+/// all files of a store at once, so that a writer cannot remove any of them mid-read, and the usual
+/// limit of 1024 or 256 may be too low for that.
 ///
 /// If the system refuses, the limit is unchanged. Opening a store that has too many files then
 /// fails.
 pub fn raise_open_files() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current < limit.maximum || (limit.current.is_some() && limit.maximum.is_none()) {
-        let _ = setrlimit(
-            Resource::Nofile,
-            rustix::process::Rlimit { current: limit.maximum, maximum: limit.maximum },
-        );
+    if let Some(limit) = raised(getrlimit(Resource::Nofile), OPEN_FILES_CEILING) {
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
+}
+
+/// Returns the number of files that `limit` allows. An infinite soft limit means `ceiling`.
+fn usable(limit: Rlimit, ceiling: Option<u64>) -> u64 {
+    limit.current.or(ceiling).unwrap_or(u64::MAX)
+}
+
+/// Raises the soft limit to the hard limit or to `ceiling`, whichever is lower. Returns `None` if
+/// the soft limit is already that high.
+fn raised(limit: Rlimit, ceiling: Option<u64>) -> Option<Rlimit> {
+    let target = limit.maximum.into_iter().chain(ceiling).min();
+    let is_higher = limit.current? < target.unwrap_or(u64::MAX);
+    is_higher.then_some(Rlimit { current: target, maximum: limit.maximum })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MACOS: Option<u64> = Some(10_240);
+
+    #[test]
+    fn the_soft_limit_rises_to_the_hard_limit_or_the_ceiling_and_never_falls() {
+        for (current, maximum, ceiling, expected) in [
+            (Some(256), None, MACOS, MACOS),
+            (Some(256), Some(4096), MACOS, Some(4096)),
+            (Some(256), Some(50_000), MACOS, MACOS),
+            (Some(50_000), None, MACOS, None),
+            (None, None, MACOS, None),
+            (Some(1024), Some(524_288), None, Some(524_288)),
+            (Some(1024), Some(1024), None, None),
+        ] {
+            let limit = Rlimit { current, maximum };
+            let expected = expected.map(|count| Rlimit { current: Some(count), maximum });
+            assert_eq!(raised(limit, ceiling), expected, "{limit:?}");
+        }
+    }
+
+    #[test]
+    fn an_infinite_soft_limit_counts_as_the_ceiling() {
+        let limit = |current| Rlimit { current, maximum: None };
+        assert_eq!(usable(limit(None), MACOS), 10_240);
+        assert_eq!(usable(limit(Some(50_000)), MACOS), 50_000);
+        assert_eq!(usable(limit(None), None), u64::MAX);
     }
 }

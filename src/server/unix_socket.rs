@@ -3,9 +3,11 @@
 #![allow(clippy::disallowed_methods, reason = "a socket is no file of the store")]
 
 use std::fs::{self, File, Permissions};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::net::{SocketAddr as UnixAddress, UnixStream};
 use std::path::{Path, PathBuf};
 
 #[cfg(target_os = "linux")]
@@ -16,10 +18,11 @@ use mio::net::UnixListener;
 /// The socket's file name.
 const SOCKET: &str = "SOCKET";
 
-/// The path of a store's socket, short enough for a socket address even if the store's path is not.
+/// The path of a store's socket. It works even if the store's path is too long for a socket address,
+/// which has 108 bytes on Linux and 104 on macOS.
 #[derive(Debug)]
 pub(crate) struct SocketPath {
-    pub(crate) path: PathBuf,
+    path: PathBuf,
     _dir: File,
 }
 
@@ -62,11 +65,19 @@ impl SocketPath {
     /// When the file system does not support sockets.
     pub(crate) fn listen(&self) -> io::Result<UnixListener> {
         self.remove();
-        let listener = UnixListener::bind(&self.path)?;
+        let listener = with_short_path(&self.path, |path| UnixListener::bind(path))?;
         fs::set_permissions(&self.path, Permissions::from_mode(0o600))?;
         // Drop connections made before the permissions were set. They may come from another user.
         while listener.accept().is_ok() {}
         Ok(listener)
+    }
+
+    /// Connects to the socket.
+    ///
+    /// # Errors
+    /// When no server listens on it.
+    pub(crate) fn connect(&self) -> io::Result<UnixStream> {
+        with_short_path(&self.path, |path| UnixStream::connect(path))
     }
 
     /// The fallback if no socket can be created: writes the server's process id and address to a
@@ -81,5 +92,66 @@ impl SocketPath {
     pub(crate) fn remove(&self) {
         // A stale socket is harmless.
         let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Calls `open` with a path to `socket` that fits in a socket address. If `socket` is too long, the
+/// path leads through a symbolic link to its directory, which exists only during the call.
+fn with_short_path<T>(socket: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    let fits = |path: &Path| UnixAddress::from_pathname(path).is_ok();
+    let Some(dir) = socket.parent().filter(|_| !fits(socket)) else { return open(socket) };
+    // The name is random, so that another user cannot take it first.
+    let name = format!("beachdb-{:016x}", RandomState::new().hash_one(socket));
+    let mut link = std::env::temp_dir().join(&name);
+    if !fits(&link.join(SOCKET)) {
+        link = Path::new("/tmp").join(&name);
+    }
+    symlink(std::path::absolute(dir)?, &link)?;
+    let opened = open(&link.join(SOCKET));
+    // A leftover link is harmless.
+    let _ = fs::remove_file(&link);
+    opened
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the path that systems without `/proc` use.
+    fn without_proc(dir: &Path) -> io::Result<SocketPath> {
+        Ok(SocketPath { path: dir.join(SOCKET), _dir: File::open(dir)? })
+    }
+
+    /// The server and the client each name the same directory by a long path or by a short one.
+    #[test]
+    fn a_client_reaches_the_server_however_long_their_paths_are() -> io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let (long, short) = (root.path().join("d".repeat(200)), root.path().join("s"));
+        fs::create_dir(&long)?;
+        symlink(&long, &short)?;
+        for socket_in in [without_proc, SocketPath::of] {
+            for (server, client) in [(&long, &long), (&long, &short), (&short, &long)] {
+                let socket = socket_in(server)?;
+                let _listener = socket.listen()?;
+                assert_eq!(fs::metadata(long.join(SOCKET))?.permissions().mode() & 0o777, 0o600);
+                socket_in(client)?.connect()?;
+                socket.remove();
+                assert!(SocketPath::existing(client).is_none());
+            }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_link_for_a_long_path_is_removed_after_a_failure() {
+        let mut used = PathBuf::new();
+        let socket = Path::new(&"d".repeat(200)).join(SOCKET);
+        let opened: io::Result<()> = with_short_path(&socket, |path| {
+            assert!(path.parent().is_some_and(Path::is_symlink));
+            path.clone_into(&mut used);
+            Err(io::ErrorKind::ConnectionRefused.into())
+        });
+        assert!(opened.is_err());
+        assert!(!used.parent().is_some_and(Path::is_symlink));
     }
 }

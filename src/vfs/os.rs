@@ -10,6 +10,7 @@
 //!   use its store after root has compacted it.
 #![expect(clippy::disallowed_methods, reason = "this module is what the others go through")]
 
+mod allocate;
 mod fork;
 mod lock;
 #[cfg(target_os = "linux")]
@@ -34,14 +35,10 @@ use rustix::io::Errno;
 
 use crate::error::{Error, Result};
 use crate::vfs::{Access, File, Fill, Lock, Vfs, partial_write_error};
+use allocate::{reserve, write_zeros};
 use fork::Process;
 use network::network;
 use permissions::Template;
-
-/// The size and alignment of each write that fills a file with zeros.
-///
-/// Larger writes would leave large folios in the page cache, which slow down later small writes.
-const ZEROS_SIZE: u64 = 4096;
 
 /// The name that `network_name` returns for a file system that cannot sync directories.
 const CANNOT_SYNC: &str = "no directory fsync";
@@ -264,7 +261,11 @@ impl Vfs for OsVfs {
     fn link(&self, from: &Path, to: &Path) -> Result<()> {
         let linked = self.resolve_for_write(from).and_then(|(from_dir, from)| {
             let (to_dir, to) = self.resolve(to);
-            Ok(rustix::fs::linkat(from_dir, from, to_dir, to, AtFlags::empty())?)
+            match rustix::fs::linkat(from_dir, from, to_dir, to, AtFlags::empty()) {
+                // `cannot_link` needs `ErrorKind::Unsupported`, which macOS's `ENOTSUP` may not get.
+                Err(Errno::NOTSUP) => Err(Errno::OPNOTSUPP.into()),
+                linked => linked.map_err(io::Error::from),
+            }
         });
         linked.map_err(|error| Error::io("link", from, error))
     }
@@ -308,7 +309,7 @@ impl Vfs for OsVfs {
         match sync_dir_fd(&self.open_dir(path).map_err(failed)?) {
             // Some file systems cannot sync directories. That is not an error, but `network_name`
             // reports it, so that the user gets the same warning as for a network file system.
-            Err(Errno::INVAL | Errno::BADF) => {
+            Err(errno) if is_unavailable(errno) => {
                 self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
                 Ok(())
             }
@@ -336,6 +337,18 @@ impl Vfs for OsVfs {
 /// Replaces an empty path, which `Path::parent` returns for a bare name, by the current directory.
 fn dir_or_current(path: &Path) -> &Path {
     if path.as_os_str().is_empty() { Path::new(".") } else { path }
+}
+
+/// Whether the system or the file system does not implement a call. `ENOTSUP` and `EOPNOTSUPP` are
+/// the same number on Linux, but differ on macOS.
+fn is_unsupported(errno: Errno) -> bool {
+    [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOSYS].contains(&errno)
+}
+
+/// Whether `flock` or `fsync` failed only because the file system does not offer that call for this
+/// kind of file. Some file systems report that as an invalid argument or a bad descriptor.
+fn is_unavailable(errno: Errno) -> bool {
+    is_unsupported(errno) || matches!(errno, Errno::INVAL | Errno::BADF)
 }
 
 /// Reads until the buffer is full or the file ends.
@@ -560,34 +573,6 @@ impl File for OsFile {
             (Err(errno), _) | (_, Err(errno)) => Err(self.failed("read")(errno.into())),
         }
     }
-}
-
-/// Reserves the bytes `from..to`. Falls back to writing zeros if the file system cannot
-/// preallocate.
-fn reserve(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    {
-        use rustix::fs::{FallocateFlags, fallocate};
-        use rustix::io::{Errno, retry_on_intr};
-        match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), from, to - from)) {
-            Ok(()) => return Ok(()),
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {}
-            Err(errno) => return Err(errno.into()),
-        }
-    }
-    write_zeros(file, from, to)
-}
-
-/// Writes zeros to `from..to`, each write up to the next multiple of [`ZEROS_SIZE`].
-fn write_zeros(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
-    let zeros = [0; ZEROS_SIZE as usize];
-    let mut offset = from;
-    while offset < to {
-        let end = (offset / ZEROS_SIZE + 1).saturating_mul(ZEROS_SIZE).min(to);
-        file.write_all_at(&zeros[..(end - offset) as usize], offset)?;
-        offset = end;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -75,7 +74,7 @@ impl RespClient {
     #[must_use]
     pub fn connect_local(dir: &Path) -> Option<RespClient> {
         let place = SocketPath::existing(dir)?;
-        let connect = || UnixStream::connect(&place.path).ok();
+        let connect = || place.connect().ok();
         let stream = connect()?;
         let timeout_handle = stream.try_clone().ok()?;
         timeout_handle.set_read_timeout(Some(BUSY_MAX)).ok()?;
@@ -96,7 +95,7 @@ impl RespClient {
     /// Connects to the server that has the store in `dir` open, with a timeout for replies. A dead
     /// server is detected only by the first request.
     pub(crate) fn connect_local_with_timeout(dir: &Path, timeout: Duration) -> Option<RespClient> {
-        let stream = UnixStream::connect(&SocketPath::existing(dir)?.path).ok()?;
+        let stream = SocketPath::existing(dir)?.connect().ok()?;
         stream.set_read_timeout(Some(timeout)).ok()?;
         Some(RespClient::from_stream(stream))
     }

@@ -19,7 +19,7 @@ use rustix::fs::{FlockOperation, OFlags, flock, ftruncate, major, minor};
 use rustix::io::Errno;
 
 use super::fork::{self, Process};
-use super::{OsVfs, identity, network, read_full};
+use super::{OsVfs, identity, is_unavailable, network, read_full};
 use crate::error::{Error, Result};
 use crate::vfs::Lock;
 
@@ -144,9 +144,7 @@ impl FileLock {
         });
         let lock = FileLock { file: Some(file), is_supported: locked.is_ok(), process, fork_entry };
         match locked {
-            Err(Errno::BADF | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::NOLCK) => {
-                Ok(lock)
-            }
+            Err(errno) if errno == Errno::NOLCK || is_unavailable(errno) => Ok(lock),
             locked => locked.map(|()| lock),
         }
     }

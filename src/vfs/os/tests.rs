@@ -457,3 +457,14 @@ fn a_dropped_lock_is_free_even_while_processes_are_started() {
         });
     });
 }
+
+/// The numbers come from the C library, so on macOS this covers both 45 and 102.
+#[test]
+fn a_missing_flock_or_fsync_is_distinguished_from_a_failed_one() {
+    for number in [libc::ENOTSUP, libc::EOPNOTSUPP, libc::ENOSYS, libc::EINVAL, libc::EBADF] {
+        assert!(is_unavailable(Errno::from_raw_os_error(number)), "{number}");
+    }
+    for number in [libc::EIO, libc::ENOSPC, libc::EWOULDBLOCK, libc::EACCES] {
+        assert!(!is_unavailable(Errno::from_raw_os_error(number)), "{number}");
+    }
+}
