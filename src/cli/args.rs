@@ -25,7 +25,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 
 use crate::cli::output::{Color, preferred_width};
-use crate::cli::{CliResult, CommandError, Encoding, ValueDecoder};
+use crate::cli::{CliResult, CommandError, Decoder, Encoding};
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
@@ -73,15 +73,16 @@ pub(crate) struct Common {
     /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
     ///
     /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (embedded
-    /// in other bytes) or chromium. If KIND is omitted, it is chromium, which also decodes keys. A
-    /// value that cannot be decoded is shown as usual. With --json, `get`, `scan` and `find` still
-    /// print the original bytes, and add the fields `decoded` and `decoded_key`.
+    /// in other bytes), tuple (a typed key of the Rust library) or chromium. If KIND is omitted, it
+    /// is chromium, which also decodes keys. A value that cannot be decoded is shown as usual. With
+    /// --json, `get`, `scan` and `find` still print the original bytes, and add the fields `decoded`
+    /// and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     #[arg(num_args = 0..=1, default_missing_value = "chromium")]
-    pub decode: Option<ValueDecoder>,
+    pub decode: Option<Decoder>,
     /// Decode keys as --decode decodes values; --match then also matches the decoded text
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
-    pub decode_keys: Option<ValueDecoder>,
+    pub decode_keys: Option<Decoder>,
     /// Print NDJSON: one object per line, ending with a summary
     #[arg(long, global = true)]
     pub json: bool,

@@ -36,7 +36,7 @@ use crate::runtime::limits;
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::{
-    ByteString, Encoding, ValueDecoder, encode, expiry, fields, parse_duration,
+    ByteString, Decoder, Encoding, ValueDecoder, encode, expiry, fields, parse_duration,
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;

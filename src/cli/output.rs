@@ -23,7 +23,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::cli::{
-    ByteString, CliResult, CommandError, Common, Encoding, KeyFields, Status, TextTable,
+    ByteString, CliResult, CommandError, Common, Decoder, Encoding, KeyFields, Status, TextTable,
     ValueDecoder, fields, size, waiting,
 };
 use crate::inspect::Op;
@@ -263,16 +263,17 @@ impl Output {
     /// Switches `--decode` from Chromium's local storage format to text. Returns false, and changes
     /// nothing, if that format was not selected.
     pub(crate) fn decode_text_instead(&mut self) -> bool {
-        let was_asked = self.options.decode == Some(ValueDecoder::Chromium);
+        let was_asked = self.options.decode == Some(Decoder::Value(ValueDecoder::Chromium));
         if was_asked {
-            self.options.decode = Some(ValueDecoder::Text);
-            self.options.decode_keys.get_or_insert(ValueDecoder::Text);
+            self.options.decode = Some(Decoder::Value(ValueDecoder::Text));
+            self.options.decode_keys.get_or_insert(Decoder::Value(ValueDecoder::Text));
         }
         was_asked
     }
 
-    pub(crate) fn key_decoder(&self) -> Option<ValueDecoder> {
-        self.options.decode_keys.or(self.options.decode.filter(|it| *it == ValueDecoder::Chromium))
+    pub(crate) fn key_decoder(&self) -> Option<Decoder> {
+        let chromium = Decoder::Value(ValueDecoder::Chromium);
+        self.options.decode_keys.or(self.options.decode.filter(|it| *it == chromium))
     }
 
     /// Splits a stored key into its user key and its keyspace name, in the form that `--in`

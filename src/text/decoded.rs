@@ -1,16 +1,20 @@
-//! Decodes keys and values for display: numbers, times, JSON, MessagePack, UUIDs and Chromium's
-//! local storage.
+//! Decodes keys and values for display: numbers, times, JSON, MessagePack, UUIDs, typed keys and
+//! Chromium's local storage.
 
+use std::sync::LazyLock;
+
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
 use rmpv::Value as Packed;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
-use super::Encoding;
 use super::json::compact;
+use super::{Encoding, typed_key};
 use crate::inspect::utc;
 
 /// The format in which a program stored a key or value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ValueDecoder {
     /// An unsigned big-endian integer of up to 8 bytes.
     UintBe,
@@ -91,6 +95,54 @@ impl ValueDecoder {
                 let json = self.decode(bytes)?;
                 let escaped = super::json::with_controls_escaped(json.get().as_bytes());
                 escaped.map_or_else(|| Some(json.get().to_owned()), |it| String::from_utf8(it).ok())
+            }
+        }
+    }
+}
+
+/// An argument of `--decode` or `--decode-keys`.
+///
+/// Programs can match [`ValueDecoder`] without a wildcard, so new decoders are added here instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decoder {
+    /// One of the public decoders.
+    Value(ValueDecoder),
+    /// The encoding of typed keys.
+    Tuple,
+}
+
+impl Decoder {
+    /// Decodes the bytes to JSON. Returns `None` if they are not valid for this decoder.
+    pub(crate) fn decode(self, bytes: &[u8]) -> Option<Box<RawValue>> {
+        match self {
+            Decoder::Value(decoder) => decoder.decode(bytes),
+            Decoder::Tuple => typed_key::to_json(bytes),
+        }
+    }
+
+    /// Like [`Decoder::decode`], but returns a single line of text for display.
+    pub(crate) fn show(self, bytes: &[u8]) -> Option<String> {
+        match self {
+            Decoder::Value(decoder) => decoder.show(bytes),
+            Decoder::Tuple => typed_key::show(bytes),
+        }
+    }
+}
+
+impl ValueEnum for Decoder {
+    fn value_variants<'a>() -> &'a [Decoder] {
+        static ALL: LazyLock<Vec<Decoder>> = LazyLock::new(|| {
+            let public = ValueDecoder::value_variants().iter().copied();
+            public.map(Decoder::Value).chain([Decoder::Tuple]).collect()
+        });
+        ALL.as_slice()
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        match self {
+            Decoder::Value(decoder) => decoder.to_possible_value(),
+            Decoder::Tuple => {
+                Some(PossibleValue::new("tuple").help("A typed key of the Rust library"))
             }
         }
     }

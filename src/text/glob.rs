@@ -1,6 +1,6 @@
 //! Glob patterns for keys: `*`, `?`, `[a-z]`, `[^a]`, `\*`.
 
-use super::decoded::ValueDecoder;
+use super::decoded::Decoder;
 
 /// Whether all of `text` matches `pattern`.
 ///
@@ -38,7 +38,7 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// Whether a key matches, either as raw bytes or in its decoded form.
-pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<ValueDecoder>) -> bool {
+pub(crate) fn matches_key(pattern: &[u8], key: &[u8], decoder: Option<Decoder>) -> bool {
     let shown = || decoder.and_then(|decoder| decoder.show(key));
     matches(pattern, key) || shown().is_some_and(|shown| matches(pattern, shown.as_bytes()))
 }

@@ -11,10 +11,11 @@ pub(crate) mod glob;
 mod javascript;
 pub(crate) mod json;
 pub(crate) mod operation;
+mod typed_key;
 
 use std::time::Duration;
 
-pub(crate) use decoded::ValueDecoder;
+pub(crate) use decoded::{Decoder, ValueDecoder};
 pub(crate) use encode::{Encoding, excerpt};
 pub(crate) use json::{ByteString, fields};
 

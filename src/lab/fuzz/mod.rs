@@ -95,13 +95,18 @@ pub fn run(name: &str, bytes: &[u8]) {
     target.unwrap_or_else(|| panic!("unknown fuzz target {name}")).1(bytes);
 }
 
-/// The output of `--decode` never contains a newline or a tab.
+/// The output of `--decode` never contains a newline or a tab. Every typed key can be shown, both as
+/// JSON and as text without control characters.
 #[cfg(feature = "cli")]
 fn value(bytes: &[u8]) {
-    for decoder in <crate::text::ValueDecoder as clap::ValueEnum>::value_variants() {
+    for decoder in <crate::text::Decoder as clap::ValueEnum>::value_variants() {
         let shown = decoder.show(bytes).unwrap_or_default();
         assert!(!shown.contains(['\n', '\t']), "{decoder:?}: {shown}");
     }
+    let is_typed_key = crate::format::tuple::elements(bytes).is_some();
+    let tuple = crate::text::Decoder::Tuple;
+    assert_eq!(tuple.decode(bytes).is_some(), is_typed_key);
+    assert_eq!(tuple.show(bytes).is_some_and(|it| !it.contains(char::is_control)), is_typed_key);
 }
 
 /// The request parser returns the same requests and errors however the input is split into chunks.

@@ -313,6 +313,38 @@ fn keys_and_values_are_decoded_where_they_are_shown() {
     assert!(ran.text().contains("\"1\"#1,PUT = \"{\"a\":1,\"b\":2}\""), "{}", ran.text());
 }
 
+/// The library writes the keys. A key that is not a typed key is shown as usual.
+#[test]
+fn typed_keys_are_shown_by_scan_and_by_the_dump_programs() -> beachdb::Result<()> {
+    let place = TestDir::new();
+    let db = beachdb::Db::open(place.db())?;
+    let readings = db.open_keyspace("readings")?.typed::<(String, i64), String>();
+    readings.put(&("tide".to_owned(), -5_i64), &"low".to_owned())?;
+    readings.raw().put("plain", "text")?;
+    drop((readings, db));
+
+    let scan = |words: &[&str]| {
+        let wanted: &[&str] = &["scan", "--keyspace", "readings", "--decode-keys", "tuple"];
+        place.run([wanted, words].concat()).expect(0)
+    };
+    scan(&[]).prints("(\"tide\", -5)\tlow\nplain\ttext\n");
+    scan(&["--match", "*, -5)"]).prints("(\"tide\", -5)\tlow\n");
+    let objects = scan(&["--json"]).objects();
+    assert_eq!(objects[0]["decoded_key"], serde_json::json!(["tide", -5]));
+    assert!(objects[1].get("decoded_key").is_none());
+
+    let dump_shows_key = |program: &str, option: &str| {
+        let mut dump = Command::new(program);
+        let ran = RunResult::of(dump.args(["--decode-keys", "tuple", option]).arg(place.db()));
+        let ran = ran.expect(0);
+        assert!(ran.text().contains(r#"("tide", -5)"#), "{}", ran.text());
+    };
+    dump_shows_key(env!("CARGO_BIN_EXE_beach-walDump"), "--ops");
+    place.run(["flush"]).expect(0);
+    dump_shows_key(env!("CARGO_BIN_EXE_beach-sstDump"), "--entries");
+    Ok(())
+}
+
 /// The store is in a subdirectory of the given path, as in a browser's profile.
 #[test]
 fn a_store_in_a_subdirectory_is_suggested() {
