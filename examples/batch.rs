@@ -19,9 +19,7 @@ fn main() -> beachdb::Result<()> {
     // Each buffered write survives a crash of this process as soon as it returns. After the sync,
     // all of them also survive a power loss.
     for n in 0..1000 {
-        let mut batch = WriteBatch::new();
-        batch.put(format!("shell/{n:04}"), "white");
-        db.write(batch, Durability::Buffered)?;
+        db.put_buffered(format!("shell/{n:04}"), "white")?;
     }
     db.sync()?;
 

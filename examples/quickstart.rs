@@ -1,4 +1,4 @@
-//! Write, read and scan. The store is the directory `sand`; `beach --db sand scan` shows its contents.
+//! Write, read and scan. Afterwards, `beach --db sand --in shore scan` shows the stored pairs.
 //!
 //! ```text
 //! cargo run --example quickstart
@@ -8,15 +8,16 @@ use beachdb::{Db, Durability, WriteBatch};
 
 fn main() -> beachdb::Result<()> {
     let db = Db::open("sand")?;
-    db.put("tide", "low")?; // on stable storage when it returns
-    println!("tide is {:?}", db.get("tide")?);
+    let shore = db.open_keyspace("shore")?;
+    shore.put("tide", "low")?; // on stable storage when it returns
+    println!("tide is {:?}", shore.get("tide")?);
 
     let mut batch = WriteBatch::new();
-    batch.put("castle", "standing").put("crab", "walks sideways").delete("tide");
-    db.write(batch, Durability::Buffered)?; // whole or not at all
+    shore.within(&mut batch).put("castle", "standing").put("crab", "walks sideways").delete("tide");
+    db.write(batch, Durability::Buffered)?; // atomic, without an fsync
 
-    for item in db.range("a".."n").rev() {
-        let (key, value) = item?;
+    for pair in shore.range("a".."n").rev() {
+        let (key, value) = pair?;
         println!("{} = {}", key.escape_ascii(), value.escape_ascii());
     }
     db.close()

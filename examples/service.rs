@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use beachdb::{Changes, Db, Durability, Error, Keyspace, Op, Result, Value};
-use tokio::sync::oneshot;
+use beachdb::{Changes, Db, Durability, Error, Keyspace, Op, Result, Value, WriteBatch};
 use tokio::task::{JoinSet, spawn_blocking};
 
 /// Runs a call that may wait for the disk on tokio's blocking thread pool.
@@ -27,17 +26,11 @@ async fn get(db: &Db, key: &str) -> Result<Option<Value>> {
 }
 
 /// Writes durably without blocking a thread. Concurrent writes share one fsync.
-async fn put(db: &Db, key: String, value: &'static str, lifetime: Duration) -> Result<()> {
-    let (tell, told) = oneshot::channel();
-    db.submit(
-        Durability::Sync,
-        move |tx| {
-            tx.put_with(&key, value, tx.expiring_in(lifetime));
-            Ok(())
-        },
-        |result| drop(tell.send(result)),
-    )?;
-    told.await.expect("every transaction is answered")
+async fn put(db: &Db, key: &str, value: &str, lifetime: Duration) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    batch.put_with(key, value, db.expiring_in(lifetime));
+    db.write_async(batch, Durability::Sync).await?;
+    Ok(())
 }
 
 /// Counts new sessions in the change feed until the store is closed.
@@ -75,12 +68,13 @@ pub(crate) async fn serve(dir: std::path::PathBuf) -> Result<usize> {
     for user in 0..100 {
         let db = db.clone();
         requests.spawn(async move {
-            put(&db, format!("session {user}"), "open", Duration::from_secs(3600)).await?;
-            get(&db, &format!("session {user}")).await
+            let key = format!("session {user}");
+            put(&db, &key, "open", Duration::from_secs(3600)).await?;
+            get(&db, &key).await
         });
     }
     for found in requests.join_all().await {
-        assert_eq!(found?.as_deref(), Some(&b"open"[..]));
+        assert!(found?.is_some_and(|session| session == "open"));
     }
 
     blocking(|| db.close()).await?; // closes all clones

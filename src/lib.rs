@@ -1,53 +1,67 @@
-//! BeachDB: an LSM key-value store you can see inside.
+//! BeachDB is an embedded, ordered key-value store: an LSM engine that you can see inside.
+//!
+//! Depend on it with `default-features = false`. The default features add the command-line programs
+//! and the server, which a program that embeds the engine does not need.
+//!
+//! ```toml
+//! [dependencies]
+//! beachdb = { path = "../beachdb", default-features = false }
+//! ```
 //!
 //! ```
-//! use beachdb::{Db, Durability, WriteBatch};
-//!
 //! # fn main() -> beachdb::Result<()> {
-//! # let dir = tempfile::tempdir().unwrap();
-//! # let sand = dir.path().join("sand");
-//! let db = Db::open(&sand)?;
-//! db.put("tide", "low")?;                         // durable when it returns
-//! assert_eq!(db.get("tide")?.as_deref(), Some(&b"low"[..]));
+//! let db = beachdb::Db::in_memory()?;             // or Db::open("shop")?
+//! let carts = db.open_keyspace("carts")?;         // a handle: Clone + Send + Sync
+//! carts.put("ada", "two buckets")?;               // durable when it returns
+//! for pair in carts.prefix("a") {
+//!     let (name, cart) = pair?;
+//!     println!("{name:?} has {cart:?}");
+//! }
 //!
-//! let (open, done) = (db.keyspace("open")?, db.keyspace("done")?);
-//! db.put(open.key("task 1"), "build a castle")?;
-//! db.transact(move |tx| -> beachdb::Result<()> {  // no other write comes between these steps
-//!     if let Some(task) = tx.get(open.key("task 1"))? {
-//!         tx.put(done.key("task 1"), task).delete(open.key("task 1"));
+//! // Typed keys sort as the Rust values do.
+//! let orders = db.open_keyspace("orders")?.typed::<(String, u64), Vec<u8>>();
+//!
+//! // A transaction is atomic across keyspaces. Its closure may borrow, and runs exactly once.
+//! let before = db.snapshot();
+//! db.transaction(|tx| -> beachdb::Result<()> {
+//!     if let Some(cart) = carts.within(tx).get("ada")? {
+//!         orders.within(tx).put(("ada", 1), &cart.to_vec())?;
+//!         carts.within(tx).delete("ada");
 //!     }
 //!     Ok(())
 //! })?;
-//! assert_eq!((db.prefix(open).count(), db.prefix(done).count()), (0, 1));
-//!
-//! let mut batch = WriteBatch::new();
-//! batch.put("a", "1").delete("tide");
-//! db.write(batch, Durability::Buffered)?;         // atomic: all operations or none
-//!
-//! let snapshot = db.snapshot();
-//! db.put("b", "2")?;
-//! for item in snapshot.range("a".."n").rev() {
-//!     let (key, value) = item?;
-//!     println!("{key:?} = {value:?}");
-//! }
+//! assert_eq!(orders.prefix(("ada",)).count()?, 1);
+//! assert_eq!((carts.len()?, carts.at(&before).len()?), (0, 1));
 //! db.close()
 //! # }
 //! ```
 //!
-//! Start with [`Db`] and [`Options`]. In the repository, `docs/semantics.md` lists the guarantees,
-//! and `docs/formats` describes the files on disk. Comments in the source that cite a numbered
-//! rule refer to the list in `docs/durability.md`.
+//! | Task | Start at |
+//! |---|---|
+//! | Open a store | [`Db::open`], [`Db::in_memory`], [`Options`] |
+//! | Read, write and scan | [`Db::open_keyspace`], [`KeyspaceHandle`] |
+//! | Store integers, tuples and your own types | [`TypedKeyspace`], [`TypedKey`], [`TypedValue`] |
+//! | Change several keys atomically | [`WriteBatch`], [`Db::transaction`] |
+//! | Read a fixed view | [`Db::snapshot`], [`KeyspaceHandle::at`] |
+//! | Write without an fsync | [`Durability`], [`Db::sync`] |
+//! | Give a value a TTL | [`Db::expiring_in`] |
+//! | Write from async code | [`Db::write_async`] |
+//! | Follow the change feed | [`Db::changes`] |
+//! | Make backups | [`Db::checkpoint`], [`backup`] |
 //!
-//! The default features build the command-line programs and the server too. If you need only the
-//! engine, depend on this crate with `default-features = false`.
+//! In the repository, `docs/library.md` is the guide, with an example of each feature.
+//! `docs/semantics.md` lists the guarantees, and `docs/formats` describes the files on disk.
+//! Comments in the source that cite a numbered rule refer to the list in `docs/durability.md`.
 
 // The browser build compiles the code behind the writing commands, but never calls it.
 #![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
 
-#[cfg(doctest)]
-#[doc = include_str!("../docs/your-program.md")]
-struct YourProgram;
+// The guide's async example needs tokio, which the server brings.
+#[cfg(all(doctest, feature = "server"))]
+#[doc = include_str!("../docs/library.md")]
+struct LibraryGuide;
 
+#[doc(alias("BackupEngine", "incremental backup"))]
 pub mod backup;
 #[cfg(all(feature = "cli", unix))]
 mod bench;

@@ -21,6 +21,7 @@ use crate::vfs::os::OsVfs;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias("Config", "Builder", "settings", "tuning"))]
 pub struct Options {
     pub(crate) create: bool,
     pub(crate) memtable_size: u64,
@@ -72,6 +73,7 @@ impl Options {
 
     /// Whether opening a missing or empty directory creates a store there. Default: yes.
     #[must_use]
+    #[doc(alias("create_if_missing"))]
     pub fn create(mut self, create: bool) -> Options {
         self.create = create;
         self
@@ -82,6 +84,7 @@ impl Options {
     /// A larger memtable gives fewer, bigger L0 SSTables and a longer replay after a crash. Up to
     /// three memtables are in memory: one being filled, and two waiting to be flushed.
     #[must_use]
+    #[doc(alias("write_buffer_size"))]
     pub fn memtable_size(mut self, bytes: u64) -> Options {
         self.memtable_size = bytes.max(1);
         self
@@ -102,6 +105,7 @@ impl Options {
     /// [`memory_size`](Options::memory_size), and by default gets all that remains of that budget.
     /// 0 disables the cache.
     #[must_use]
+    #[doc(alias("block_cache", "cache_capacity"))]
     pub fn cache_size(mut self, bytes: u64) -> Options {
         self.cache_size = Some(bytes);
         self
@@ -114,6 +118,7 @@ impl Options {
     /// Their Bloom filters and indexes stay in memory. A read-only handle keeps as many files open
     /// as the system's limit allows, because the writer may remove them.
     #[must_use]
+    #[doc(alias("max_open_files"))]
     pub fn open_files_max(mut self, count: usize) -> Options {
         self.open_files_max = count.max(16);
         self
@@ -159,6 +164,7 @@ impl Options {
     /// Without them, no filter is read from disk, but a lookup of an absent key reads a data block.
     /// That suits a handle that looks up only a few keys, or only iterates.
     #[must_use]
+    #[doc(alias("bloom filter"))]
     pub fn filters(mut self, filters: bool) -> Options {
         self.filters = filters;
         self
@@ -181,6 +187,7 @@ impl Options {
     /// retained WALs use at most a tenth of the free disk space. They are removed when the disk is
     /// full and when the whole store is compacted.
     #[must_use]
+    #[doc(alias("wal_size_limit", "retained WAL"))]
     pub fn old_logs_size(mut self, bytes: u64) -> Options {
         self.old_logs_size = Some(bytes);
         self

@@ -116,6 +116,7 @@ pub struct ReadStats {
 /// Statistics of a store at one point in time.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
+#[doc(alias("metrics", "statistics"))]
 pub struct Stats {
     /// The levels, L0 first.
     pub levels: [LevelStats; Level::COUNT],

@@ -191,3 +191,23 @@ fn a_page_with_wrong_output_is_detected() {
     assert_eq!(anew, page.replace("\nB\n", "\nb\n").replace(">&2\n", ">&2\n2\n"));
     assert_eq!(compare("page", &anew).0, [""; 0]);
 }
+
+/// The first column of the guide's tables must equal the public methods of all `impl Options`
+/// blocks, so a new option needs a row, and a row cannot outlive its option.
+#[test]
+fn the_library_guide_lists_every_method_of_options() {
+    let tree = Tree::repository();
+    let blocks = tree.under("src/").flat_map(|(_, text)| text.split("\nimpl Options {").skip(1));
+    let mut methods: Vec<&str> = blocks
+        .flat_map(|block| block.lines().take_while(|line| *line != "}"))
+        .filter_map(|line| line.strip_prefix("    pub ")?.split_once("fn "))
+        .filter_map(|(_, signature)| signature.split(['(', '<']).next())
+        .collect();
+    let guide = include_str!("../../docs/library.md");
+    let section = guide.split("\n## ").find(|it| it.starts_with("Options\n")).expect("a section");
+    let mut rows: Vec<&str> =
+        section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
+    methods.sort_unstable();
+    rows.sort_unstable();
+    assert_eq!(rows, methods);
+}

@@ -82,7 +82,7 @@ pub struct Change {
 /// assert!(change.batch.ops().eq([beachdb::Op::Delete { key: b"tide" }]));
 /// # Ok(()) }
 /// ```
-#[doc(alias("change feed", "cdc"))]
+#[doc(alias("change feed", "cdc", "watch", "subscribe", "get_updates_since"))]
 pub struct Changes {
     dir: FeedDir,
     /// The writer's notifier, if the writer is in this process.

@@ -47,6 +47,7 @@ const COPY_SIZE: usize = 1 << 20;
 /// A completed checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias("hot backup", "online backup"))]
 pub struct Checkpoint {
     /// The checkpoint's store id.
     pub store: StoreId,

@@ -32,7 +32,7 @@ impl Transaction {
     /// # fn main() -> beachdb::Result<()> {
     /// # let dir = tempfile::tempdir().unwrap();
     /// # let db = beachdb::Db::open(dir.path())?;
-    /// let key = db.transact(|tx| tx.append("log:", "opened", Default::default()))?;
+    /// let key = db.transaction(|tx| tx.append("log:", "opened", Default::default()))?;
     /// assert_eq!(key, b"log:00000000000000000001");
     /// # Ok(()) }
     /// ```

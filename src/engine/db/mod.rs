@@ -45,6 +45,7 @@ use crate::vfs::sim::SimVfs;
 /// Dropping the last clone closes the store without a sync: durable writes stay durable, and
 /// buffered writes stay buffered. [`Db::close`] syncs and reports errors.
 #[derive(Clone)]
+#[doc(alias("Database", "store"))]
 pub struct Db {
     /// Present only on writing handles.
     pub(super) writer: Option<Arc<StoreWriter>>,

@@ -374,6 +374,7 @@ impl Db {
     ///
     /// # Errors
     /// As [`Db::write`]; a failed sync poisons the store.
+    #[doc(alias("fsync", "persist", "flush_wal"))]
     pub fn sync(&self) -> Result<()> {
         self.writer()?.sync()
     }

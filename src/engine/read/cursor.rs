@@ -39,6 +39,7 @@ use crate::types::{SeqNo, ValueKind};
 /// }
 /// # Ok(()) }
 /// ```
+#[doc(alias("raw_iterator", "DBRawIterator"))]
 pub struct Cursor {
     merge: MergeIter,
     /// Keeps the store locked, so that its files stay in place while the cursor may still open

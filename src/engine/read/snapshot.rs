@@ -111,6 +111,7 @@ impl SnapshotList {
 /// A snapshot sees only whole batches, and only values that had not expired when it was taken.
 /// Compaction keeps every version that it can see.
 #[derive(Debug)]
+#[doc(alias("ReadTransaction", "begin_read", "read_tx", "mvcc"))]
 pub struct Snapshot {
     pub(crate) reader: Arc<StoreReader>,
     at: ReadPoint,

@@ -77,6 +77,7 @@ const MARGIN_MIN: u64 = 1000;
 /// assert_eq!(db.get("low")?.as_deref(), Some(&b"12:25"[..]));
 /// # Ok(()) }
 /// ```
+#[doc(alias("bulk load", "import"))]
 pub struct IngestWriter<'a> {
     store: &'a StoreWriter,
     job: u64,

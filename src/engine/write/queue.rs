@@ -19,7 +19,7 @@ use crate::types::SeqNo;
 
 /// How durable a write is when it returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(alias("fsync"))]
+#[doc(alias("fsync", "WriteOptions", "PersistMode"))]
 pub enum Durability {
     /// The WAL record is on stable storage: the write survives a power loss.
     #[default]

@@ -29,6 +29,7 @@ use crate::types::{SeqNo, ValueKind};
 ///
 /// Reads see the latest state and the transaction's own writes, which reach the store only when the
 /// transaction returns `Ok`.
+#[doc(alias("WriteTransaction", "txn"))]
 pub struct Transaction {
     pub(crate) reader: Arc<StoreReader>,
     /// The superversion without the transaction's own writes.
@@ -207,7 +208,7 @@ impl Transaction {
     /// # fn main() -> beachdb::Result<()> {
     /// # let dir = tempfile::tempdir().unwrap();
     /// # let db = beachdb::Db::open(dir.path())?;
-    /// db.transact(|tx| -> beachdb::Result<()> {
+    /// db.transaction(|tx| -> beachdb::Result<()> {
     ///     let mark = tx.put("tide", "low").mark();
     ///     tx.delete("tide").put("wind", "west").undo_to(mark);
     ///     Ok(())
@@ -217,6 +218,7 @@ impl Transaction {
     /// # }
     /// ```
     #[inline]
+    #[doc(alias("savepoint"))]
     pub fn mark(&mut self) -> UndoMark {
         self.marked = self.batch.end();
         self.inner_mark()

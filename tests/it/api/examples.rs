@@ -65,6 +65,15 @@ fn the_examples_run() {
         "then, as of operation 3:\n  castle = standing\n  moat = dry\n  tide = low\n\
          now:\n  tide = high\n  moat = full\n"
     );
+    assert_eq!(run("typed_table"), "1 user\n");
+    assert_eq!(run("job_queue"), "1000 done, 0 ready, 0 running\n");
+    assert_eq!(
+        run("time_series"),
+        "latest: [((\"tide\", 4998), 499.8), ((\"tide\", 4996), 499.6)]\n\
+         2 ms: 0.2\n0 ms: 0\n-2 ms: -0.2\n-4 ms: -0.4\n\
+         at 7 ms: Some(((\"tide\", 6), 0.6))\n\
+         2500 readings kept\n"
+    );
 }
 
 /// The program in the README is identical to `examples/quickstart.rs`, which `the_examples_run`

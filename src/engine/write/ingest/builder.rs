@@ -41,6 +41,7 @@ const DISPLAY_KEY_SIZE_MAX: usize = 64;
 ///
 /// Dropping the builder before [`TableBuilder::finish`] removes the file.
 #[derive(Debug)]
+#[doc(alias("SstFileWriter"))]
 pub struct TableBuilder {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
