@@ -1,5 +1,7 @@
 //! Compares the store with a sorted map, over random histories with tiny thresholds.
 
+mod typed;
+
 use std::sync::atomic::Ordering;
 
 use beachdb::Keyspace;

@@ -16,7 +16,7 @@ use super::oracle::{
     Batch, Oracle, Pairs, Violation, content_of, effects, ensure, expect_ok, first_difference,
 };
 use super::runner::{self, DIR, apply_in_transaction, write_batch};
-use super::tool_checks;
+use super::{tool_checks, write_routes};
 use crate::runtime::inline::InlineRuntime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Priority, Runtime, Step};
@@ -288,7 +288,7 @@ impl HistoryThread {
         batch
     }
 
-    /// Writes a batch directly, in a transaction, or in an asynchronously submitted transaction.
+    /// Writes a batch with `transact`, `submit`, `transaction`, `write_async` or `write`, in turn.
     fn write(&mut self, changes: &[KeyChange], sync: bool) -> Result<(), Violation> {
         let batch = self.effects(changes);
         let Some((key, _)) = batch.first() else { return Ok(()) };
@@ -297,7 +297,7 @@ impl HistoryThread {
         let written = |last| WrittenBatch { batch, last, is_ingest: false };
         let db = &self.shared.db;
         let turn = |ops| move |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
-        match self.batch % 4 {
+        match self.batch % 5 {
             0 => {
                 let reads = expect_ok("a transaction", db.transact_with(durability, turn(ops)))?;
                 reads.record(keyspace, written, &self.records);
@@ -314,6 +314,22 @@ impl HistoryThread {
                     }
                 };
                 expect_ok("submitting a transaction", db.submit(durability, turn(ops), on_done))?;
+            }
+            2 => {
+                let work = |tx: &mut Transaction| TransactionReads::take(tx, keyspace, &ops);
+                let reads = db.transaction_with(durability, work);
+                let reads = expect_ok("a borrowing transaction", reads)?;
+                reads.record(keyspace, written, &self.records);
+            }
+            3 => {
+                // The thread in `run_threads` steps the commit worker.
+                let system = ThreadRuntime::default();
+                let pause = || {
+                    system.sleep_us(OPERATION_US);
+                    true
+                };
+                let last = write_routes::block_on(db.write_async(ops, durability), pause)?.0;
+                self.records.lock().written.push(written(last));
             }
             _ => {
                 let last = expect_ok("a write", db.write(ops, durability))?.0;

@@ -8,6 +8,8 @@ pub mod history;
 #[cfg(feature = "server")]
 pub mod linearizability;
 pub mod oracle;
+mod read_routes;
 pub(super) mod rng;
 pub mod runner;
 pub(super) mod tool_checks;
+mod write_routes;

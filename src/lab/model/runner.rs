@@ -11,7 +11,7 @@ use super::concurrent::{self, SharedStore};
 use super::counts::counts;
 use super::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
 use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok, owned};
-use super::tool_checks;
+use super::{read_routes, tool_checks, write_routes};
 use crate::inspect::{Op, repair};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
@@ -351,14 +351,9 @@ impl HistoryRunner {
         if changes.is_empty() {
             return Ok(());
         }
-        let batch = write_batch(self.oracle.lock().issue(changes));
-        let written = match batch.len() % 2 {
-            0 => self
-                .db()?
-                .transact_with(durability(sync), move |tx| Ok(apply_in_transaction(tx, &batch))),
-            _ => self.db()?.write(batch, durability(sync)),
-        };
-        let seqno = expect_ok("a write", written)?;
+        let ops = self.oracle.lock().issue(changes).clone();
+        let route = write_routes::route_of(changes);
+        let seqno = write_routes::write(self.db()?, &self.runtime, &ops, sync, route)?;
         self.oracle.lock().acknowledge_at(seqno, sync)
     }
 
@@ -459,14 +454,16 @@ impl HistoryRunner {
     /// # Errors
     /// The first difference.
     pub fn check(&self, visit: &mut dyn FnMut(&Snapshot, &Pairs)) -> Result<(), Violation> {
-        let oracle = self.oracle.lock();
-        let now = self.db()?.snapshot();
-        let reader = self.reader.as_ref().map(|(reader, batches)| (reader.snapshot(), *batches));
+        let (db, oracle) = (self.db()?, self.oracle.lock());
+        let now = db.snapshot();
+        let reader = self.reader.as_ref().map(|(db, batches)| (db, db.snapshot(), *batches));
+        let reader = reader.as_ref().map(|(db, snapshot, batches)| (*db, snapshot, *batches));
         let held =
-            self.held.iter().filter_map(|held| Some((held.snapshot.as_ref()?, held.batches)));
-        let all = [(&now, oracle.acknowledged())].into_iter().chain(held);
-        for (snapshot, batches) in all.chain(reader.as_ref().map(|(shown, at)| (shown, *at))) {
+            self.held.iter().filter_map(|held| Some((db, held.snapshot.as_ref()?, held.batches)));
+        let all = [(db, &now, oracle.acknowledged())].into_iter().chain(held).chain(reader);
+        for (db, snapshot, batches) in all {
             let shown = oracle.check_shown(snapshot, batches)?;
+            read_routes::check(db, snapshot, &shown, oracle.hash())?;
             let plain = shown.into_iter().filter_map(|(key, value)| {
                 let (keyspace, key) = Keyspace::split(&key);
                 (keyspace == Keyspace::DEFAULT).then(|| (key.to_vec(), value))
