@@ -26,6 +26,7 @@ mod inspect;
 mod keyspaces;
 mod kills;
 mod lab;
+mod library;
 mod log_history;
 mod model;
 mod mutants;
