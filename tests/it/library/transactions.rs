@@ -205,3 +205,21 @@ fn a_direct_write_inside_a_transaction_fails() -> Result<()> {
     assert_eq!(carts.keys().collect::<Result<Vec<_>>>()?, ["bob"]);
     Ok(())
 }
+
+/// Such a read would miss the earlier writes of the commit group, which can lose an update.
+#[test]
+fn a_direct_read_through_a_handle_inside_a_transaction_fails() -> Result<()> {
+    let db = Db::in_memory()?;
+    let carts = db.open_keyspace("carts")?;
+    carts.put("ada", "1")?;
+    db.transaction(|tx| -> Result<()> {
+        assert_invalid(carts.get("ada"), "transaction");
+        assert_invalid(carts.multi_get(["ada"]), "transaction");
+        assert_invalid(carts.len(), "transaction");
+        assert_invalid(carts.cursor().first(), "transaction");
+        assert!(carts.within(tx).contains_key("ada")?);
+        Ok(())
+    })?;
+    assert!(carts.contains_key("ada")?);
+    Ok(())
+}
