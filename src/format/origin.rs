@@ -2,8 +2,6 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::error::{Error, Result};
-
 /// Identifies one opening of a store within this process. It is never written to disk.
 ///
 /// Each store numbers its keyspaces by itself, so a number from another store would select an
@@ -17,6 +15,9 @@ impl Origin {
     pub(crate) const ANY: Origin = Origin(0);
     /// The origin of a range or a batch with keys from several stores. No store accepts it.
     const MIXED: Origin = Origin(u64::MAX);
+    /// Replaces the origin of a key that is read directly from the store during a transaction. No
+    /// store accepts it.
+    pub(crate) const BYPASSES_TRANSACTION: Origin = Origin(u64::MAX - 1);
 
     /// Returns an origin that no other store of this process has.
     pub(crate) fn unique() -> Origin {
@@ -34,15 +35,15 @@ impl Origin {
         }
     }
 
-    /// Checks that keys of this origin may be used in `store`.
+    /// Checks that keys of this origin may be used in `store`, and returns the reason if not.
     #[inline]
-    pub(crate) fn check(self, store: Origin) -> Result<()> {
-        if self == Origin::ANY || self == store { Ok(()) } else { Err(other_store_error()) }
+    pub(crate) fn check(self, store: Origin) -> Result<(), &'static str> {
+        match self {
+            _ if self == Origin::ANY || self == store => Ok(()),
+            Origin::BYPASSES_TRANSACTION => {
+                Err("cannot read directly from the store inside a transaction: use handle.within(tx)")
+            }
+            _ => Err("the keyspace handle belongs to another store: call open_keyspace on this Db"),
+        }
     }
-}
-
-#[cold]
-fn other_store_error() -> Error {
-    let detail = "the keyspace handle belongs to another store: call open_keyspace on this Db";
-    Error::InvalidArgument(detail.to_owned())
 }

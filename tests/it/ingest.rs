@@ -4,7 +4,7 @@ mod crashes;
 mod foreign;
 mod interactions;
 mod random;
-mod waiting;
+pub(crate) mod waiting;
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};

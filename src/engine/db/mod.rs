@@ -164,7 +164,7 @@ impl Db {
     /// cannot be read: `None` always means that the key is absent.
     /// [`crate::Error::InvalidArgument`] for a key of more than 65,535 bytes.
     pub fn get(&self, key: impl Key) -> Result<Option<Value>> {
-        let key = self.reader.stored(&key)?;
+        let key = self.reader.stored_for_direct_read(&key)?;
         Ok(self.reader.get(&key, None, &mut NoObserver)?.map(PinnedValue::into_value))
     }
 
@@ -174,7 +174,7 @@ impl Db {
     /// # Errors
     /// As [`Db::get`].
     pub fn get_with<R>(&self, key: impl Key, read: impl FnOnce(&[u8]) -> R) -> Result<Option<R>> {
-        let key = self.reader.stored(&key)?;
+        let key = self.reader.stored_for_direct_read(&key)?;
         Ok(self.reader.get(&key, None, &mut NoObserver)?.map(|found| read(found.bytes())))
     }
 
@@ -184,7 +184,7 @@ impl Db {
     /// # Errors
     /// As [`Db::get`].
     pub fn get_traced(&self, key: impl Key) -> (Trace, Result<Option<Value>>) {
-        let (trace, found) = match self.reader.stored(&key) {
+        let (trace, found) = match self.reader.stored_for_direct_read(&key) {
             Ok(key) => self.reader.get_traced(&key, true, |_| true),
             Err(error) => (None, Err(error)),
         };
@@ -201,7 +201,10 @@ impl Db {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
-        self.snapshot().multi_get(keys)
+        let mut origin = Origin::ANY;
+        let keys = keys.into_iter().inspect(|key| origin = origin.and(key.origin()));
+        let values = self.snapshot().multi_get(keys)?;
+        self.reader.check_origin(self.reader.direct_origin(origin)).map(|()| values)
     }
 
     /// Like [`Db::get`], but never reads from disk.

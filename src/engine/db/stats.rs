@@ -43,7 +43,7 @@ impl Db {
     /// As [`Db::get`], when the index of an SSTable at the edge of the range cannot be read.
     pub fn approximate_size<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<u64> {
         let bounds = KeyBounds::range_or_everything(range);
-        bounds.origin.check(self.origin())?;
+        self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
         let superversion = self.reader.superversion.load_full();
         size_between(superversion.version.tables(), from.as_deref(), to.as_deref())

@@ -112,7 +112,7 @@ impl Db {
     /// write fails with [`crate::Error::Poisoned`] until the store is reopened. A failed background
     /// flush is reported by the next write, which then writes nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<SeqNo> {
-        batch.origin.check(self.origin())?;
+        self.reader.check_origin(batch.origin)?;
         if batch.names_keyspace() {
             return self.transact_with(durability, move |tx| tx.write_with_names(&batch));
         }
@@ -128,7 +128,7 @@ impl Db {
     #[doc(alias("async", "await", "future", "flush_async", "tokio"))]
     pub fn write_async(&self, batch: WriteBatch, durability: Durability) -> WriteFuture {
         let (future, complete) = WriteFuture::pending();
-        let queued = batch.origin.check(self.origin()).and_then(|()| {
+        let queued = self.reader.check_origin(batch.origin).and_then(|()| {
             if !batch.names_keyspace() {
                 return self.writer()?.submit_batch(batch, durability, Box::new(complete));
             }
@@ -147,8 +147,11 @@ impl Db {
     ///
     /// **All other writers wait while `work` runs, also while it reads from disk.** Readers do not
     /// wait. If a busy store has transactions that read uncached data, use [`Db::transact`], which
-    /// lets other writers proceed during those reads. `work` must write only through the
-    /// transaction: a direct write to a store fails.
+    /// lets other writers proceed during those reads. 
+    ///
+    /// `work` must read and write only through the transaction. A direct write fails, and so does a
+    /// direct read through a keyspace handle. A direct read of a plain key succeeds, but misses the
+    /// writes that are queued just before this transaction.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -399,7 +402,7 @@ impl Db {
     /// That SSTable is left unchanged.
     pub fn compact<K: Key, R: RangeBounds<K>>(&self, range: R) -> Result<()> {
         let bounds = KeyBounds::range_or_everything(range);
-        bounds.origin.check(self.origin())?;
+        self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
         self.writer()?.compact(from, to)
     }

@@ -398,7 +398,7 @@ thread_local! {
 /// Records that a value had expired by `now_ms`, if this thread is running a transaction of this
 /// store.
 fn record_transaction_expiry(reader: &StoreReader, now_ms: u64) {
-    if ptr::eq(RUNNING_IN.get(), reader) {
+    if is_in_transaction_of(reader) {
         RELIED_ON_MS.set(RELIED_ON_MS.get().max(now_ms));
     }
 }
@@ -407,6 +407,12 @@ fn record_transaction_expiry(reader: &StoreReader, now_ms: u64) {
 #[inline]
 pub(super) fn is_in_transaction() -> bool {
     !RUNNING_IN.get().is_null()
+}
+
+/// Whether this thread is running a transaction of this store.
+#[inline]
+pub(super) fn is_in_transaction_of(reader: &StoreReader) -> bool {
+    ptr::eq(RUNNING_IN.get(), reader)
 }
 
 /// Marks this thread as running a transaction, until dropped.

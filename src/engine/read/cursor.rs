@@ -118,7 +118,8 @@ enum CursorState {
 }
 
 impl Cursor {
-    pub(crate) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Cursor {
+    pub(crate) fn new(reader: &Arc<StoreReader>, mut bounds: KeyBounds) -> Cursor {
+        bounds.origin = reader.direct_origin(bounds.origin);
         let (superversion, at, _pin) = reader.current_read_point();
         Cursor::of(reader, &superversion, at, bounds)
     }

@@ -51,7 +51,8 @@ pub struct Iter {
 }
 
 impl Iter {
-    pub(crate) fn new(reader: &Arc<StoreReader>, bounds: KeyBounds) -> Iter {
+    pub(crate) fn new(reader: &Arc<StoreReader>, mut bounds: KeyBounds) -> Iter {
+        bounds.origin = reader.direct_origin(bounds.origin);
         let (superversion, at, _pin) = reader.current_read_point();
         Iter::of(reader, superversion, at, bounds)
     }

@@ -94,19 +94,40 @@ impl<C: Deref<Target = StoreReader>> Drop for ReadPin<C> {
 }
 
 impl StoreReader {
-    /// Returns the stored form of a key.
-    ///
-    /// # Errors
-    /// Fails if the key came from a keyspace handle of another store.
+    /// Checks that keys of this origin do not come from a keyspace handle of another store.
+    #[inline]
+    pub(crate) fn check_origin(&self, origin: Origin) -> Result<()> {
+        origin.check(self.origin).map_err(|reason| Error::InvalidArgument(reason.to_owned()))
+    }
+
+    /// Checks the origin of a key, and returns its stored form.
     #[inline]
     pub(crate) fn stored<'k>(&self, key: &'k impl Key) -> Result<Cow<'k, [u8]>> {
-        key.origin().check(self.origin).map(|()| key.stored())
+        self.check_origin(key.origin()).map(|()| key.stored())
+    }
+
+    /// Like `stored`, for a read of the latest state.
+    #[inline]
+    pub(crate) fn stored_for_direct_read<'k>(&self, key: &'k impl Key) -> Result<Cow<'k, [u8]>> {
+        self.check_origin(self.direct_origin(key.origin())).map(|()| key.stored())
+    }
+
+    /// Returns the origin to check for a read of the latest state. Inside a transaction, such a read
+    /// misses the earlier writes of the commit group, which can lose an update. So it is rejected
+    /// for the keys of keyspace handles. It stays allowed for other keys, because programs rely on
+    /// that.
+    #[inline]
+    pub(crate) fn direct_origin(&self, origin: Origin) -> Origin {
+        match origin == self.origin && clock::is_in_transaction_of(self) {
+            true => Origin::BYPASSES_TRANSACTION,
+            false => origin,
+        }
     }
 
     /// Checks that this process may read within these bounds of this store.
     #[inline]
     pub(crate) fn check_bounds(&self, bounds: &KeyBounds) -> Result<()> {
-        bounds.origin.check(self.origin)?;
+        self.check_origin(bounds.origin)?;
         self.check_process()
     }
 

@@ -240,7 +240,7 @@ fn run<T, E: From<Error>>(
     let done = catch_unwind(AssertUnwindSafe(|| {
         let done = work(&mut transaction)?;
         transaction.batch.check().map_err(Error::InvalidArgument)?;
-        transaction.batch.origin.check(reader.origin)?;
+        reader.check_origin(transaction.batch.origin)?;
         Ok(done)
     }));
     drop(running);

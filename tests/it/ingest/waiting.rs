@@ -23,9 +23,9 @@ type Hook = Arc<dyn Fn() + Send + Sync>;
 
 /// A threaded runtime that calls a hook whenever a caller starts to wait for a worker, so that the
 /// test can delay that caller.
-struct Held {
-    inner: ThreadRuntime,
-    hook: Hook,
+pub(crate) struct Held {
+    pub(crate) inner: ThreadRuntime,
+    pub(crate) hook: Hook,
 }
 
 struct HeldWorker {

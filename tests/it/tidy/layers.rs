@@ -58,6 +58,7 @@ const UNSAFE: &[&str] = &[
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",
     "src/vfs/host.rs",
+    "src/vfs/os/allocate.rs",
     "src/vfs/os/fork.rs",
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",
