@@ -50,7 +50,7 @@
 //! | Make backups | [`Db::checkpoint`], [`backup`] |
 //!
 //! In the repository, `docs/library.md` is the guide, with an example of each feature.
-//! `docs/semantics.md` lists the guarantees, and `docs/formats` describes the files on disk.
+//! `docs/guarantees.md` lists the guarantees, and `docs/formats` describes the files on disk.
 //! Comments in the source that cite a numbered rule refer to the list in `docs/durability.md`.
 
 // The browser build compiles the code behind the writing commands, but never calls it.

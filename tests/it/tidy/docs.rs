@@ -17,7 +17,8 @@ const PRIVATE: &[&str] = &[
 const ENTRY_PAGES: &[&str] = &["README.md", "docs/architecture.md"];
 
 /// The pages with numbered guarantees, each with the letter that its ids start with.
-const GUARANTEE_PAGES: &[(&str, char)] = &[("docs/semantics.md", 'S'), ("docs/durability.md", 'D')];
+const GUARANTEE_PAGES: &[(&str, char)] =
+    &[("docs/guarantees.md", 'S'), ("docs/durability.md", 'D')];
 
 /// The page that has a row of tests for each guarantee.
 const PROOFS: &str = "docs/testing.md";
@@ -304,7 +305,7 @@ mod tests {
     fn a_guarantee_without_a_test_is_found() {
         let tree = Tree::of(&[
             (
-                "docs/semantics.md",
+                "docs/guarantees.md",
                 "<a id=\"s1\"></a>**S1** a\n<a id=\"s2\"></a>**S2** b\n**S2** c\n<a id=\"s3\"></a>**S3** d",
             ),
             (
@@ -314,8 +315,8 @@ mod tests {
             ("src/lib.rs", "#[test] fn it_holds() {} fn lost() {}"),
         ]);
         let expected = [
-            "docs/semantics.md:3: S2 does not rise",
-            "docs/semantics.md:3: S2 has no anchor",
+            "docs/guarantees.md:3: S2 does not rise",
+            "docs/guarantees.md:3: S2 has no anchor",
             "docs/testing.md: S2 has two rows",
             "docs/testing.md: no row for S3",
             "docs/testing.md: S1: there is no test lost",
