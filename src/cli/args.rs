@@ -67,7 +67,8 @@ pub(crate) struct Args {
 pub(crate) struct Common {
     /// Set the encoding of keys and values, in arguments and in output
     ///
-    /// By default, arguments are taken literally and output is escaped.
+    /// By default, arguments are taken literally and output is escaped. The exception is `get`,
+    /// which does not escape values in a pipe or file.
     #[arg(long, global = true, value_name = "ENCODING")]
     pub enc: Option<Encoding>,
     /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
@@ -80,7 +81,7 @@ pub(crate) struct Common {
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<Decoder>,
-    /// Decode keys as --decode decodes values; --match then also matches the decoded text
+    /// Decode keys, with the same kinds as --decode. --match then also matches the decoded text
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     pub decode_keys: Option<Decoder>,
     /// Print NDJSON: one object per line, ending with a summary
@@ -146,8 +147,8 @@ pub(crate) struct StoreArgs {
         value_parser = parse_duration
     )]
     pub wait: Duration,
-    /// Retain up to SIZE of flushed WALs, to inspect and rewind past writes; 0 retains none
-    /// [default: 64M]
+    /// Retain up to SIZE of flushed WALs, for point-in-time recovery and the change feed; 0 retains
+    /// none [default: 64M]
     #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = parse_size)]
     pub old_logs: Option<u64>,
 }

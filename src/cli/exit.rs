@@ -58,14 +58,14 @@ impl Status {
     /// Lists all statuses with their meanings, for the help and the man page.
     pub(crate) fn table() -> String {
         let lines = [
-            (Status::Done, "success: done, found, sound or equal"),
-            (Status::Negative, "negative answer: absent, nothing found, different"),
-            (Status::Usage, "wrong usage, or an input line that cannot be parsed"),
-            (Status::Damage, "corruption: a damaged file was read"),
-            (Status::Undecided, "undecided: the store stayed locked, or changed meanwhile"),
-            (Status::Failure, "I/O error, no such store, or not a BeachDB file"),
-            (Status::Losses, "finished with losses: a salvage, a repair, a lenient load"),
-            (Status::Violated, "beach-crash: an acknowledged write was lost"),
+            (Status::Done, "success"),
+            (Status::Negative, "a key is absent, nothing was found, inputs differ, or a condition failed"),
+            (Status::Usage, "the command line or a line of input is invalid"),
+            (Status::Damage, "a corrupt file or truncated input was read"),
+            (Status::Undecided, "the store stayed locked or kept changing, or a change feed needs a resync"),
+            (Status::Failure, "I/O error, no such store, or unsupported file format"),
+            (Status::Losses, "the command finished, but some data was lost or left out"),
+            (Status::Violated, "beach-crash found a violated guarantee, such as a lost write"),
         ];
         lines.map(|(status, meaning)| format!("  {}  {meaning}", status.code())).join("\n")
     }

@@ -56,8 +56,7 @@ pub(crate) struct IncrArgs {
 pub(crate) struct ExpireArgs {
     /// The key
     pub key: OsString,
-    /// The new TTL, like 90s or 1h30m, or as `beach ttl` prints it; `never` removes the TTL, and 0
-    /// deletes the key
+    /// The new TTL, like 90s or 1h30m. `never` removes the TTL, and 0 deletes the key
     #[arg(value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: NewTtl,
 }
@@ -97,8 +96,8 @@ pub(crate) struct GetArgs {
     pub raw: bool,
     /// Print VALUE for each absent key and exit with 0, even if the store does not exist yet
     ///
-    /// The store is not created. Corruption and a path that holds something other than a store are
-    /// still errors. With --no-create, a missing store is an error too.
+    /// The store is not created. The command still fails if the store is corrupt, or if the path is
+    /// not a store. With --no-create, a missing store is an error too.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub default: Option<OsString>,
 }
@@ -122,8 +121,8 @@ pub(crate) struct DelArgs {
     /// Delete the keys that `scan --match PATTERN` lists
     ///
     /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. The keys are deleted
-    /// atomically in one batch, or through a server in one Lua script. If they exceed the limits of
-    /// that batch or script, no key is deleted. --prefix has no such limit.
+    /// atomically in one batch. Through a server, one Lua script deletes them. If the batch or
+    /// script exceeds its limits, no key is deleted. --prefix has no such limit.
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["keys", "if_equals", "prefix", "from", "to"])]
     pub pattern: Option<OsString>,
@@ -182,9 +181,10 @@ pub(crate) struct ApplyArgs {
     /// A file of NDJSON operations; `-` is standard input
     #[arg(default_value = "-")]
     pub file: PathBuf,
-    /// Commit every N operations as one batch; with 0, only a `commit` operation or the end of the input ends a batch
+    /// Commit every N operations as one batch
     ///
-    /// The end of the input commits the last batch, even if the program that wrote the input has died. Use
+    /// With 0, only a `commit` operation or the end of the input ends a batch. The end of the input
+    /// commits the last batch, even if the program that wrote the input has died. Use
     /// --require-commit to prevent that.
     #[arg(long, value_name = "N", default_value = "1")]
     pub batch: u64,

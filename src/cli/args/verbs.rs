@@ -41,14 +41,14 @@ pub(crate) enum Verb {
     Expire(ExpireArgs),
     /// Rename a key atomically; exit with 1 if it is absent
     ///
-    /// The key keeps its value, its TTL and its tag. If NEW exists, it is overwritten, unless you
-    /// give --if-absent.
+    /// The key keeps its value, its TTL and any tag that was set through the Rust library. If NEW
+    /// exists, it is overwritten, unless you give --if-absent.
     #[cfg_attr(not(unix), command(skip))]
     Rename(RenameArgs),
     /// Delete keys; absent keys are not an error
     ///
-    /// After deleting a prefix or a range, the command prints the command that restores it, on
-    /// standard error. That command also undoes any later writes in the range. Run it soon, because
+    /// After deleting a prefix or a range, `del` prints an undo command on standard error. The undo
+    /// command also reverts any later writes in the range. If you need it, run it soon, because
     /// compactions remove the deleted values.
     #[cfg_attr(unix, command(visible_aliases = ["rm", "delete", "remove"]))]
     #[cfg_attr(not(unix), command(skip))]
@@ -59,7 +59,7 @@ pub(crate) enum Verb {
     /// Scan the keys that match a pattern, like KEYS in Redis
     #[command(mut_arg("selector", |it| it.value_name("PATTERN").help("The same as --match PATTERN")))]
     Keys(ScanArgs),
-    /// Apply atomic batches from a file, with conditions and log appends
+    /// Apply puts, deletes, increments and conditions from a file, in atomic batches
     #[cfg_attr(not(unix), command(skip))]
     Apply(ApplyArgs),
     /// Import a dump, or a CSV, TSV or JSON file, into the store
@@ -105,9 +105,9 @@ pub(crate) enum Verb {
     Checkpoint(Destination),
     /// Back up the store into a directory of backups and print the backup's path
     ///
-    /// Each backup is a complete store, named after the time it was made. Only files that are not
-    /// in the previous backup take up additional space. These new files are read back and verified.
-    /// Writers are not blocked.
+    /// Each backup is a complete store, named after the time it was made. Backups are incremental:
+    /// only files that are not in the previous backup take up additional space. These new files are
+    /// read back and verified. Writers are not blocked.
     ///
     /// A backup on the same disk as the store shares files with the store. It protects against
     /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
@@ -121,7 +121,7 @@ pub(crate) enum Verb {
     /// files with the backup.
     #[cfg_attr(not(unix), command(skip))]
     Restore {
-        /// A backup, or a directory of backups to restore the newest from
+        /// A backup, or a directory of backups; from a directory, the newest backup is restored
         backup: PathBuf,
     },
     /// Compact SSTables into one sorted run and drop obsolete data
@@ -150,7 +150,7 @@ pub(crate) enum Verb {
     /// writes nothing.
     #[command(visible_alias = "verify")]
     Check {
-        /// Also account for every byte of every file
+        /// Also verify that every byte of every file belongs to a known part of the file format
         #[arg(long)]
         coverage: bool,
     },
@@ -163,15 +163,15 @@ pub(crate) enum Verb {
     /// the selected keys since the given time, and delete the keys that were created since then.
     /// Restored keys keep their original expiry times.
     ///
-    /// An operation is printed only if the WALs, the SSTables or the copies given with --with prove
-    /// the key's earlier state. A compaction may have dropped a key's old value, or whole keys in a
-    /// range. Such keys and ranges are reported as unknown, and the exit status is 6. Act quickly,
-    /// and do not run `compact` first: compactions remove old values, and only the most recent WALs
-    /// are retained.
+    /// A key is restored only if its earlier state can be determined for certain from the WALs, the
+    /// SSTables and any copies named by --with. A compaction may have dropped a key's old value, or
+    /// whole keys in a range. Such keys and ranges are reported as unknown, and the exit status is
+    /// 6. Act quickly, and do not run `compact` first: compactions remove old values, and only the
+    /// most recent WALs are retained.
     #[cfg_attr(unix, command(visible_alias = "undo"))]
     #[cfg_attr(not(unix), command(skip))]
     Rewind(RewindArgs),
-    /// Trace a get, or explain a diagnostic code such as BW002
+    /// Trace a get, or explain an error code such as BW002
     Explain(ExplainArgs),
     /// Show the store's disk usage, by category or by key prefix
     Du(DuArgs),
@@ -306,8 +306,8 @@ pub(crate) struct RewindArgs {
     /// Also read this checkpoint, backup, or directory of backups; may be repeated
     #[arg(long, value_name = "DIR")]
     pub with: Vec<PathBuf>,
-    /// If a key's value at that point is unknown, restore its last known earlier value; a guess
-    /// never deletes a key
+    /// If a key's value at the target time is unknown, restore its last known earlier value. This
+    /// option never deletes a key
     #[arg(long)]
     pub guess: bool,
 }
@@ -339,8 +339,8 @@ pub(crate) enum ExplainVerb {
 /// `stats`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct StatsArgs {
-    /// Show write and read rates, compaction debt and its trend, and write stalls, every SECS
-    /// seconds [default: 1]
+    /// Every SECS seconds, show the write and read rates, the pending compaction work (debt), and
+    /// write stalls [default: 1]
     ///
     /// The statistics come from the server that has the store open. Without a server they come from
     /// the store's files, so reads and stalls are not available. On a terminal, each update redraws
@@ -360,11 +360,10 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 /// `du`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DuArgs {
-    /// Group keys by their prefix up to a separator like `:`, largest group first, or by their
-    /// first N bytes
+    /// Group keys by their prefix up to a separator like `:`, or by their first N bytes
     ///
-    /// With a number, one line of unformatted numbers is printed for every prefix, in key order. 0
-    /// groups by keyspace.
+    /// With a separator, the largest group is listed first. With N, every prefix is listed in key
+    /// order, and the numbers are not formatted. If N is 0, keys are grouped by keyspace.
     #[arg(long, value_name = "SEPARATOR|N")]
     pub by_prefix: Option<OsString>,
     /// End the prefix at the Nth separator instead of the first
@@ -398,7 +397,7 @@ pub(crate) struct DiffArgs {
 pub(crate) struct Destination {
     #[arg(required_unless_present = "out")]
     dir: Option<PathBuf>,
-    /// Give the directory as an option instead
+    /// The same as the DIR argument
     #[arg(short, long, value_name = "DIR", conflicts_with = "dir")]
     out: Option<PathBuf>,
 }
@@ -432,8 +431,8 @@ pub(crate) struct RepairArgs {
     /// Only print the plan, even with -o
     #[arg(long)]
     pub dry_run: bool,
-    /// Omit keys for which only an older value survived; by default they are kept, because most
-    /// were never overwritten
+    /// Omit the keys that are listed as `older`. By default they are kept, because the surviving
+    /// value is usually still the latest
     #[arg(long)]
     pub leave_out_older: bool,
     #[command(flatten)]

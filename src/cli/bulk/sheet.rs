@@ -29,7 +29,7 @@ const BARE_RETURN: &str = "the header contains a carriage return; if carriage re
 
 /// The options for reading another program's CSV, TSV or JSON file.
 #[derive(Clone, Debug, Default, clap::Args)]
-#[command(next_help_heading = "Tables and JSON from other programs")]
+#[command(next_help_heading = "CSV, TSV and JSON from other programs")]
 pub(crate) struct SheetArgs {
     /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
     ///
@@ -42,7 +42,7 @@ pub(crate) struct SheetArgs {
     #[arg(long, value_name = "COLUMN", requires = "key")]
     pub value: Option<String>,
     /// The cell separator: `tab` or a character [default: a comma, semicolon, pipe or tab, detected
-    /// by finding COLUMN in the header]
+    /// from the header]
     #[arg(long, value_name = "CHARACTER", requires = "key", value_parser = parse_separator)]
     pub separator: Option<u8>,
     /// Skip this many lines before the header line

@@ -27,7 +27,7 @@ pub(crate) enum ClusterVerb {
     Demo(DemoServerArgs),
     /// Show the members, the leader and each member's progress; exit with 1 if there is no leader
     Status,
-    /// Print the command that adds a server with a new store to the cluster
+    /// Print the command that starts a new server and joins it to the cluster
     Add,
     /// Make a server a voter now, without waiting for it to catch up and be promoted automatically
     Promote {

@@ -37,7 +37,8 @@ pub(crate) struct ServeArgs {
     /// environment take precedence
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Check options, files and store, print the effective configuration, and exit
+    /// Check the options, the files that they name and the store, then print the effective
+    /// configuration, and exit
     #[arg(long)]
     pub check_config: bool,
     /// Listen for Redis clients on this address, or on this port of 127.0.0.1; port 0 picks a free
@@ -59,7 +60,7 @@ pub(crate) struct ServeArgs {
     /// Serve HTTP too [default address: 127.0.0.1:7380]
     #[arg(long, env = "BEACH_HTTP", value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:7380", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
-    /// The access that the web UI of --http has to the store
+    /// Whether the web UI can only read the store, or also write to it
     #[arg(long, env = "BEACH_PAGE", value_name = "WHAT", default_value = "watch")]
     pub page: ServePage,
     /// Accept only TLS connections, with this certificate (PEM); `beach cert` creates one for testing
@@ -99,7 +100,7 @@ pub(crate) struct ServeArgs {
         requires = "tls_cert"
     )]
     pub peer_ca: Option<PathBuf>,
-    /// Log events to standard error, one line each
+    /// Write the server log to standard error, one line for each event
     #[arg(long, env = "BEACH_LOG", value_name = "FORMAT")]
     pub log: Option<LogFormat>,
     /// Exit when standard input is closed, so that the server stops with its parent process

@@ -28,7 +28,7 @@ use crate::vfs::{Access, File, Vfs};
 use tree::StoreVersion;
 use view::ManifestView;
 
-/// Show a manifest's edits and the resulting version
+/// Show a manifest's edits and the resulting LSM tree
 ///
 /// On a terminal, each edit is one row, and the resulting tree follows. In a pipe, every field of
 /// every edit is printed.
@@ -47,8 +47,7 @@ pub(crate) struct ManifestArgs {
     /// Manifests or store directories. If a path has the name of a subcommand, write it like ./lsm
     #[arg(value_name = "DIR|FILE")]
     pub paths: Vec<PathBuf>,
-    /// Show only the edits up to edit N, including those in older manifests, and the resulting
-    /// version
+    /// Show the edits up to edit N and the resulting LSM tree; older manifests are read too
     #[arg(long, value_name = "N")]
     pub at: Option<u64>,
     /// Show the older manifests too
@@ -82,8 +81,7 @@ pub(crate) enum ManifestVerb {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Show when and from which inputs a file was created, and when and why it was dropped; exit 1
-    /// if the file is unknown
+    /// Show how a file was created and why it was removed; exit 1 if the file is unknown
     File {
         /// The number or name of the file
         #[arg(value_parser = file_number)]
@@ -100,7 +98,7 @@ pub(crate) enum ManifestVerb {
         #[command(flatten)]
         target: HistoryArgs,
     },
-    /// Summarize the bytes read and written, by reason and by time
+    /// Summarize the bytes read and written, by cause (such as flush or compaction) and by time
     Summarize {
         #[command(flatten)]
         target: HistoryArgs,

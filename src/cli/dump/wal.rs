@@ -59,7 +59,7 @@ pub(crate) struct WalArgs {
     pub store: StoreOption,
     #[command(flatten)]
     pub view: ViewArgs,
-    /// Print every record and, in full, the operations of each batch. This is the default in a
+    /// Print every record, and the unshortened operations of each batch. This is the default in a
     /// pipe, except with --json or --physical
     #[arg(long)]
     pub ops: bool,

@@ -30,8 +30,8 @@ use print::Printer;
 /// one row for each live SSTable. In a pipe, every block is listed.
 ///
 /// The dump continues past corrupt blocks, and the exit status is 3 if anything is corrupt.
-/// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their names, except with
-/// --layout, --block or `at`.
+/// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their file names. --layout,
+/// --block and `at` work only on BeachDB's SSTables.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
 #[command(mut_arg("db", |arg| arg.global(true)))]
@@ -72,7 +72,7 @@ impl TableArgs {
 /// The subcommands of `beach-sstDump`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum TableVerb {
-    /// Show the part and field that a byte belongs to, and for a data block the entry's key
+    /// Show which part, field and entry of the file a byte belongs to
     At {
         /// The SSTable
         file: PathBuf,
@@ -82,7 +82,8 @@ pub(crate) enum TableVerb {
     },
     /// Look up a key: show the Bloom filter's result, the candidate block, and every version
     Get {
-        /// An SSTable, or a store directory to search all its SSTables that may contain the key
+        /// An SSTable or a store directory. In a store, every SSTable that may contain the key is
+        /// searched
         #[arg(value_name = "FILE|DIR")]
         file: PathBuf,
         /// The key
