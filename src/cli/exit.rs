@@ -59,10 +59,10 @@ impl Status {
     pub(crate) fn table() -> String {
         let lines = [
             (Status::Done, "success"),
-            (Status::Negative, "a key is absent, nothing was found, inputs differ, or a condition failed"),
+            (Status::Negative, "nothing was found, inputs differ, or a condition failed"),
             (Status::Usage, "the command line or a line of input is invalid"),
             (Status::Damage, "a corrupt file or truncated input was read"),
-            (Status::Undecided, "the store stayed locked or kept changing, or a change feed needs a resync"),
+            (Status::Undecided, "the store was locked or changing, or `changes` must resync"),
             (Status::Failure, "I/O error, no such store, or unsupported file format"),
             (Status::Losses, "the command finished, but some data was lost or left out"),
             (Status::Violated, "beach-crash found a violated guarantee, such as a lost write"),

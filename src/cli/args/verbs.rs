@@ -165,8 +165,8 @@ pub(crate) enum Verb {
     ///
     /// A key is restored only if its earlier state can be determined for certain from the WALs, the
     /// SSTables and any copies named by --with. A compaction may have dropped a key's old value, or
-    /// whole keys in a range. Such keys and ranges are reported as unknown, and the exit status is
-    /// 6. Act quickly, and do not run `compact` first: compactions remove old values, and only the
+    /// whole keys in a range. Such keys and ranges are reported as unknown, with exit status 6.
+    /// Act quickly, and do not run `compact` first: compactions remove old values, and only the
     /// most recent WALs are retained.
     #[cfg_attr(unix, command(visible_alias = "undo"))]
     #[cfg_attr(not(unix), command(skip))]
