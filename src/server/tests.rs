@@ -201,7 +201,7 @@ fn command_list() -> String {
         list += &format!("- **{title}:** {}\n", names.collect::<Vec<_>>().join(", "));
     }
     assert!(commands.is_empty(), "their group has no title: {commands:?}");
-    list += "\nRedis does not have these:\n\n";
+    list += "\nBeachDB adds these commands:\n\n";
     for command in NOT_IN_REDIS.split(' ').map(|name| COMMANDS[name]) {
         let alone = command.subcommands.is_empty().then_some(command);
         for command in alone.into_iter().chain(command.subcommands) {
@@ -217,7 +217,7 @@ fn command_list() -> String {
 #[allow(clippy::disallowed_methods, reason = "reads a page, not a store")]
 fn the_page_lists_all_commands() {
     let rows = command_list();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/server.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/redis.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (begin, end) = ("<!-- commands -->\n", "<!-- end of commands -->\n");
     let (before, rest) = page.split_once(begin).unwrap();

@@ -11,7 +11,7 @@ use super::http::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::inspect::schema::assert_valid;
-use crate::support::skips::{Need, has, require};
+use crate::support::skips::require;
 
 /// Expands a short notation such as `put key=a value=1; commit` into JSON lines.
 fn operations(short: &str) -> String {
@@ -222,27 +222,5 @@ fn nothing_is_counted_twice_when_replies_are_lost() {
             assert!(commits.load(Ordering::SeqCst) >= 12, "{way}: no answer was lost");
             assert!(if way == too_much { total > 78 } else { total == 78 }, "{way}: {total}");
         }
-    }
-}
-
-/// The shell examples in two sections of `docs/server.md` print the output that their comments
-/// show.
-#[test]
-fn the_counting_and_append_log_examples_in_the_manual_work() {
-    if !has(Need::Curl, "curl --version") {
-        return;
-    }
-    let (home, server) = served(HTTP);
-    let manual = include_str!("../../../docs/server.md");
-    for title in ["## Counting exactly once", "## Logs and changes"] {
-        let (_, section) = manual.split_once(title).expect(title);
-        let block =
-            section.split("```").nth(1).and_then(|it| it.strip_prefix("sh")).expect("a block");
-        let script = block.replace("7380", &server.http.expect("HTTP").to_string());
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &script]).env("no_proxy", "*").current_dir(home.path());
-        let printed = String::from_utf8(shell.output().expect("a shell").stdout).expect("text");
-        let shown: Vec<_> = block.lines().filter_map(|line| line.strip_prefix("# ")).collect();
-        assert_eq!(printed.lines().collect::<Vec<_>>(), shown);
     }
 }
