@@ -69,12 +69,12 @@ impl ShellDir {
 const FILE: &str = "--dump 'touch db; cat db'";
 const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
 
-/// Each command block in `docs/your-program.md` has the documented result, and Redis loses data
+/// Each command block in `docs/crash-testing.md` has the documented result, and Redis loses data
 /// where that page says it does.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_examples_for_testing_your_program_work() {
-    let (page, yard) = (include_str!("../../docs/your-program.md"), ShellDir::new());
+    let (page, yard) = (include_str!("../../docs/crash-testing.md"), ShellDir::new());
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
     let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };

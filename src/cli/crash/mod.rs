@@ -51,7 +51,7 @@ pub(crate) enum CrashVerb {
     ///
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
-    /// time. Power loss is not tested. See docs/your-program.md.
+    /// time. Power loss is not tested. See docs/crash-testing.md.
     ///
     /// With --dir instead of a program, BeachDB's built-in writers are tested.
     #[command(
