@@ -647,7 +647,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// Follows the procedures in `docs/cluster.md`, "When something is lost".
+/// Follows the procedures in `docs/cluster.md`, "Recover from a failure".
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_documented_recovery_procedures_work() {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::http::{http_call, http_call_port};
 use super::service::beach;
-use super::{Connection, ExternalProcess, ServerProcess, free_port, until};
+use super::{Connection, ExternalProcess, ServerProcess, free_port, served, until};
 use crate::support::skips::{Need, skip};
 
 /// Starts a server with HTTP on a store that has an SSTable to read from.
@@ -45,6 +45,32 @@ fn promtool_accepts_the_metrics() {
     drop(input);
     let said = promtool.wait_with_output().expect("an end");
     assert!(said.status.success() && said.stderr.is_empty(), "{said:?}\n{page}");
+}
+
+/// The tables in `docs/monitoring.md` have one row for each metric. The server is a cluster of one,
+/// because only a member of a cluster reports all metrics.
+#[test]
+fn the_manual_lists_every_metric() {
+    let options =
+        ["--http", "127.0.0.1:0", "--node", "1", "--peer-listen", "127.0.0.1:0", "--bootstrap"];
+    let (_home, server) = served(&options);
+    let metrics = until("the cluster's metrics", || {
+        let metrics = http_call(&server, "GET /metrics", "").body;
+        metrics.contains("beachdb_raft_term").then_some(metrics)
+    });
+    let mut reported: Vec<&str> =
+        metrics.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    let manual = include_str!("../../../docs/monitoring.md");
+    let (_, tables) = manual.split_once("\n## Metrics\n").expect("a section");
+    let mut listed: Vec<&str> =
+        tables.lines().filter_map(|it| it.strip_prefix("| `")?.split('`').next()).collect();
+    if !cfg!(target_os = "linux") {
+        // Other systems lack some of the process metrics.
+        listed.retain(|name| !name.starts_with("process_") || reported.contains(name));
+    }
+    reported.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, reported);
 }
 
 /// Returns every query of the Grafana dashboard, with the title of its panel.
