@@ -4,7 +4,7 @@
 usage: benches/cluster.py [--rounds N]
 
 All three share this machine's disk and processors with the single one and the load, which comes from redis-benchmark and goes to
-the one that leads. Needs `cargo build --release` before. Prints medians: the table of docs/workloads.md.
+the one that leads. Needs `cargo build --release` before. Prints medians: the table of docs/benchmarks.md.
 """
 
 import argparse

@@ -5,7 +5,7 @@ usage: benches/peers.py SETTING [--rounds N] [--dir DIR]
 
 Build benches/peers first, with RocksDB's library where the linker finds it:
     cargo build --release --manifest-path benches/peers/Cargo.toml
-Prints the tables of docs/workloads.md: medians with least and most, and the median of the ratios within a round.
+Prints the tables of docs/benchmarks.md: medians with least and most, and the median of the ratios within a round.
 """
 
 import argparse

@@ -262,37 +262,37 @@ def count(value):
 
 
 # What each run went through, from the fields of its summary.
-KILLS = "{kills} of {cycles} workers killed, {operations} operations"
+KILLS = "{kills} of {cycles} worker processes killed during {operations} operations"
 SENTENCES = {
-    "power": "{states} states of the disk ({distinct} different, {kills} after a kill) from {cycles} histories",
-    "faults": "{runs} runs with {injected} failed calls, leaving {states} states",
-    "damage": "{damages} damaged files",
-    "bits": "{damages} damaged files",
-    "repair": "{rounds} damaged stores: {whole} repaired whole, {reported} with losses reported",
-    "variants": "{answers} answers compared",
+    "power": "{states} disk states ({distinct} distinct, {kills} after a kill) from {cycles} histories",
+    "faults": "{runs} runs with {injected} injected I/O errors, and {states} resulting disk states",
+    "damage": "{damages} corrupted files",
+    "bits": "{damages} corrupted files",
+    "repair": "{rounds} corrupted stores: {whole} fully repaired, {reported} repaired with reported losses",
+    "variants": "{answers} results compared across sets of options",
     "mixed": "{cycles} histories with {steps} steps",
-    "crowd": "{acknowledged} writes acknowledged, {failed} made to fail",
+    "crowd": "{acknowledged} writes acknowledged, {failed} writes made to fail",
     "run": KILLS,
     "failpoints": KILLS,
     "bank": KILLS,
-    "server": "{kills} servers killed under load, {answered} requests",
-    "cluster": "{actions} requests; {kills} servers killed, {pauses} paused, {cuts} cut off, {replaced} replaced; "
-    "a new leader within {healed_ms} ms each time",
+    "server": "{kills} servers killed under load, {answered} requests answered",
+    "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced. "
+    "Each time, the cluster had a new leader within {healed_ms} ms.",
     "simulation": "2,000 simulated clusters",
-    "sameness": "{commands} commands answered as by Redis 7.0",
+    "sameness": "{commands} commands with the same replies as Redis 7.0",
     "mutants": "{caught} of {mutants} deliberate bugs caught",
-    "syscalls": "{kills} kills",
-    "flips": "{flips} flipped bits, each located",
-    "hostile": "20,000 mutations for each fuzz target",
-    "orderings": "{tests} models",
-    "fuzz": "{runs} inputs for {targets} targets; [longer runs](../fuzz/README.md#what-was-run)",
-    "asan": "{tests} tests of the unsafe code",
-    "coverage": "{covered} of the engine's {lines} lines covered, without the campaigns",
+    "syscalls": "{kills} kills at system calls",
+    "flips": "{flips} flipped bits, each located by `beach check`",
+    "hostile": "20,000 mutated inputs for each fuzz target",
+    "orderings": "{tests} `loom` models",
+    "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../fuzz/README.md#recorded-runs))",
+    "asan": "{tests} tests of the unsafe code under AddressSanitizer",
+    "coverage": "{covered} of the engine's {lines} lines covered, not counting the campaigns",
 }
 
 
 def runs_table(records):
-    lines = ["| command | when | what it went through |", "|---|---|---|"]
+    lines = ["| Command | Date and commit | What was tested |", "|---|---|---|"]
     for name in RUNS:
         record = records.get(name)
         if record is None:
@@ -315,28 +315,28 @@ def answers(records, name, file, kinds):
 
 
 def losses_table(records):
-    lines = ["| fault | times | the answer | silent losses |", "|---|---|---|---|"]
+    lines = ["| Fault | Cases | Outcome | Silent losses |", "|---|---|---|---|"]
 
     def row(fault, times, answer, losses):
         lines.append(f"| {fault} | {count(times)} | {answer} | {losses} |")
 
     flips = answers(records, "bits", "log", ("flip",))
-    answer = f"{count(flips['refused'])} refused; {count(flips['as_tail'])} in bytes that nothing depends on, reported"
-    row("a bit of a log flipped", flips["damages"], answer, flips["earlier"])
+    answer = f"{count(flips['refused'])} rejected at open; {count(flips['as_tail'])} reported as a torn tail, in bytes that no data depends on"
+    row("A bit is flipped in a WAL", flips["damages"], answer, flips["earlier"])
     tables = answers(records, "bits", "table", ("flip",))
-    answer = f"{count(tables['on_read'])} noticed when read; {count(tables['harmless'])} where only tools look"
-    row("a bit of a table flipped", tables["damages"], answer, tables["earlier"])
+    answer = f"{count(tables['on_read'])} detected on read; {count(tables['harmless'])} in bytes that only the tools read"
+    row("A bit is flipped in an SSTable", tables["damages"], answer, tables["earlier"])
     gone = answers(records, "damage", "log", ("missing", "emptied", "halved", "cut"))
-    answer = f"{count(gone['refused'])} refused"
-    row("a log missing or cut", gone["damages"], answer, gone["damages"] - gone["refused"])
+    answer = f"{count(gone['refused'])} rejected at open"
+    row("A WAL is missing or truncated", gone["damages"], answer, gone["damages"] - gone["refused"])
     older = answers(records, "damage", "log", ("older",))
-    answer = f"{count(older['refused'])} refused; {count(older['earlier'])} opened as an earlier store"
-    losses = f"{records['damage']['summary']['violations']} of the {count(older['must_refuse'])} that the manifest can detect"
-    row("a log replaced by an older copy", older["damages"], answer, losses)
+    answer = f"{count(older['refused'])} rejected at open; {count(older['earlier'])} opened as an earlier state of the store"
+    losses = f"{records['damage']['summary']['violations']} of the {count(older['must_refuse'])} cases that the manifest makes detectable"
+    row("A WAL is replaced by an older copy", older["damages"], answer, losses)
     syncs = [place for place in records["faults"]["rows"] if place["op"] in ("sync", "syncdir")]
     runs, silent = (sum(place[field] for place in syncs) for field in ("runs", "silent"))
-    answer = f"{count(runs - silent)} reported; {count(silent)} only kept the old manifest in use"
-    row("a sync fails", runs, answer, records["faults"]["summary"]["violations"])
+    answer = f"{count(runs - silent)} returned an error; {count(silent)} had no effect except that the old manifest stayed in use"
+    row("An fsync fails", runs, answer, records["faults"]["summary"]["violations"])
     return lines
 
 
