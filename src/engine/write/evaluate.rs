@@ -7,7 +7,7 @@
 //!
 //! A closure of `Db::transact` reads only from memory, so that no writer waits for its disk reads.
 //! If a block is missing, the transaction leaves the queue, fetches the block, and queues again.
-//! Only a block that is too large for the cache is read while other writers wait.
+//! Other writers wait only for a block that is too large for the cache, and during the last attempt.
 //!
 //! A closure of `Db::transaction` may borrow, so it cannot move to the leader's thread. The leader
 //! hands the turn to the closure's own thread and waits for the batch. Such transactions therefore

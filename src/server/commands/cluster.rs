@@ -12,11 +12,11 @@ const RAFT: Family = Family { group: "cluster", flags: LOADING | STALE, keys: NO
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("cluster", "raft", "The cluster that the server belongs to", &[
-        RAFT.command(NO_SCRIPT | DANGEROUS, ("raft|status", ""), status, "Returns what this server knows of its cluster, as JSON"),
-        RAFT.command(CHANGE, ("raft|promote", "node"), |call| change(call, MemberChange::Promote), "Gives a server a vote before it gets one by itself"),
-        RAFT.command(CHANGE, ("raft|remove", "node"), |call| change(call, MemberChange::Remove), "Removes a server from the cluster for good"),
+        RAFT.command(NO_SCRIPT | DANGEROUS, ("raft|status", ""), status, "Returns this server's view of the cluster, as JSON"),
+        RAFT.command(CHANGE, ("raft|promote", "node"), |call| change(call, MemberChange::Promote), "Makes a server a voting member without waiting for its automatic promotion"),
+        RAFT.command(CHANGE, ("raft|remove", "node"), |call| change(call, MemberChange::Remove), "Removes a server from the cluster permanently"),
         RAFT.command(CHANGE, ("raft|transfer", "node"), |call| change(call, MemberChange::Transfer), "Makes another server the leader"),
-        RAFT.command(ADMIN | NO_SCRIPT | DANGEROUS, ("raft|isolate", "ON | OFF"), isolate, "Cuts this server off from the others, or connects it again: to see what happens"),
+        RAFT.command(ADMIN | NO_SCRIPT | DANGEROUS, ("raft|isolate", "ON | OFF"), isolate, "Disconnects this server from the other members, or reconnects it, to test a network partition"),
         RAFT.command(0, ("raft|help", ""), help, "Lists these commands"),
     ]),
 ];

@@ -21,8 +21,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     CONNECTION.command(HANDSHAKE, ("hello", "[protover [AUTH username password] [SETNAME clientname]]"), hello, "Chooses RESP2 or RESP3, and describes the server"),
     CONNECTION.command(HANDSHAKE, ("auth", "[username] password"), authenticate, "Authenticates the connection"),
     CONNECTION.command(LOADING | STALE | FAST, ("select", "index"), select, "Chooses one of the 16 databases"),
-    CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Chooses a keyspace by its name, as `beach --in` does"),
-    CONNECTION.command(READ | ORDERED, ("keyspaces", ""), list_keyspaces, "Returns the names of the keyspaces that have been written to, and the default one"),
+    CONNECTION.command(ORDERED | FAST, ("keyspace", "name"), choose_keyspace, "Selects a keyspace by name, as `beach --keyspace` does"),
+    CONNECTION.command(READ | ORDERED, ("keyspaces", ""), list_keyspaces, "Returns the names of the default keyspace and of every keyspace that has been written to"),
     CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("quit", ""), quit, "Ends the connection"),
     CONNECTION.command(HANDSHAKE | IMMEDIATE | LOCAL, ("reset", ""), reset, "Resets the connection to its initial state"),
     Command::group_of("connection", "client", "What the server knows about its clients", &[

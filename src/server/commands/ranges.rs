@@ -16,9 +16,9 @@ const WHOLE: Family = Family { group: "server", flags: 0, keys: NO_KEY };
 pub(crate) const COMMANDS: &[Command] = &[
     RANGE.command(READ | SLOW, ("scan", "cursor [MATCH pattern] [COUNT count] [TYPE type]"), scan, "Returns some keys, in order, and a cursor to continue with"),
     RANGE.command(READ | SLOW, ("keys", "pattern"), all_matching, "Returns all keys that match a pattern"),
-    RANGE.command(READ | SLOW | VALUES, ("range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]"), range, "Returns the pairs from one key up to but excluding another, in order, or their number; an empty end means no limit"),
+    RANGE.command(READ | SLOW | VALUES, ("range", "from to [PREFIX prefix] [LIMIT count] [SIZE bytes] [REV] [KEYSONLY] [COUNT]"), range, "Returns the keys and values in a range, in key order, or their number with COUNT. The range excludes `to`, and an empty bound means no limit"),
     RANGE.command(READ | SLOW, ("randomkey", ""), random, "Returns some key"),
-    RANGE.with_keys(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys from one up to but excluding another, however many; an empty end means no limit"),
+    RANGE.with_keys(TWO_KEYS).command(WRITE, ("delrange", "from to [PREFIX prefix]"), delete_range, "Deletes all keys in a range of any size. The range excludes `to`, and an empty bound means no limit"),
     WHOLE.command(READ | SLOW, ("dbsize", ""), count_all, "Returns the number of keys; above a million, an estimate"),
     WHOLE.command(WRITE | DANGEROUS, ("flushdb", "[ASYNC | SYNC]"), flush_one, "Deletes all keys of the database, however many"),
     WHOLE.command(WRITE | DANGEROUS, ("flushall", "[ASYNC | SYNC]"), flush_all, "Deletes all keys of all databases, however many"),

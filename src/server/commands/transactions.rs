@@ -14,8 +14,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     TRANSACTION.command(IMMEDIATE, (EXEC, ""), execute, "Runs the queued commands, if no watched key has changed"),
     TRANSACTION.command(IMMEDIATE | FAST, ("discard", ""), discard, "Discards the queued commands"),
     TRANSACTION.with_keys(ALL_KEYS).command(IMMEDIATE | ORDERED | FAST, ("watch", "key [key ...]"), watch, "Makes the next EXEC do nothing if one of the keys has changed by then"),
-    CONDITION.command(READ, (EXPECT, "key [value]"), expect, "Fails unless the key has this value or, without one, is absent; after MULTI, EXEC then fails and writes nothing"),
-    CONDITION.with_keys(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "After MULTI: makes EXEC fail and write nothing if a later command fails"),
+    CONDITION.command(READ, (EXPECT, "key [value]"), expect, "Fails unless the key has this value. Without a value, fails if the key exists. Inside MULTI, a failure makes EXEC write nothing"),
+    CONDITION.with_keys(NO_KEY).command(0, (ATOMIC, ""), |call| call.reply.ok().finish(), "Inside MULTI, makes EXEC fail and write nothing if a later command fails"),
     TRANSACTION.command(FAST, ("unwatch", ""), unwatch, "Stops watching all keys"),
 ];
 
