@@ -84,7 +84,7 @@ impl Status {
     /// The status that an error of the engine leads to.
     pub(crate) fn of(error: &Error) -> Status {
         match error {
-            Error::InvalidArgument(_) => Status::Usage,
+            Error::InvalidArgument(_) | Error::Codec(_) => Status::Usage,
             Error::Corruption(_) => Status::Damage,
             Error::Locked { .. } | Error::Moved { .. } | Error::BeginAgain(_) => Status::Undecided,
             Error::Io { .. }

@@ -40,9 +40,9 @@ impl Origin {
     pub(crate) fn check(self, store: Origin) -> Result<(), &'static str> {
         match self {
             _ if self == Origin::ANY || self == store => Ok(()),
-            Origin::BYPASSES_TRANSACTION => {
-                Err("cannot read directly from the store inside a transaction: use handle.within(tx)")
-            }
+            Origin::BYPASSES_TRANSACTION => Err(
+                "cannot read directly from the store inside a transaction: use handle.within(tx)",
+            ),
             _ => Err("the keyspace handle belongs to another store: call open_keyspace on this Db"),
         }
     }

@@ -67,6 +67,9 @@ impl Key for BorrowedKey<'_> {
 /// [`KeyspaceHandle::key`](crate::KeyspaceHandle::key) and the iterators of a handle return these
 /// keys. If you pass one to a [`Db`](crate::Db), a batch, a snapshot or a transaction, the call acts
 /// on the key's own keyspace. Any other store rejects the key.
+///
+/// The iterators of a `Db`, a snapshot or a transaction always yield plain bytes, even if a
+/// `HandleKey` selected their range. So iterate through the handle.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandleKey {
     scope: Scope,

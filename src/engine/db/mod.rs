@@ -85,7 +85,7 @@ impl Options {
     /// # Errors
     /// As [`Options::open`].
     pub fn open_in_memory(self) -> Result<Db> {
-        self.vfs(Arc::new(SimVfs::new())).create(true).open("memory")
+        self.vfs(Arc::new(SimVfs::volatile())).create(true).open("memory")
     }
 
     /// Opens the store in `dir` read-only: takes no lock, writes nothing, works alongside a writer,

@@ -147,7 +147,7 @@ impl Db {
     ///
     /// **All other writers wait while `work` runs, also while it reads from disk.** Readers do not
     /// wait. If a busy store has transactions that read uncached data, use [`Db::transact`], which
-    /// lets other writers proceed during those reads. 
+    /// lets other writers proceed during those reads.
     ///
     /// `work` must read and write only through the transaction. A direct write fails, and so does a
     /// direct read through a keyspace handle. A direct read of a plain key succeeds, but misses the

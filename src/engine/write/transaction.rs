@@ -22,6 +22,7 @@ use crate::format::attributes::Attributes;
 use crate::format::batch::{BatchPosition, WriteBatch};
 use crate::format::key::Trailer;
 use crate::format::keyspace::{Key, KeyBounds};
+use crate::format::origin::Origin;
 use crate::table::{self, NoObserver};
 use crate::types::{SeqNo, ValueKind};
 
@@ -54,6 +55,7 @@ pub struct Transaction {
 pub struct UndoMark {
     count: u32,
     is_refused: bool,
+    origin: Origin,
 }
 
 /// The memtables that make a transaction's writes readable.
@@ -228,7 +230,8 @@ impl Transaction {
     /// proportional to the writes made since the last call of `mark`.
     #[inline]
     pub(crate) fn inner_mark(&self) -> UndoMark {
-        UndoMark { count: self.batch.end().count, is_refused: self.batch.check().is_err() }
+        let (count, origin) = (self.batch.end().count, self.batch.origin);
+        UndoMark { count, is_refused: self.batch.check().is_err(), origin }
     }
 
     /// Discards the writes and the savepoints made since `mark`. Rolling back to the last savepoint
@@ -248,6 +251,7 @@ impl Transaction {
             self.settled = self.marked;
             self.batch.truncate(self.marked, mark.count);
         }
+        self.batch.origin = mark.origin;
         if !mark.is_refused {
             self.batch.clear_error();
         }

@@ -31,6 +31,8 @@ pub(super) struct Disk {
     pub(super) files: BTreeMap<Inode, Arc<FileState>>,
     next_inode: u64,
     next_seq: u64,
+    /// Whether file contents never become durable, so that their changes need not be kept.
+    pub(super) is_volatile: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +144,7 @@ impl Default for Disk {
     /// An empty disk: a root directory.
     fn default() -> Disk {
         let dirs = BTreeMap::from([(String::new(), Arc::default())]);
-        Disk { dirs, files: BTreeMap::new(), next_inode: 1, next_seq: 1 }
+        Disk { dirs, files: BTreeMap::new(), next_inode: 1, next_seq: 1, is_volatile: false }
     }
 }
 
@@ -243,14 +245,17 @@ impl Disk {
     }
 
     fn change_file(&mut self, inode: Inode, op: DataOp) -> io::Result<()> {
-        let (seq, file) = (self.seq(), self.file_mut(inode)?);
+        let (seq, is_kept, file) = (self.seq(), !self.is_volatile, self.file_mut(inode)?);
         op.apply(Arc::make_mut(&mut file.live));
-        file.pending.push(DataChange { seq, op });
+        file.pending.extend(is_kept.then_some(DataChange { seq, op }));
         Ok(())
     }
 
     pub(super) fn sync(&mut self, inode: Inode) -> io::Result<()> {
-        self.file_mut(inode).map(FileState::sync)
+        match self.is_volatile {
+            true => self.file(inode).map(drop),
+            false => self.file_mut(inode).map(FileState::sync),
+        }
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {

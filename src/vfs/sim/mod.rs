@@ -82,6 +82,14 @@ impl SimVfs {
         SimVfs::default()
     }
 
+    /// An empty disk that is never crashed, for a store in memory. It keeps only the visible
+    /// content of each file, so a sync costs nothing and no byte is held twice.
+    pub(crate) fn volatile() -> SimVfs {
+        let mut disk = Disk::default();
+        disk.is_volatile = true;
+        SimVfs::with_disk(disk)
+    }
+
     /// Returns the disk as a power loss would leave it now: all synced data, and the unsynced data
     /// that the plan keeps. The new disk has no pending changes, locks or observer, and its counts
     /// start at 0.
