@@ -119,7 +119,7 @@ pub type RewindVisitor<'v, E> = dyn FnMut(RewindItem<'_>) -> Result<(), E> + 'v;
 
 /// Compares the keys' current values with their values at the target time, using the store's files
 /// and `copies` (checkpoints and backups). Keys are visited in order, followed by the unknown
-/// ranges.
+/// ranges. A query for a single key has no unknown ranges.
 ///
 /// # Errors
 /// [`Error::InvalidArgument`] for a target time in the future; [`Error::Corruption`] if the
@@ -167,8 +167,17 @@ pub fn rewind<E: From<Error>>(
             visit(RewindItem::Progress(progress))?;
         }
     }
-    rewinder.ranges(visit)?;
+    match only_key(&query.range) {
+        Some(key) => rewinder.finish_only_key(key, visit)?,
+        None => rewinder.ranges(visit)?,
+    }
     Ok(RewindTotals { seq: early, seq_max: late, ..rewinder.totals })
+}
+
+/// Returns the key of a range that can hold only one key.
+fn only_key(range: &KeyRange) -> Option<&[u8]> {
+    let (from, to) = (range.from.as_deref()?, range.to.as_deref()?);
+    (to.strip_suffix(b"\0") == Some(from)).then_some(from)
 }
 
 struct Rewinder<'a> {
@@ -183,6 +192,8 @@ struct Rewinder<'a> {
     /// A pair: the unreported findings about corrupt live WALs, and whether any live WAL is
     /// corrupt. A corrupt live WAL makes the current value of every key unknown.
     log_damage: (Vec<Finding>, bool),
+    /// Whether any file holds a version of a queried key.
+    has_seen_key: bool,
     totals: RewindTotals,
 }
 
@@ -197,7 +208,7 @@ impl<'a> Rewinder<'a> {
         let deleted_now = KeyMarks::of(sets[0].tombstones().chain(unflushed), SeqNo::MAX);
         let log_damage = (logs.damage.clone(), !logs.damage.is_empty());
         let totals = RewindTotals::default();
-        Rewinder { query, sets, contexts, deleted_now, log_damage, totals }
+        Rewinder { query, sets, contexts, deleted_now, log_damage, has_seen_key: false, totals }
     }
 
     fn take_findings<E>(
@@ -219,6 +230,7 @@ impl<'a> Rewinder<'a> {
         versions: &[SeenVersion],
         visit: &mut RewindVisitor<'_, E>,
     ) -> Result<(), E> {
+        self.has_seen_key = true;
         let now_ms = self.query.now_ms;
         let unexpired = |value: &(&[u8], Attributes)| !value.1.is_expired(now_ms);
         let in_tables = self.sets[0].upto;
@@ -272,6 +284,30 @@ impl<'a> Rewinder<'a> {
         (proven(early)?.value.is_none() && is_quiet).then_some(last).ok_or(Uncertainty::Timing)
     }
 
+    /// Returns why the state at the target time is unknown for a key that appears in no file, or
+    /// `None` if that state is proven.
+    fn uncertainty_of_unseen(&self, key: &[u8]) -> Option<Uncertainty> {
+        match self.is_current_value_unknown(key) {
+            true => Some(Uncertainty::Damaged),
+            false => self.value_at_target(key, &[]).err(),
+        }
+    }
+
+    /// Ends a query for a single key. Reports the key as unknown if it may have vanished from all
+    /// files.
+    fn finish_only_key<E>(
+        &mut self,
+        key: &[u8],
+        visit: &mut RewindVisitor<'_, E>,
+    ) -> Result<(), E> {
+        if self.has_seen_key {
+            return Ok(());
+        }
+        let Some(why) = self.uncertainty_of_unseen(key) else { return Ok(()) };
+        self.totals.unknown += 1;
+        visit(RewindItem::UnknownKey(key, why, None))
+    }
+
     /// Reports the key ranges where keys may have existed at the target time and then vanished from
     /// all files. The result can change only at keys where one of the `KeyMarks` maps changes, so
     /// only those keys are tested.
@@ -281,12 +317,8 @@ impl<'a> Rewinder<'a> {
         let marks = marks.chain(self.sets.iter().map(|set| &set.damaged));
         let mut starts: BTreeSet<&[u8]> = marks.flat_map(KeyMarks::starts).collect();
         starts.insert(range.from.as_deref().unwrap_or_default());
-        let uncertainty = |key: &[u8]| match self.is_current_value_unknown(key) {
-            true => Some(Uncertainty::Damaged),
-            false => self.value_at_target(key, &[]).err(),
-        };
         let inside = starts.into_iter().filter(|key| range.contains(key));
-        let mut steps: Vec<_> = inside.map(|key| (key, uncertainty(key))).collect();
+        let mut steps: Vec<_> = inside.map(|key| (key, self.uncertainty_of_unseen(key))).collect();
         steps.dedup_by_key(|(_, why)| *why);
         let mut count = 0;
         for (index, (from, why)) in steps.iter().enumerate() {

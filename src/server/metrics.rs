@@ -170,7 +170,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.begin("beachdb_build_info", "gauge", "1, with the version as a label.");
     out.value("beachdb_build_info", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1.0);
     let metrics = server.metrics.lock();
-    let help = "From reading a command to sending its answer, including its sync.";
+    let help = "From reading a command to sending its reply, including its fsync.";
     out.begin("beachdb_command_duration_seconds", "histogram", help);
     for (command, times) in &metrics.commands {
         let label = format!("command=\"{command}\"");
@@ -179,7 +179,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.begin("beachdb_commit_commands", "histogram", "Commands that share one commit.");
     out.histogram("beachdb_commit_commands", "", &metrics.commits, 1.0);
     let refusals = metrics.errors.iter().map(|(code, count)| (code, *count as f64));
-    let help = "Commands refused, by the code of the answer.";
+    let help = "Commands refused, by the code of the reply.";
     out.labelled("beachdb_refusals_total", help, "code", refusals);
     let help = "How often the store was opened again because the outcome of a write was unknown.";
     out.metric("beachdb_store_reopened_total", help, metrics.reopened as f64);
@@ -194,10 +194,10 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
         ("memory", value(&stats.evicted)),
         ("unread", value(&stats.stalled)),
     ];
-    let help = "Clients disconnected: there were too many, one used most of the memory, or did not read its answers.";
+    let help = "Clients disconnected: there were too many, one used most of the memory, or did not read its replies.";
     out.labelled("beachdb_connections_dropped_total", help, "reason", ended);
     let bytes = [("in", value(&stats.read_bytes)), ("out", value(&stats.written_bytes))];
-    let help = "Bytes of requests and answers.";
+    let help = "Bytes of requests and replies.";
     out.labelled("beachdb_network_bytes_total", help, "direction", bytes);
     let keys = [("hit", value(&stats.hits)), ("miss", value(&stats.misses))];
     let help = "Keys read, by whether they were there.";
@@ -223,11 +223,16 @@ fn cluster_metrics(out: &mut PrometheusText, status: &ClusterStatus) {
         ("committed", status.committed as f64),
         ("applied", status.applied as f64),
     ];
-    out.labelled("beachdb_raft_entries", "How far the server's log has come.", "which", entries);
+    out.labelled(
+        "beachdb_raft_entries",
+        "How far the server's Raft log has come.",
+        "which",
+        entries,
+    );
     let others = || status.members.iter().filter(|it| it.node != status.node);
     let behind =
         others().filter_map(|it| Some((it.node, status.last.saturating_sub(it.last?) as f64)));
-    let help = "Log entries that another server lacks; only the leader reports it.";
+    let help = "Raft log entries that another server lacks; only the leader reports it.";
     out.labelled("beachdb_raft_entries_behind", help, "node", behind);
     let silent = others().filter_map(|it| Some((it.node, it.silent_ms? as f64 / 1000.0)));
     let help = "Time since another server was last heard from; only the leader reports it.";
@@ -238,7 +243,7 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     let stats = server.db.stats();
     let counts = server.db.sync_counts(TIMES_US);
     let syncs = Histogram { bounds: TIMES_US, counts, sum: stats.sync_us };
-    out.begin("beachdb_sync_duration_seconds", "histogram", "Syncs of the log.");
+    out.begin("beachdb_sync_duration_seconds", "histogram", "Duration of each fsync of the WAL.");
     out.histogram("beachdb_sync_duration_seconds", "", &syncs, SECOND);
     let stalls = [
         ("compaction", stats.stalls.debt),
@@ -254,24 +259,24 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.metric("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
     let help = "Sorted runs that one read may have to check.";
     out.metric("beachdb_read_amplification", help, stats.read_amplification as f64);
-    let help = "Bytes of tables for each byte of the largest sorted run.";
+    let help = "Bytes of SSTables for each byte of the largest sorted run.";
     out.metric("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
-    let help = "Bytes of tables written for each byte of keys and values.";
+    let help = "Bytes of SSTables written for each byte of keys and values.";
     out.metric("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));
     let tables = (0..).zip(stats.levels.map(|it| it.tables as f64));
-    out.labelled("beachdb_tables", "Tables by their level.", "level", tables);
+    out.labelled("beachdb_tables", "SSTables by their level.", "level", tables);
     let bytes = (0..).zip(stats.levels.map(|it| it.bytes as f64));
-    out.labelled("beachdb_table_bytes", "Bytes of tables by their level.", "level", bytes);
-    out.metric("beachdb_log_bytes_total", "Bytes written to logs.", stats.wal_bytes as f64);
-    out.metric("beachdb_flushes_total", "Memtables written as tables.", stats.flushes as f64);
+    out.labelled("beachdb_table_bytes", "Bytes of SSTables by their level.", "level", bytes);
+    out.metric("beachdb_log_bytes_total", "Bytes written to WALs.", stats.wal_bytes as f64);
+    out.metric("beachdb_flushes_total", "Memtables written as SSTables.", stats.flushes as f64);
     out.metric("beachdb_compactions_total", "Compactions.", stats.compactions as f64);
     let compacted =
         [("read", stats.compacted_bytes_in as f64), ("written", stats.compacted_bytes_out as f64)];
-    let help = "Bytes of tables that compactions read and wrote.";
+    let help = "Bytes of SSTables that compactions read and wrote.";
     out.labelled("beachdb_compaction_bytes_total", help, "direction", compacted);
     let blocks =
         [("hit", stats.reads.cache_hits as f64), ("miss", stats.reads.cache_misses as f64)];
-    let help = "Blocks of tables, by whether they were in memory.";
+    let help = "Blocks of SSTables, by whether they were in memory.";
     out.labelled("beachdb_block_reads_total", help, "result", blocks);
     let memory = stats.memory;
     let clients: usize = server.clients.lock().values().map(|it| it.lock().memory_size).sum();

@@ -46,7 +46,7 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>
 
 fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     let detail = format!(
-        "it looks like a {engine} database, which BeachDB can only read, with scan, get, exists, find, dump, diff, du, \
+        "it looks like a {engine} database, which BeachDB can only read, with scan, keys, get, exists, find, dump, diff, du, \
          and plain check, lsm, stats and keyspaces; to migrate it: beach --db {} dump | beach --db NEW load -",
         dir.display()
     );

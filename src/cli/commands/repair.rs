@@ -5,7 +5,6 @@ mod view;
 use std::path::Path;
 
 use super::keyspaces;
-use crate::Db;
 use crate::cli::args::RepairArgs;
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, quoted};
 use crate::inspect::live_files;
@@ -13,6 +12,7 @@ use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, Repa
 use crate::inspect::versions::KeyVersion;
 use crate::runtime::threads::ThreadRuntime;
 use crate::vfs::os::OsVfs;
+use crate::{Db, SeqNo};
 use view::RepairView;
 
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
@@ -123,10 +123,11 @@ fn print_conclusion(
             hint_nameless_keyspaces(target, out);
             if has_recoverable_loss(plan) {
                 let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
+                let seqno = last_original_seqno(made, options, *older);
                 out.flush_stdout()?;
                 out.hint(format_args!(
                     "retained WALs or backups (add --with DIR) may still have the lost data; before using the new store, run for each keyspace:\n  \
-                     beach --db {old} rewind --in default --to 0s | beach --db {new} apply --batch 1000"
+                     beach --db {old} rewind --in default --to-seq {seqno} | beach --db {new} apply --batch 1000"
                 ));
             }
             Ok(())
@@ -154,6 +155,15 @@ fn losses_text(plan: &RepairPlan) -> String {
 /// Whether a range of keys is lost, which `rewind` may restore from retained WALs or backups.
 fn has_recoverable_loss(plan: &RepairPlan) -> bool {
     plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some())
+}
+
+/// Returns the last sequence number that the copy took from the corrupt store.
+///
+/// The copy's own last sequence number is one higher if `--leave-out-older` deleted any keys, and
+/// `rewind` would refuse that number.
+fn last_original_seqno(made: &Repaired, options: &RepairArgs, older_count: u64) -> SeqNo {
+    let has_deletes = options.leave_out_older && older_count > 0;
+    SeqNo(made.last_seqno.0.saturating_sub(u64::from(has_deletes)))
 }
 
 fn hint_nameless_keyspaces(store: &Path, out: &mut Output) {

@@ -21,7 +21,7 @@ use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFil
 use crate::text::parse_size;
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
-use crate::{Clock, Error, Listener, Options};
+use crate::{Clock, Error, Listener, Options, Recovery};
 use log::LogFormat;
 
 /// The maximum memtable size, in bytes. Larger memtables would make recovery after a crash slow.
@@ -198,7 +198,11 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         let it = it.memory_size(serve_args.memory).memtable_size(memtable_size).clock(clock);
         it.listener(Arc::clone(&listener))
     };
-    let db = store::open_writer_with(args, true, out, set)?;
+    let db = store::open_writer_silently(args, true, set)?;
+    match serve_args.log {
+        Some(_) => log_recovery(db.recovery(), dir),
+        None => store::report_recovery(db.recovery(), dir, out),
+    }
     options.store = Some(set(args.store.options()));
     let server = Server::bind(db, dir, &options).map_err(|error| bind_error(serve_args, error))?;
     let _shutdown = ShutdownGuard::begin();
@@ -245,6 +249,14 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     server.run().inspect_err(|error| tracing::error!(%error, "ended"))?;
     tracing::info!("ended");
     out.end(Status::Done, fields!(address: address.to_string()))
+}
+
+/// Logs a new store and dropped torn tails. The engine logs a network file system itself.
+fn log_recovery(recovery: &Recovery, dir: &Path) {
+    if recovery.created {
+        tracing::info!(store = %dir.display(), "created a new store");
+    }
+    store::report_dropped(recovery, |text| tracing::warn!("{text}"));
 }
 
 /// Converts an error from starting the server. If an address is in use, the message names the

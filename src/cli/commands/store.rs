@@ -245,6 +245,17 @@ pub(super) fn open_writer_with(
     out: &mut Output,
     set: impl Fn(Options) -> Options,
 ) -> CliResult<Db> {
+    let db = open_writer_silently(args, create, set)?;
+    report_recovery(db.recovery(), args.store.dir()?, out);
+    Ok(db)
+}
+
+/// Like [`open_writer_with`], but prints nothing about the store's creation or recovery.
+pub(super) fn open_writer_silently(
+    args: &Args,
+    create: bool,
+    set: impl Fn(Options) -> Options,
+) -> CliResult<Db> {
     let dir = args.store.dir()?;
     let create = create && !args.store.no_create;
     if create && let Some(parent) = missing_parent(dir) {
@@ -270,18 +281,21 @@ pub(super) fn open_writer_with(
     if let Some(server_error) = served {
         return Err(server_error);
     }
-    let db = opened?;
-    if db.recovery().created {
+    Ok(opened?)
+}
+
+/// Reports a new store, dropped torn tails and a network file system on standard error.
+pub(super) fn report_recovery(recovery: &Recovery, dir: &Path, out: &mut Output) {
+    if recovery.created {
         out.hint(format_args!("created a new store: {}", dir.display()));
     }
-    report_dropped(db.recovery(), |text| out.warn(text));
-    if let Some(network) = db.recovery().network {
+    report_dropped(recovery, |text| out.warn(text));
+    if let Some(network) = recovery.network {
         out.warn(format!(
             "{} is on a file system ({network}) that may be on another machine: locks and fsync may be unreliable there; keep the store on a local disk",
             dir.display()
         ));
     }
-    Ok(db)
 }
 
 /// Whether a server has the store open.
@@ -319,7 +333,7 @@ pub(super) fn warn_of_missing_parent(target: &Path, out: &mut Output) {
     }
 }
 
-fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
+pub(super) fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
     for tail in &recovery.dropped {
         report(format!(
             "{}@{:#x}: dropped {} bytes of a torn tail ({}); nothing in it was acknowledged as durable",

@@ -123,7 +123,7 @@ impl Guide<'_> {
         let (count, bytes) = (pairs.len(), size(DATA.len() as u64));
         self.print_note(&format!("{count} pairs, {bytes}, in atomic batches of 1000."))?;
         self.print_note(
-            "They went into the log and the memtable; one sync at the end made them durable.",
+            "They went into the WAL and the memtable; one fsync at the end made them durable.",
         )
     }
 
@@ -160,7 +160,7 @@ impl Guide<'_> {
     }
 
     fn flush(&mut self, db: &Db) -> CliResult<()> {
-        self.title("Flush: the memtable becomes a sorted table, and its log is no longer needed")?;
+        self.title("Flush: the memtable becomes an SSTable, and its WAL is no longer needed")?;
         db.flush()?;
         admin::print_lsm(db, self.out)
     }
@@ -175,7 +175,7 @@ impl Guide<'_> {
         let kept = writer::has_first(&db, acked)?;
         db.close()?;
         if unclean {
-            self.print_note("the next open finds a log that was not closed, and replays it")?;
+            self.print_note("the next open finds a WAL that was not closed, and replays it")?;
         }
         self.print_note(match kept {
             true => "every acknowledged write is there, in order and without gaps",
@@ -201,7 +201,9 @@ impl Guide<'_> {
     fn compact(&mut self, db: &Db) -> CliResult<()> {
         self.title("Compaction: merging drops what no reader can see any more")?;
         db.compact::<&[u8], _>(..)?;
-        self.print_note("compact: the table moves to the last level, without overwritten values")?;
+        self.print_note(
+            "compact: the SSTable moves to the last level, without overwritten values",
+        )?;
         let letters = self.write(db, "LATIN ", |name| Some(name.to_owned()))?;
         db.flush()?;
         self.print_note(&format!(
@@ -215,7 +217,7 @@ impl Guide<'_> {
         self.show_get(db, SIGN)?;
         self.show_tree(
             db,
-            "newer tables lie above older ones, so a get may have to look into three tables:",
+            "newer SSTables lie above older ones, so a get may have to read three of them:",
         )?;
         self.pause()?;
         let (before, began) = (bytes(db), db.stats());
@@ -271,7 +273,7 @@ impl Guide<'_> {
     /// Shows that a flipped bit in the WAL keeps a store from opening, and that a flipped bit in an
     /// SSTable fails the reads of that block.
     fn damage(&mut self, place: &TourDir) -> CliResult {
-        self.title("Damage: flip one bit in a copy, first in the log, then in a table")?;
+        self.title("Damage: flip one bit in a copy, first in the WAL, then in an SSTable")?;
         let copy = place.copy("log-damaged")?;
         flip_in_log(&copy, &writer::crash_key(0))?;
         let log = self.expect_corruption(&copy, Db::open(&copy).map(drop))?;

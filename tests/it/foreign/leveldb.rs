@@ -332,3 +332,11 @@ fn local_storage_is_decoded() {
         assert!(printed.contains(decoded) && printed.contains(r"\u0000\u0001note1"), "{printed}");
     }
 }
+
+#[test]
+fn keys_reads_a_leveldb_store_and_is_named_among_the_commands_that_do() {
+    let store = StoreCopy::of("small");
+    let (status, printed, said) = store.beach("keys k0000* --count");
+    assert_eq!((status, &*printed), (0, "8\n"), "{said}");
+    assert!(store.beach("ttl x").2.contains("with scan, keys, get"));
+}

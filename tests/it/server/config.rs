@@ -161,7 +161,7 @@ fn a_refused_join_leaves_the_store_standalone() {
 fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     let home = tempfile::tempdir().expect("a directory");
     fs::write(home.path().join("secret.txt"), "sesame 7\n").expect("written");
-    let words = ["serve", "--db", "sand", "--listen", "127.0.0.1:0", "-q", "--log", "json"];
+    let words = ["serve", "--db", "sand", "--listen", "127.0.0.1:0", "--log", "json"];
     let mut command = beach(&words, home.path());
     command.args(["--password-file", "secret.txt", "--durability", "none"]);
     command.stderr(File::create(home.path().join("log")).expect("a file"));
@@ -190,6 +190,7 @@ fn refused_logins_and_slow_commands_are_logged_with_their_reasons() {
     }
     let of = |message: &str| lines.get(message).cloned().unwrap_or_default();
     assert_eq!(of("listening")[0]["address"], format!("127.0.0.1:{}", server.port));
+    assert_eq!(of("created a new store")[0]["store"], "sand");
     assert_eq!(of("ended").len(), 1);
     let refused = of("refused a login");
     assert_eq!((&refused[0]["user"], &refused[0]["level"]), (&"eve\n".into(), &"WARN".into()));

@@ -76,6 +76,20 @@ fn a_value_dropped_by_compaction_is_unknown_and_its_key_is_not_deleted() {
     ran.expect(6).prints("").stderr_has(other.db().to_str().expect("text"));
 }
 
+/// A compaction leaves a newer version of `b`, and no version of `c`.
+#[test]
+fn a_single_unknown_key_is_reported_without_a_range() {
+    let place = TestDir::with(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1")]);
+    place.run(["put", "b", "2"]).expect(0);
+    place.run(["del", "c"]).expect(0);
+    place.run(["compact"]).expect(0);
+    for key in ["b", "c"] {
+        let ran = place.run(["rewind", key, "--to-seq", "4"]).expect(6).prints("");
+        assert!(!ran.err.contains("other keys"), "{}", ran.err);
+        ran.stderr_has(&format!("unknown: {key}: ")).stderr_has("is unknown for 1 key;");
+    }
+}
+
 #[test]
 fn invalid_arguments_are_refused() {
     let place = TestDir::with(&[("a", "1")]);

@@ -24,6 +24,7 @@ fn the_tour_runs_anywhere_and_leaves_nothing() {
         "get nothing → none",
         "scan 1F600 to 1F602: 1F601 → GRINNING FACE WITH SMILING EYES",
         "snapshot get 1F3D7 → BUILDING CONSTRUCTION",
+        "the memtable becomes an SSTable, and its WAL",
         "L0 ",
         "get 0041 → latin capital letter a",
         "get 2800 → none",

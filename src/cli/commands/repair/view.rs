@@ -5,7 +5,11 @@ use std::path::Path;
 
 use textwrap::core::display_width;
 
-use super::{has_recoverable_loss, hint_nameless_keyspaces, loss_line, losses_text, step_line};
+use super::{
+    has_recoverable_loss, hint_nameless_keyspaces, last_original_seqno, loss_line, losses_text,
+    step_line,
+};
+use crate::SeqNo;
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{ellipsis, print_labelled, print_wrapped, shorten};
@@ -83,7 +87,8 @@ impl RepairView {
         if plan.is_needed() {
             out.line("")?;
             self.print_summary(out, options, plan, made)?;
-            print_next_step(out, options, plan, made.map(|(new, _)| new))?;
+            let seqno = |made: &Repaired| last_original_seqno(made, options, self.older.count);
+            print_next_step(out, options, plan, made.map(|(new, made)| (new, seqno(made))))?;
         }
         let is_whole = [
             print_plan(out, plan)?,
@@ -135,11 +140,12 @@ impl RepairView {
 }
 
 /// Prints the command to run next. A command is never wrapped, so that it can be pasted.
+/// `made` is the repaired copy and the sequence number to recover the lost keys at.
 fn print_next_step(
     out: &mut Output,
     options: &RepairArgs,
     plan: &RepairPlan,
-    made: Option<&Path>,
+    made: Option<(&Path, SeqNo)>,
 ) -> CliResult<()> {
     let quote = |path: &Path| quoted(&path.to_string_lossy());
     let old = quote(&plan.dir);
@@ -150,15 +156,15 @@ fn print_next_step(
             let older = if options.leave_out_older { " --leave-out-older" } else { "" };
             ("Write a repaired copy:", vec![format!("beach --db {old} repair -o {new}{older}")])
         }
-        Some(new) if has_recoverable_loss(plan) => (
+        Some((new, seqno)) if has_recoverable_loss(plan) => (
             "Retained WALs or backups (add --with DIR) may still have the lost data. Before you \
              use the copy, run this for each keyspace:",
             vec![
-                format!("beach --db {old} rewind --in default --to 0s |"),
+                format!("beach --db {old} rewind --in default --to-seq {seqno} |"),
                 format!("  beach --db {} apply --batch 1000", quote(new)),
             ],
         ),
-        Some(new) => ("Verify the copy:", vec![format!("beach --db {} check", quote(new))]),
+        Some((new, _)) => ("Verify the copy:", vec![format!("beach --db {} check", quote(new))]),
     };
     print_labelled(out, ("next", LABEL_WIDTH), text)?;
     commands.iter().try_for_each(|command| out.line(format_args!("{:LABEL_WIDTH$}  {command}", "")))

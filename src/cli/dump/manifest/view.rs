@@ -25,8 +25,10 @@ pub(super) struct ManifestView {
     rows: Option<Rows>,
     /// The width of each of the two columns of files.
     files_width: usize,
-    /// Whether a name or a key was shortened, or files were counted instead of listed.
+    /// Whether the text of a cell was cut.
     is_shortened: bool,
+    /// Whether files were counted instead of named.
+    is_summarized: bool,
 }
 
 impl ManifestView {
@@ -87,12 +89,15 @@ impl ManifestView {
         dump.report_corrupt_file(path, damaged)
     }
 
-    /// Ends the view with a hint, if anything was shortened.
+    /// Ends the view with a hint, if anything was shortened or summarized.
     pub(super) fn end(&self, out: &mut Output) -> CliResult<()> {
-        if self.is_shortened {
-            out.flush_stdout()?;
-            out.hint("some cells are shortened; --physical shows every file and key in full");
-        }
+        let hint = match (self.is_shortened, self.is_summarized) {
+            (true, _) => "some cells are shortened; --physical shows every file and key in full",
+            (false, true) => "some files are only counted; --physical names every file",
+            (false, false) => return Ok(()),
+        };
+        out.flush_stdout()?;
+        out.hint(hint);
         Ok(())
     }
 
@@ -133,7 +138,8 @@ impl ManifestView {
         let number = number.map_or("?".to_owned(), |number| number.to_string());
         let (added, is_added_whole) = added.describe(self.files_width);
         let (removed, is_removed_whole) = removed.describe(self.files_width);
-        self.is_shortened |= !is_added_whole || !is_removed_whole;
+        self.is_summarized |= !is_added_whole || !is_removed_whole;
+        self.is_shortened |= !fits(&added, self.files_width) || !fits(&removed, self.files_width);
         let cells: [(&str, &str); 5] = [
             (PLAIN, &number),
             (DIM, cells[0]),

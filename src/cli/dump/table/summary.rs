@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::foreign;
 use crate::cli::view::{ellipsis, shorten};
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
+use crate::format::table::Origin;
 use crate::inspect::foreign::parts::{
     ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind, read_foreign_table,
 };
@@ -309,9 +310,10 @@ fn bits_per_key(size: u64, key_count: u64) -> String {
 
 fn native_origin(properties: &Properties) -> String {
     let Properties { origin, job, level, inputs, created_ms, .. } = properties;
-    let inputs = match inputs.len() {
-        0 => String::new(),
-        count => format!(" of {}", plural(count as u64, "SSTable")),
+    let inputs = match (origin, inputs.len()) {
+        // A flush reads a memtable, so its inputs are not SSTables.
+        (Origin::Flush, _) | (_, 0) => String::new(),
+        (_, count) => format!(" of {}", plural(count as u64, "SSTable")),
     };
     format!("{origin}{inputs} into {level}, job {job}, {} UTC", time(*created_ms))
 }

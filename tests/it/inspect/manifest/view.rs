@@ -36,6 +36,20 @@ fn the_terminal_view_has_one_row_per_edit_and_then_the_tree() {
     assert!(text.contains("Tree after edit 3: "), "{text}");
 }
 
+/// The names of the compaction's two inputs do not fit into their column, but their count does.
+#[test]
+fn the_hint_does_not_call_counted_files_shortened() {
+    let beach = Beach::new();
+    for line in ["put a 1", "flush", "put b 1", "flush", "compact"] {
+        let words: Vec<_> = line.split(' ').chain(["--db", "sand"]).collect();
+        assert_eq!(beach.run("beach", &words).code, 0);
+    }
+    let mut command = assert_cmd::Command::cargo_bin(MANIFEST).expect("the tool");
+    command.current_dir(beach.home()).env("COLUMNS", "80").args(["--pretty", "sand"]);
+    let hint = String::from_utf8(command.output().expect("it runs").stderr).expect("text");
+    assert_eq!(hint, "some files are only counted; --physical names every file\n");
+}
+
 #[test]
 fn the_terminal_view_shows_corruption_in_place() {
     let beach = on_disk(&store_with_history(3, 1 << 20));

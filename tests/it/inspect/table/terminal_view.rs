@@ -105,7 +105,7 @@ fn keyspaces_appear_by_name() {
         assert_eq!(beach.run("beach", &[words, &["--db", "sand"]].concat()).code, 0);
     }
     let ran = pretty(&beach, &format!("sand/{}", beach.names(".sst")[0]));
-    assert_has(&ran.out, &["[users] ada"]);
+    assert_has(&ran.out, &["[users] ada", "flush into L0, job "]);
 }
 
 #[test]

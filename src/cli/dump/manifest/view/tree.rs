@@ -110,7 +110,7 @@ impl ManifestView {
         let (count, total) = (plural(tables.len() as u64, "SSTable"), sum(&tables, |it| it.size));
         print_wrapped(out, BOLD, &format!("{title}: {count}, {}", size(total)))?;
         if tables.len() > TABLE_ROWS_MAX {
-            self.is_shortened = true;
+            self.is_summarized = true;
             let levels = tables.chunk_by(|a, b| a.level == b.level);
             tables = levels.filter_map(|level| level_row(level, kind)).collect();
         }
