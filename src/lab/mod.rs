@@ -18,6 +18,8 @@ pub mod fuzz;
 pub mod kill;
 pub mod model;
 pub mod mutants;
+#[cfg(feature = "cli")]
+pub(crate) mod power_loss;
 pub mod sim;
 
 pub use kill::controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};

@@ -10,7 +10,7 @@ const PAGE_SIZE: usize = 4096;
 ///
 /// Cheap to clone: a pointer for each page. Invariant: bytes at and past `size` are zero.
 #[derive(Clone, Debug, Default)]
-pub(super) struct FileContent {
+pub(crate) struct FileContent {
     size: u64,
     /// Pages from the start of the file on; missing pages read as zeros.
     pages: Vec<Option<Arc<Page>>>,
@@ -25,24 +25,24 @@ struct Page {
 }
 
 impl FileContent {
-    pub(super) fn from_bytes(bytes: &[u8]) -> FileContent {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> FileContent {
         let mut content = FileContent::default();
         content.write_at(bytes, 0);
         content
     }
 
-    pub(super) fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.size
     }
 
-    pub(super) fn to_vec(&self) -> Vec<u8> {
+    pub(crate) fn to_vec(&self) -> Vec<u8> {
         let mut bytes = vec![0; self.size as usize];
         self.read_at(&mut bytes, 0);
         bytes
     }
 
     /// Reads until the buffer is full or the file ends; returns the bytes read.
-    pub(super) fn read_at(&self, buffer: &mut [u8], offset: u64) -> usize {
+    pub(crate) fn read_at(&self, buffer: &mut [u8], offset: u64) -> usize {
         let size = self.size.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let mut done = 0;
         while done < size {
@@ -58,7 +58,7 @@ impl FileContent {
     }
 
     /// Writes, extending the file if necessary.
-    pub(super) fn write_at(&mut self, bytes: &[u8], offset: u64) {
+    pub(crate) fn write_at(&mut self, bytes: &[u8], offset: u64) {
         let mut done = 0;
         while done < bytes.len() {
             let (index, start, length) = page_span(offset + done as u64, bytes.len() - done);
@@ -72,7 +72,7 @@ impl FileContent {
     }
 
     /// Truncates the file or extends it with zeros.
-    pub(super) fn set_size(&mut self, size: u64) {
+    pub(crate) fn set_size(&mut self, size: u64) {
         if size < self.size {
             let (index, start, _) = page_span(size, 1);
             if start > 0 && self.pages.get(index).is_some_and(Option::is_some) {
@@ -84,7 +84,7 @@ impl FileContent {
     }
 
     /// A hash of size and bytes: equal for equal files, however they were written.
-    pub(super) fn hash(&self) -> u64 {
+    pub(crate) fn hash(&self) -> u64 {
         let mut hash = mix(0, self.size);
         for (index, page) in self.pages.iter().enumerate() {
             let page = page.as_ref().map_or(0, |page| page.hash());

@@ -28,6 +28,8 @@ use parking_lot::{Mutex, ReentrantMutex};
 use crate::error::{Error, Result};
 use crate::vfs::{Access, Errno, File, Fill, Lock, Vfs};
 
+#[cfg(all(feature = "cli", unix))]
+pub(crate) use content::FileContent;
 pub use crash::{CrashPlan, DataPlan, DirPlan};
 use disk::{Disk, Inode};
 

@@ -1,0 +1,20 @@
+//! Simulated power loss for any program, given a record of what the program did to one directory.
+//!
+//! Nothing here touches a file or a process. `record` defines the input, and `model` decides which
+//! changes a power cut can lose. `selection` chooses the states that are worth checking, and `image`
+//! builds them. `search` passes them to a checker and reduces the failures to a few causes.
+
+mod image;
+mod model;
+mod record;
+mod search;
+mod selection;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use image::{DiskEntry, DiskState, EntryKind};
+pub(crate) use model::DiskModel;
+pub(crate) use record::{
+    Call, Effect, NameChange, Node, NodeId, NodeKind, ROOT, Record, SyncScope, mask_name,
+};
+pub(crate) use search::{Cause, CauseKind, Checker, NoVerdict, SearchReport, search};

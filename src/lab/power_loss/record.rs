@@ -1,0 +1,153 @@
+//! The record of one run: the starting contents of a directory, and the calls that followed.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use crate::vfs::sim::FileContent;
+
+/// The index of a file, directory or symbolic link in [`Record::nodes`].
+///
+/// Calls refer to nodes instead of paths. Hard links, renamed directories and removed open files
+/// therefore need no special case.
+pub(crate) type NodeId = usize;
+
+/// The node of the recorded directory itself.
+pub(crate) const ROOT: NodeId = 0;
+
+/// Everything that a program did to one directory, in one order.
+#[derive(Debug, Default)]
+pub(crate) struct Record {
+    /// Every node that existed at any time, beginning with [`ROOT`].
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) calls: Vec<Call>,
+    /// The whole lines of the program's standard output.
+    pub(crate) printed: Vec<u8>,
+}
+
+/// A node with its starting contents, which count as durable. A node that the program created
+/// starts empty.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) kind: NodeKind,
+    /// The permission bits.
+    pub(crate) mode: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum NodeKind {
+    File(FileContent),
+    Directory(BTreeMap<OsString, NodeId>),
+    Symlink(PathBuf),
+}
+
+/// One step of the program. Reports number the calls from 1.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    /// A short word for reports, such as `create`, `write`, `rename`, `fsync` or `print`.
+    pub(crate) verb: &'static str,
+    /// The path at the time of the call, relative to the recorded directory, which is `.`. It is
+    /// empty for a printed line and for a sync of everything.
+    pub(crate) path: String,
+    /// The new path of a rename or a link.
+    pub(crate) to: Option<String>,
+    pub(crate) effect: Effect,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Effect {
+    /// Writes at least one byte. `is_durable` is set for `O_SYNC`, `O_DSYNC` and `RWF_DSYNC`.
+    Write { node: NodeId, offset: u64, bytes: Vec<u8>, is_durable: bool },
+    /// Truncates or extends a file.
+    Resize { node: NodeId, size: u64 },
+    /// Changes directory entries atomically. The last change is the name that reports refer to, so
+    /// a rename lists its source first and its destination last.
+    Names(Vec<NameChange>),
+    /// A sync that has returned successfully. It covers the first `began` calls of the record, which
+    /// are those that had finished when it started.
+    Sync { scope: SyncScope, began: usize },
+    /// Prints one whole line, which is this range of [`Record::printed`].
+    Print(Range<usize>),
+}
+
+/// Points a name to a node, or removes the name.
+#[derive(Clone, Debug)]
+pub(crate) struct NameChange {
+    pub(crate) directory: NodeId,
+    pub(crate) name: OsString,
+    pub(crate) node: Option<NodeId>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum SyncScope {
+    /// `fsync` or `fdatasync` of a file or a directory.
+    Node(NodeId),
+    /// `msync` of these bytes of a file.
+    Range(NodeId, Range<u64>),
+    /// `sync` or `syncfs`.
+    Everything,
+}
+
+impl Effect {
+    /// The node that a program must sync to make this change durable. It is `None` if the call
+    /// changes nothing.
+    pub(crate) fn sync_target(&self) -> Option<NodeId> {
+        match self {
+            Effect::Write { node, .. } | Effect::Resize { node, .. } => Some(*node),
+            Effect::Names(changes) => changes.last().map(|change| change.directory),
+            Effect::Sync { .. } | Effect::Print(_) => None,
+        }
+    }
+}
+
+impl Call {
+    /// The path of [`Effect::sync_target`] at the time of this call.
+    pub(crate) fn sync_path(&self) -> &str {
+        match self.effect {
+            Effect::Names(_) => {
+                let path = self.to.as_ref().unwrap_or(&self.path);
+                path.rsplit_once('/').map_or(".", |(directory, _)| directory)
+            }
+            _ => &self.path,
+        }
+    }
+}
+
+impl Record {
+    /// Returns a text that is equal for calls of the same kind on files with similar names.
+    pub(super) fn signature(&self, call: &Call) -> String {
+        let detail = match &call.effect {
+            // A write at the start of a file is often a header, which has a role of its own.
+            Effect::Write { offset: 0, .. } => "at the start".to_owned(),
+            Effect::Print(line) => {
+                let line = String::from_utf8_lossy(&self.printed[line.clone()]);
+                let first_word = line.split_whitespace().next().unwrap_or_default();
+                mask_name(&first_word.chars().take(12).collect::<String>())
+            }
+            _ => call.to.as_deref().map(mask_name).unwrap_or_default(),
+        };
+        format!("{} {} {detail}", call.verb, mask_name(&call.path))
+    }
+}
+
+/// Replaces the numbers, hashes and random suffixes in a path with `#`.
+pub(crate) fn mask_name(path: &str) -> String {
+    let mut masked = String::new();
+    for part in path.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
+        let word = part.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+        let stem = word.trim_end_matches(|c: char| c.is_ascii_digit());
+        let has = |test: fn(&u8) -> bool| stem.bytes().skip(1).any(|byte| test(&byte));
+        let is_hash = word.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && (word.len() >= 8 || (word.len() == 2 && part.ends_with('/')));
+        let is_random = stem.contains(|c: char| c.is_ascii_digit())
+            || (word.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase));
+        match (is_hash || is_random, stem == word) {
+            (true, _) => masked.push('#'),
+            (false, true) => masked.push_str(word),
+            (false, false) => masked.extend([stem, "#"]),
+        }
+        masked.push_str(&part[word.len()..]);
+    }
+    masked
+}

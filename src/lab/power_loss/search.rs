@@ -1,0 +1,331 @@
+//! Checks the selected states, and reduces the failures to a few causes.
+//!
+//! The search does not collect failures and group them afterwards. It bisects the first failure to
+//! the two calls that a sync must separate. It then adds that sync to the record, at every similar
+//! place, and searches again. Earlier answers of the check are reused.
+//!
+//! The `ext4` model is searched first. Whatever the `posix` model finds after that cannot happen on
+//! ext4.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
+
+use super::image::{CrashState, DiskState, ImageBuilder};
+use super::model::{AdvisedSyncs, DiskModel, Rules};
+use super::record::{Effect, Record};
+use super::selection::{self, Candidate, Loss, Signature};
+
+/// Judges states, and receives the progress of the search.
+pub(crate) trait Checker {
+    type Error;
+
+    /// Returns `None` if the state is acceptable after the program has printed `printed`. Otherwise
+    /// returns the complaint of the check.
+    fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Self::Error>;
+
+    /// Called before each selected state. `checked` counts the calls of `check` so far, and `left`
+    /// the selected states that remain in this model. Returning false ends the search.
+    fn may_continue(&mut self, checked: u64, left: u64) -> Result<bool, Self::Error>;
+
+    /// Receives each cause as soon as it is found, with a state that fails because of it.
+    fn found(&mut self, cause: &Cause, disk: &DiskState, printed: &[u8])
+    -> Result<(), Self::Error>;
+}
+
+/// Why some states fail. The calls are indexes into [`Record::calls`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cause {
+    pub(crate) kind: CauseKind,
+    /// `Ext4` if both models allow the failure, and `Posix` if only that model does.
+    pub(crate) model: DiskModel,
+    /// What the check said about the failing state.
+    pub(crate) complaint: String,
+    /// The number of similar places in the record, including this one. They are not all checked.
+    pub(crate) places: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CauseKind {
+    /// The change `lost` may still be missing from the disk after the call `harm`. A sync of
+    /// [`Call::sync_path`](super::Call::sync_path) between the two calls prevents that.
+    MissingSync { lost: usize, harm: usize },
+    /// Only a part of the write `call` reached the disk. No sync prevents that.
+    TornWrite { call: usize },
+    /// Every state after the call `after` and before the call `before` fails, even if nothing is
+    /// lost. A `kill -9` shows this too.
+    Gap { after: usize, before: usize },
+}
+
+/// Why the check cannot judge this record. Each variant holds the complaint of the check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NoVerdict {
+    RejectsFirstState(String),
+    RejectsLastState(String),
+    /// The check rejected a state, and accepted the same state when it was repeated.
+    Unstable(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SearchReport {
+    pub(crate) causes: Vec<Cause>,
+    /// The number of different states that were checked.
+    pub(crate) checked: u64,
+    /// The numbers of selected states that were left when the search was ended early.
+    pub(crate) unchecked_ext4: u64,
+    pub(crate) unchecked_posix: u64,
+    /// Whether the check accepts the starting contents together with the program's whole output.
+    /// Such a check cannot notice a lost write.
+    pub(crate) is_check_blind: bool,
+}
+
+/// Searches both models for states that the checker rejects.
+pub(crate) fn search<C: Checker>(
+    record: &Record,
+    checker: &mut C,
+) -> Result<Result<SearchReport, NoVerdict>, C::Error> {
+    let mut search = Search::new(record, checker);
+    match search.run() {
+        Ok(()) => Ok(Ok(SearchReport { checked: search.answers.len() as u64, ..search.report })),
+        Err(Stop::NoVerdict(reason)) => Ok(Err(reason)),
+        Err(Stop::Checker(error)) => Err(error),
+    }
+}
+
+enum Stop<E> {
+    NoVerdict(NoVerdict),
+    Checker(E),
+}
+
+type Step<T, C> = Result<T, Stop<<C as Checker>::Error>>;
+
+struct Search<'s, C> {
+    record: &'s Record,
+    checker: &'s mut C,
+    signatures: Vec<Signature>,
+    images: ImageBuilder<'s>,
+    /// The number of bytes that the program had printed at each cut.
+    printed_sizes: Vec<usize>,
+    /// The answers of the check, by the hash of the disk and the number of printed bytes.
+    answers: HashMap<(u128, usize), Option<String>>,
+    model: DiskModel,
+    advised: AdvisedSyncs,
+    /// The cuts at which even the intact state fails, so that losses there explain nothing more.
+    gaps: Vec<Range<usize>>,
+    /// The signatures of the writes whose tearing has been reported.
+    torn: BTreeSet<Signature>,
+    report: SearchReport,
+}
+
+impl<'s, C: Checker> Search<'s, C> {
+    fn new(record: &'s Record, checker: &'s mut C) -> Search<'s, C> {
+        let mut printed_sizes = vec![0];
+        for (index, call) in record.calls.iter().enumerate() {
+            printed_sizes.push(match &call.effect {
+                Effect::Print(line) => line.end,
+                _ => printed_sizes[index],
+            });
+        }
+        Search {
+            record,
+            checker,
+            signatures: selection::signatures(record),
+            images: ImageBuilder::new(record),
+            printed_sizes,
+            answers: HashMap::new(),
+            model: DiskModel::Ext4,
+            advised: AdvisedSyncs::new(),
+            gaps: Vec::new(),
+            torn: BTreeSet::new(),
+            report: SearchReport::default(),
+        }
+    }
+
+    fn run(&mut self) -> Step<(), C> {
+        let end = self.record.calls.len();
+        if let Some(complaint) = self.complaint(&CrashState::intact(0))? {
+            return Err(Stop::NoVerdict(NoVerdict::RejectsFirstState(complaint)));
+        }
+        if let Some(complaint) = self.complaint(&CrashState::intact(end))? {
+            return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(complaint)));
+        }
+        if self.printed_sizes[end] > 0 {
+            let all_lost = CrashState { cut: end, lost: (0..end).collect(), tear: None };
+            self.report.is_check_blind = !self.fails(&all_lost)?;
+        }
+        self.report.unchecked_ext4 = self.search_model(DiskModel::Ext4)?;
+        self.report.unchecked_posix = self.search_model(DiskModel::Posix)?;
+        Ok(())
+    }
+
+    /// Returns the number of selected states that were left unchecked.
+    fn search_model(&mut self, model: DiskModel) -> Step<u64, C> {
+        self.model = model;
+        'again: loop {
+            let rules = Rules::new(self.record, model, &self.advised);
+            let candidates = selection::select(self.record, &self.signatures, &rules);
+            for (number, candidate) in candidates.iter().enumerate() {
+                let (checked, left) = (self.answers.len(), (candidates.len() - number) as u64);
+                if !self.checker.may_continue(checked as u64, left).map_err(Stop::Checker)? {
+                    return Ok(left);
+                }
+                if self.is_explained(candidate) {
+                    continue;
+                }
+                let (state, advised) = (candidate.state(self.record, &rules), self.advised.len());
+                if self.fails(&state)? {
+                    self.explain(state, &rules)?;
+                }
+                if self.advised.len() > advised {
+                    continue 'again;
+                }
+            }
+            return Ok(0);
+        }
+    }
+
+    /// Whether a cause that was already reported would make this state fail.
+    fn is_explained(&self, candidate: &Candidate) -> bool {
+        self.gaps.iter().any(|gap| gap.contains(&candidate.cut))
+            || (matches!(candidate.loss, Loss::Torn(_))
+                && self.torn.contains(&self.signatures[candidate.cut - 1]))
+    }
+
+    /// Finds and reports the cause of a failing state.
+    fn explain(&mut self, state: CrashState, rules: &Rules) -> Step<(), C> {
+        if self.fails(&CrashState::intact(state.cut))? {
+            return self.explain_gap(state.cut);
+        }
+        if state.tear.is_some() {
+            let call = state.cut - 1;
+            // The write may be the one that ends a gap. A part of it then fails for the same reason.
+            if self.fails(&CrashState::intact(call))? {
+                return self.explain_gap(call);
+            }
+            self.torn.insert(self.signatures[call]);
+            return self.add_cause(CauseKind::TornWrite { call }, self.count_like(call), &state);
+        }
+        // Find the last change that must be lost for the state to fail.
+        let losing = |from: usize, cut: usize| {
+            let lost = state.lost[from..].iter().copied().take_while(|index| *index < cut);
+            CrashState { cut, lost: lost.collect(), tear: None }
+        };
+        let from = self.bisect(0, state.lost.len(), |from| losing(from, state.cut))?;
+        let lost = state.lost[from];
+        if self.fails(&losing(from, lost + 1))? {
+            // Losing the last call is the same as crashing just before it.
+            return self.explain_gap(lost);
+        }
+        // Find the first call after which that loss does harm.
+        let cut = self.bisect(state.cut, lost + 1, |cut| losing(from, cut))?;
+        if self.fails(&CrashState::intact(cut))? {
+            return self.explain_gap(cut);
+        }
+        let places = self.advise(lost, cut - 1, rules);
+        self.add_cause(CauseKind::MissingSync { lost, harm: cut - 1 }, places, &losing(from, cut))
+    }
+
+    /// Reports the run of failing intact states around `cut`, unless a similar gap is known.
+    fn explain_gap(&mut self, cut: usize) -> Step<(), C> {
+        if self.gaps.iter().any(|gap| gap.contains(&cut)) {
+            return Ok(());
+        }
+        let (first, last) = (self.gap_edge(cut, 0)?, self.gap_edge(cut, self.record.calls.len())?);
+        self.gaps.push(first..last + 1);
+        let (after, signatures) = (first - 1, &self.signatures);
+        let is_like = |cause: &Cause| match cause.kind {
+            CauseKind::Gap { after: known, .. } => signatures[known] == signatures[after],
+            _ => false,
+        };
+        if self.report.causes.iter().any(is_like) {
+            return Ok(());
+        }
+        let kind = CauseKind::Gap { after, before: last };
+        self.add_cause(kind, self.count_like(after), &CrashState::intact(first))
+    }
+
+    /// Goes from the failing cut `from` towards the passing cut `limit` in growing steps, and returns
+    /// the last failing cut before an intact state passes.
+    fn gap_edge(&mut self, mut from: usize, limit: usize) -> Step<usize, C> {
+        let mut step = 1;
+        loop {
+            let next = match limit < from {
+                true => from.saturating_sub(step),
+                false => (from + step).min(limit),
+            };
+            if !self.fails(&CrashState::intact(next))? {
+                return self.bisect(from, next, CrashState::intact);
+            }
+            (from, step) = (next, step * 2);
+        }
+    }
+
+    /// Returns a number whose state fails, and whose neighbour in the direction of `passing` passes.
+    fn bisect(
+        &mut self,
+        mut failing: usize,
+        mut passing: usize,
+        state: impl Fn(usize) -> CrashState,
+    ) -> Step<usize, C> {
+        while failing.abs_diff(passing) > 1 {
+            let middle = failing.midpoint(passing);
+            *(if self.fails(&state(middle))? { &mut failing } else { &mut passing }) = middle;
+        }
+        Ok(failing)
+    }
+
+    /// Adds a sync between each call like `lost` and the next call like `harm`, wherever one is
+    /// missing. Returns the number of added syncs.
+    fn advise(&mut self, lost: usize, harm: usize, rules: &Rules) -> usize {
+        let (before, mut next_harm) = (self.advised.len(), None);
+        for (index, call) in self.record.calls.iter().enumerate().rev() {
+            if self.signatures[index] == self.signatures[lost]
+                && let Some(next) = next_harm.filter(|next| rules.is_pending(index, next + 1))
+            {
+                self.advised.extend(call.effect.sync_target().map(|node| (next, node)));
+            }
+            if self.signatures[index] == self.signatures[harm] {
+                next_harm = Some(index);
+            }
+        }
+        self.advised.len() - before
+    }
+
+    fn count_like(&self, call: usize) -> usize {
+        self.signatures.iter().filter(|signature| **signature == self.signatures[call]).count()
+    }
+
+    /// Repeats the check on the failing state, and reports the cause if the check fails again.
+    fn add_cause(&mut self, kind: CauseKind, places: usize, state: &CrashState) -> Step<(), C> {
+        let complaint = self.complaint(state)?.unwrap_or_default();
+        let (disk, printed) = self.contents(state);
+        if self.checker.check(&disk, printed).map_err(Stop::Checker)?.is_none() {
+            return Err(Stop::NoVerdict(NoVerdict::Unstable(complaint)));
+        }
+        // A gap does not depend on the model, although the search may meet it only in the second.
+        let model =
+            if matches!(kind, CauseKind::Gap { .. }) { DiskModel::Ext4 } else { self.model };
+        let cause = Cause { kind, model, complaint, places };
+        self.checker.found(&cause, &disk, printed).map_err(Stop::Checker)?;
+        self.report.causes.push(cause);
+        Ok(())
+    }
+
+    fn fails(&mut self, state: &CrashState) -> Step<bool, C> {
+        Ok(self.complaint(state)?.is_some())
+    }
+
+    fn complaint(&mut self, state: &CrashState) -> Step<Option<String>, C> {
+        let (disk, printed) = self.contents(state);
+        if let Some(answer) = self.answers.get(&(disk.hash, printed.len())) {
+            return Ok(answer.clone());
+        }
+        let answer = self.checker.check(&disk, printed).map_err(Stop::Checker)?;
+        self.answers.insert((disk.hash, printed.len()), answer.clone());
+        Ok(answer)
+    }
+
+    fn contents(&self, state: &CrashState) -> (DiskState, &'s [u8]) {
+        let printed = &self.record.printed[..self.printed_sizes[state.cut]];
+        (self.images.build(state, self.model.block_size()), printed)
+    }
+}
