@@ -3,8 +3,10 @@
 //!
 //! The test opens the store read-only. The program itself must recover the store on its next start.
 
+pub(super) mod checks;
 mod execution;
-mod transcript;
+pub(super) mod pipes;
+pub(super) mod transcript;
 
 use std::ffi::OsString;
 use std::io::Cursor;

@@ -26,10 +26,10 @@ const UNCONFIRMED: u64 = u64::MAX;
 
 /// A keyspace name, a zero byte, and a key. Keyspace names cannot contain a zero byte.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct NamedKey(Box<[u8]>);
+pub(in crate::cli::crash) struct NamedKey(Box<[u8]>);
 
 impl NamedKey {
-    pub(super) fn new(keyspace: Option<&str>, key: &[u8]) -> NamedKey {
+    pub(in crate::cli::crash) fn new(keyspace: Option<&str>, key: &[u8]) -> NamedKey {
         NamedKey::joined(keyspace, 0, key)
     }
 
@@ -55,7 +55,7 @@ impl fmt::Display for NamedKey {
 
 /// A value's hash, size and first bytes: enough to compare it and to print it.
 #[derive(Clone, Debug)]
-pub(super) struct ValueDigest {
+pub(in crate::cli::crash) struct ValueDigest {
     head: Box<[u8]>,
     size: usize,
     hash: u64,
@@ -63,7 +63,7 @@ pub(super) struct ValueDigest {
 }
 
 impl ValueDigest {
-    pub(super) fn new(value: &[u8], attributes: Attributes) -> ValueDigest {
+    pub(in crate::cli::crash) fn new(value: &[u8], attributes: Attributes) -> ValueDigest {
         let head = value[..value.len().min(HEAD_SIZE)].into();
         ValueDigest { head, size: value.len(), hash: xxh3_64(value), attributes }
     }
@@ -85,12 +85,12 @@ fn shown(value: Option<&ValueDigest>) -> String {
 
 /// What a store held when it was read.
 #[derive(Debug, Default)]
-pub(super) struct StoreContents {
-    pub(super) pairs: BTreeMap<NamedKey, ValueDigest>,
+pub(in crate::cli::crash) struct StoreContents {
+    pub(in crate::cli::crash) pairs: BTreeMap<NamedKey, ValueDigest>,
     /// When the read ended, in milliseconds since 1970.
-    pub(super) now_ms: u64,
+    pub(in crate::cli::crash) now_ms: u64,
     /// Whether the source reports expiry times and tags.
-    pub(super) has_attributes: bool,
+    pub(in crate::cli::crash) has_attributes: bool,
 }
 
 impl StoreContents {
@@ -135,16 +135,16 @@ struct UnconfirmedOps {
 
 /// The parsed standard output of one execution.
 #[derive(Debug, Default)]
-pub(super) struct Transcript {
+pub(in crate::cli::crash) struct Transcript {
     operations: Vec<PrintedOp>,
     writers: HashMap<String, UnconfirmedOps>,
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
     /// The number of `ok` lines that confirmed an operation.
-    pub(super) oks: u64,
+    pub(in crate::cli::crash) oks: u64,
     /// The number of confirmed operations.
-    pub(super) confirmed: u64,
+    pub(in crate::cli::crash) confirmed: u64,
     /// Whether any operation was read from the pipe before its `ok`, in a separate read. If so, the
     /// program flushes its output.
     has_announced: bool,
@@ -152,9 +152,9 @@ pub(super) struct Transcript {
 
 /// A key whose value the transcript does not allow.
 #[derive(Debug)]
-pub(super) struct WrongKey {
+pub(in crate::cli::crash) struct WrongKey {
     /// The kind of violation: `lost`, `torn` or `unprinted`.
-    pub(super) kind: &'static str,
+    pub(in crate::cli::crash) kind: &'static str,
     key: NamedKey,
     /// The line that wrote the expected value. `None` if the value predates this execution.
     line: Option<u64>,
@@ -163,7 +163,7 @@ pub(super) struct WrongKey {
 }
 
 impl WrongKey {
-    pub(super) fn fields(&self) -> impl Serialize {
+    pub(in crate::cli::crash) fn fields(&self) -> impl Serialize {
         let (WrongKey { kind, line, expected, found, .. }, (keyspace, key)) =
             (self, self.key.parts());
         fields!("wrong", kind, keyspace, key: ByteString(key), line, expected, found)
@@ -184,18 +184,18 @@ impl fmt::Display for WrongKey {
 
 /// The result of checking a store against a transcript.
 #[derive(Debug, Default)]
-pub(super) struct CheckResult {
-    pub(super) wrong: Vec<WrongKey>,
+pub(in crate::cli::crash) struct CheckResult {
+    pub(in crate::cli::crash) wrong: Vec<WrongKey>,
     /// The number of keys that have a confirmed operation and whose value changed.
-    pub(super) changed: u64,
+    pub(in crate::cli::crash) changed: u64,
     /// The number of keys that have a confirmed operation but kept their value. A lost write to
     /// such a key is undetectable.
-    pub(super) unchanged: u64,
+    pub(in crate::cli::crash) unchanged: u64,
 }
 
 impl Transcript {
     /// Parses the bytes of one read. Fails on a line that looks like an operation but is invalid.
-    pub(super) fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(in crate::cli::crash) fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
         let earlier = self.operations.len();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
@@ -214,18 +214,18 @@ impl Transcript {
     }
 
     /// How many operations were printed.
-    pub(super) fn printed(&self) -> u64 {
+    pub(in crate::cli::crash) fn printed(&self) -> u64 {
         self.operations.len() as u64
     }
 
     /// Whether the program seems to buffer its output: no operation has arrived, or each arrived
     /// together with its `ok`.
-    pub(super) fn seems_buffered(&self) -> bool {
+    pub(in crate::cli::crash) fn seems_buffered(&self) -> bool {
         self.operations.is_empty() || (self.oks > 0 && !self.has_announced)
     }
 
     /// Whether one thread's `ok` may have been applied to another thread's operations.
-    pub(super) fn may_mix_writers(&self) -> bool {
+    pub(in crate::cli::crash) fn may_mix_writers(&self) -> bool {
         self.writers.len() == 1 && self.confirmed > self.oks
     }
 
@@ -301,7 +301,11 @@ impl Transcript {
 
     /// Checks the content `after` the execution against the printed operations and the content
     /// `before` it.
-    pub(super) fn check(&self, before: &StoreContents, after: &StoreContents) -> CheckResult {
+    pub(in crate::cli::crash) fn check(
+        &self,
+        before: &StoreContents,
+        after: &StoreContents,
+    ) -> CheckResult {
         let puts = self.operations.iter().filter(|it| it.value.is_some()).map(|it| &it.from);
         let keys: BTreeSet<&NamedKey> =
             before.pairs.keys().chain(after.pairs.keys()).chain(puts).collect();
