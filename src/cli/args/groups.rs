@@ -13,10 +13,10 @@ const BEACH: &[Group] = &[
 ];
 
 const CRASH: &[Group] = &[
-    ("Test your own program", "run"),
+    ("Test your own program", "run power"),
     (
         "Test BeachDB itself",
-        "power faults variants mixed damage repair crowd bank server cluster mutants",
+        "faults variants mixed damage repair crowd bank server cluster mutants",
     ),
     ("Examine recorded failures", "list replay minimize"),
     ("Learn", "help"),

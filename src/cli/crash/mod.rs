@@ -8,6 +8,7 @@ mod cluster;
 mod damage;
 mod mutants;
 mod power;
+mod power_loss;
 mod program;
 mod run;
 #[cfg(feature = "server")]
@@ -23,6 +24,7 @@ use crate::cli::{Common, args, run_parsed};
 use artifacts::ArtifactArgs;
 use campaign::{CampaignArgs, ExtentArgs};
 use mutants::MutantsArgs;
+use power_loss::PowerLossArgs;
 use run::{BankArgs, RunArgs};
 
 /// Crash-test your own program or BeachDB itself, and check that no acknowledged write is lost
@@ -51,7 +53,7 @@ pub(crate) enum CrashVerb {
     ///
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
-    /// time. Power loss is not tested. See docs/crash-testing.md.
+    /// time. To test power loss, use `power`. See docs/crash-testing.md.
     ///
     /// With --dir instead of a program, BeachDB's built-in writers are tested.
     #[command(
@@ -59,8 +61,26 @@ pub(crate) enum CrashVerb {
        beach-crash run [OPTIONS] --dir <DIR>"
     )]
     Run(RunArgs),
-    /// Simulate a power loss at every disk operation, with every allowed outcome; exit 7 if a
-    /// guarantee is violated
+    /// Simulate power cuts to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
+    /// state fails its check
+    ///
+    /// To test your own program, in any language, put its command after `--`. The program runs once,
+    /// and its changes to --dir are recorded. The states that a power cut could leave are then built
+    /// in --dir, and --check judges each of them. The report names each missing fsync, and a failing
+    /// state is kept in DIR.failed. The exit status is 4 if the test reaches no verdict.
+    ///
+    /// The setup, the program and the check all run in --dir. A script that is named as in
+    /// `sh run.sh` or `./run.sh` is also found in the current directory, whose path is in
+    /// BEACH_START_DIR. The test needs Linux and ptrace, but not root. See docs/crash-testing.md.
+    ///
+    /// Without a program, BeachDB itself is tested, with a power loss at every operation of a
+    /// simulated disk and with every allowed outcome.
+    #[command(
+        override_usage = "beach-crash power [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...
+       beach-crash power [OPTIONS]",
+        mut_arg("profile", |it| it.hide_possible_values(true).help("The size of the test of BeachDB itself: ci takes about a minute, and full is the complete test")),
+        mut_arg("duration", |it| it.help("Stop checking new states of a program after SECS seconds [default: 60]. Without a program, stop starting new histories"))
+    )]
     Power {
         #[command(flatten)]
         campaign: CampaignArgs,
@@ -68,6 +88,8 @@ pub(crate) enum CrashVerb {
         /// full]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=5))]
         length: Option<u32>,
+        #[command(flatten)]
+        own: PowerLossArgs,
     },
     /// Make each call to a simulated file system fail, once or permanently; exit 7 if a result is
     /// wrong
@@ -148,7 +170,10 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         args::parse::<CrashArgs>(words),
         |args| &args.common,
         |args, out| match &args.verb {
-            CrashVerb::Power { campaign, length } => power::power(campaign, *length, out),
+            CrashVerb::Power { campaign, own, .. } if !own.program.is_empty() => {
+                power_loss::run(own, campaign.extent.duration, out)
+            }
+            CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
             CrashVerb::Faults(options) => power::faults(options, out),
             CrashVerb::Variants(options) => power::variants(options, out),
             CrashVerb::Mixed(options) => power::mixed(options, out),
