@@ -6,13 +6,11 @@ use std::path::{Path, PathBuf};
 use super::no_verdict;
 use super::tree;
 use super::workspace::Workspace;
-use crate::cli::crash::program::checks::{CommandRunner, ContentSource, Reading};
+use crate::cli::crash::program::checks::{CommandRunner, ContentSource, Reading, empty_contents};
 use crate::cli::crash::program::transcript::{StoreContents, Transcript};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, plural};
 use crate::lab::power_loss::{DiskState, ROOT, Record};
-use crate::runtime::Runtime;
-use crate::runtime::threads::ThreadRuntime;
 
 /// The variable that holds the directory in which `beach-crash` was started.
 pub(super) const START_DIR_VARIABLE: &str = "BEACH_START_DIR";
@@ -101,11 +99,10 @@ impl<'a> Judge<'a> {
         // The search begins with the first and the last state. Once the command has worked for
         // those, an error such as malformed output is caused by the state, not by the command line.
         match answer {
-            Err(error @ (CommandError::Usage(_) | CommandError::Engine(_)))
-                if self.judged.len() > 2 =>
-            {
-                Ok(Some(error.to_string()))
-            }
+            Err(
+                error
+                @ (CommandError::Usage(_) | CommandError::Engine(_) | CommandError::During(_)),
+            ) if self.judged.len() > 2 => Ok(Some(error.to_string())),
             answer => answer,
         }
     }
@@ -139,9 +136,8 @@ impl<'a> Judge<'a> {
             self.cache(disk.hash, reading);
         }
         let transcript = parse(printed)?;
-        let now_ms = ThreadRuntime::default().now_ms();
-        let empty = StoreContents { now_ms, ..StoreContents::default() };
-        let found = match &self.readings[&disk.hash] {
+        let (reading, empty) = (&self.readings[&disk.hash], empty_contents());
+        let found = match reading {
             Reading::Contents(contents) => contents,
             Reading::NoStore => &empty,
             Reading::Unreadable(reason) => {
@@ -157,6 +153,9 @@ impl<'a> Judge<'a> {
             wrong.iter().take(LISTED_MAX).map(ToString::to_string).collect();
         if wrong.len() > LISTED_MAX {
             lines.push(format!("and {}", plural((wrong.len() - LISTED_MAX) as u64, "more key")));
+        }
+        if !wrong.is_empty() && matches!(reading, Reading::NoStore) {
+            lines.push("there is no store in the directory that --db names".to_owned());
         }
         Ok((!lines.is_empty()).then(|| lines.join("\n")))
     }

@@ -15,6 +15,9 @@ use crate::cli::quoted;
 const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
     perl ruby php lua luajit tclsh java julia elixir escript Rscript";
 
+/// The options of an interpreter that may come before its script.
+const PLAIN_OPTIONS: [&str; 9] = ["-u", "-B", "-S", "-w", "-e", "-x", "-eu", "-ex", "-eux"];
+
 /// The characters that separate the words and the simple commands of a shell command.
 const SEPARATORS: [char; 6] = [' ', '\t', '\n', ';', '&', '|'];
 
@@ -76,7 +79,7 @@ impl ScriptFinder<'_> {
                 *role = if is_interpreter(&text) { Role::Script } else { Role::Argument };
                 text.contains('/')
             }
-            Role::Script if text.starts_with('-') => false,
+            Role::Script if PLAIN_OPTIONS.contains(&&*text) => false,
             Role::Script => {
                 *role = Role::Argument;
                 true
@@ -115,6 +118,7 @@ mod tests {
             ("./a.sh && N=1  python3.12 -u a.sh", "'@/./a.sh' && N=1  python3.12 -u '@/a.sh'"),
             ("sh a.sh; echo 'x; sh a.sh y'", "sh '@/a.sh'; echo 'x; sh a.sh y'"),
             ("rm a.sh", "rm a.sh"),
+            ("python3 -mgzip a.sh", "python3 -mgzip a.sh"),
             ("a.sh", "a.sh"),
             ("sh both.sh", "sh both.sh"),
             ("sh absent.sh", "sh absent.sh"),
