@@ -51,6 +51,39 @@ fn the_campaigns_pass_and_are_deterministic() {
     }
 }
 
+/// Runs a campaign that passes, and checks the start of its last line.
+fn assert_ends_with_sentence(command: &str, start: &str) {
+    let home = tempfile::tempdir().expect("a directory");
+    let words: Vec<&str> = command.split(' ').collect();
+    let (code, out, err) = run_beach_crash(home.path(), &words);
+    assert_eq!(code, 0, "{command}: {err}");
+    assert!(out.lines().last().is_some_and(|line| line.starts_with(start)), "{command}: {out}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn each_campaign_ends_with_the_guarantee_that_held() {
+    for (command, start) in [
+        ("power --length 0 --cycles 0", "nothing was lost: "),
+        ("faults --cycles 1", "nothing was lost: "),
+        ("variants --cycles 1", "nothing differed: "),
+        ("mixed --seed 2 --cycles 1", "nothing differed: "),
+        ("damage --cycles 1", "no corrupt data was returned: "),
+        ("repair --cycles 1", "every repair was correct: "),
+        ("crowd --cycles 1", "nothing was lost: "),
+        #[cfg(feature = "server")]
+        ("server --dir store --cycles 1", "nothing was lost: "),
+    ] {
+        assert_ends_with_sentence(command, start);
+    }
+}
+
+#[test]
+fn a_campaign_without_cycles_claims_no_guarantee() {
+    assert_ends_with_sentence("variants --cycles 0", "nothing was tested");
+    assert_ends_with_sentence("crowd --cycles 0", "nothing was tested");
+}
+
 /// A few cycles of `beach-crash crowd` succeed. Its threads behave differently in each run.
 #[test]
 fn the_crowd_campaign_passes() {

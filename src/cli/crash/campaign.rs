@@ -1,11 +1,11 @@
 //! Code shared by the campaigns: arguments, running tasks on all processors, and the final report.
 
-use std::fmt::Display;
 use std::ops::AddAssign;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use indicatif::HumanCount;
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -88,9 +88,13 @@ pub(super) struct TaskResults<T, F> {
     pub(super) is_complete: bool,
 }
 
-/// Returns `0 violations` or `1 violation`. A campaign stops at its first violation.
-pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
-    plural(failure.is_some().into(), "violation")
+/// A run of similar tasks that has a progress bar of its own: its label, and its number of tasks.
+/// The bar's time estimate is only right if the tasks take about equally long.
+pub(super) type Stage = (&'static str, u64);
+
+/// Like [`plural`], with thousands separators: `40,000 states`.
+pub(super) fn counted(count: u64, word: &str) -> String {
+    plural(count, word).replacen(&count.to_string(), &HumanCount(count).to_string(), 1)
 }
 
 /// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
@@ -99,30 +103,31 @@ pub(super) fn violations<F>(failure: &Option<F>) -> impl Display + use<F> {
 pub(super) fn run_histories<T: Default + AddAssign + Send>(
     args: &CampaignArgs,
     out: &Output,
-    tasks: (&'static str, u64),
+    stages: &[Stage],
     unknown: &FaultScenario,
     setup: impl Fn(u64) -> TestCase + Sync,
     task: impl Fn(&TestCase, u64) -> Result<T, Box<Artifact>> + Sync,
 ) -> CliResult<TaskResults<T, Box<Artifact>>> {
-    run(&args.extent, out, tasks, processors(), |number| {
+    run(&args.extent, out, stages, processors(), |number| {
         let setup = setup(number);
         catch_panic(|| task(&setup, number), |broken| unknown.clone().failed(&setup, broken))
     })
 }
 
-/// Runs `count` tasks with a progress bar, until one fails or the time is up.
+/// Runs the tasks of all stages, until one fails or the time is up. The tasks are numbered from 0
+/// across the stages.
 ///
 /// A signal ends the process immediately, because a task can take minutes and has nothing to clean
 /// up outside the simulated disk.
 pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     args: &ExtentArgs,
     out: &Output,
-    (label, count): (&'static str, u64),
+    stages: &[Stage],
     threads: usize,
     task: impl Fn(u64) -> Result<T, F> + Sync,
 ) -> CliResult<TaskResults<T, F>> {
     let began = waiting::now();
-    let mut progress = out.count_bar(label, Some(count));
+    let count = stages.iter().fold(0_u64, |count, (_, size)| count.saturating_add(*size));
     let (next, done, stop) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
     let (sum, failures) = (Mutex::new(T::default()), Mutex::new(Vec::new()));
     let work = || {
@@ -145,14 +150,20 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
     };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        while workers.iter().any(|worker| !worker.is_finished()) {
-            waiting::pause(POLL_INTERVAL);
-            progress.set(done.load(Ordering::SeqCst));
-            let is_late = args.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
-            stop.fetch_or(is_late, Ordering::SeqCst);
+        let mut earlier = 0_u64;
+        for &(label, size) in stages {
+            // With a time limit, the number of tasks does not predict when the campaign ends.
+            let mut progress = out.count_bar(label, args.duration.is_none().then_some(size));
+            let position = || done.load(Ordering::SeqCst).saturating_sub(earlier);
+            while position() < size && workers.iter().any(|worker| !worker.is_finished()) {
+                waiting::pause(POLL_INTERVAL);
+                progress.set(position().min(size));
+                let is_late = args.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+                stop.fetch_or(is_late, Ordering::SeqCst);
+            }
+            earlier = earlier.saturating_add(size);
         }
     });
-    drop(progress);
     let (done, failures) = (done.into_inner(), failures.into_inner());
     let played = done + failures.len() as u64;
     let failure = failures.into_iter().min_by_key(|(number, _)| *number);
@@ -161,13 +172,14 @@ pub(super) fn run<T: Default + AddAssign + Send, F: Send>(
 
 /// Ends a campaign of histories: prints the summary, and writes an artifact if there was a failure.
 /// A large campaign also fails if any count in `coverage` is 0, because that kind of event was
-/// never tested.
+/// never tested. `held` is the last line of a campaign that passes.
 pub(super) fn conclude<T>(
     args: &CampaignArgs,
     cycles: u64,
     ended: &TaskResults<T, Box<Artifact>>,
     sums: impl Serialize,
     coverage: &[(&str, u64)],
+    held: &str,
     out: &mut Output,
 ) -> CliResult {
     let violations = u64::from(ended.failure.is_some());
@@ -178,7 +190,7 @@ pub(super) fn conclude<T>(
         let what = format!("the campaign proves nothing: it covered no {}", missing.join(", no "));
         return Err(CommandError::Vacuous(what));
     }
-    let Some((_, artifact)) = &ended.failure else { return Ok(Status::Done) };
+    let Some((_, artifact)) = &ended.failure else { return finish(None, cycles, held, out) };
     let path = artifacts::write(&args.artifacts, artifact)?;
     let Artifact { cause, broken, .. } = &**artifact;
     verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
@@ -189,6 +201,20 @@ pub(super) fn uncovered(coverage: &[(&str, u64)]) -> Vec<String> {
     coverage.iter().filter(|(_, count)| *count == 0).map(|(name, _)| (*name).to_owned()).collect()
 }
 
+/// Ends a campaign with one sentence: its violation, or else `held`, which states the guarantee that
+/// held. A campaign that has `tested` no case makes no such claim.
+pub(super) fn finish(
+    violation: Option<String>,
+    tested: u64,
+    held: &str,
+    out: &mut Output,
+) -> CliResult {
+    if violation.is_none() {
+        out.line(if tested > 0 { held } else { "nothing was tested" })?;
+    }
+    verdict(violation, out)
+}
+
 /// Prints the violation, if any, and returns the exit status. Every campaign calls this after its
 /// summary.
 pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult {
@@ -196,4 +222,15 @@ pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult 
     out.flush_stdout()?;
     out.error(violation);
     Ok(Status::Violated)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_counts_have_separators() {
+        let texts = [1, 999, 1_234_567].map(|count| counted(count, "history"));
+        assert_eq!(texts, ["1 history", "999 histories", "1,234,567 histories"]);
+    }
 }

@@ -19,9 +19,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::campaign;
+use indicatif::HumanCount;
+
+use super::campaign::{self, counted};
 use crate::cli::local_cluster::LocalCluster;
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{ClientAction, is_linearizable};
 use crate::runtime::processes::ProcessSignal;
@@ -126,21 +128,32 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
         .and_then(|()| compare(&cluster))
         .err();
     let (actions, unknown) = workload.counts();
+    print_faults(&faults, seed, out)?;
     out.line(format_args!(
-        "{actions} answers, {unknown} unknown, {}, {}, {}, {}, {}, {}, {}, a leader after {} ms at most, {}, seed {seed}",
-        plural(faults.kills, "kill"),
-        plural(faults.pauses, "pause"),
-        plural(faults.ends, "shutdown"),
-        plural(faults.cuts, "cut"),
-        plural(faults.slow_disks, "slow disk"),
-        plural(faults.full_disks, "full disk"),
-        plural(faults.replaced, "replacement"),
-        faults.healed_ms,
-        campaign::violations(&wrong),
+        "the clients made {}; as faults allow, {} had an unknown outcome",
+        counted(actions, "request"),
+        HumanCount(unknown),
     ))?;
     out.summary(fields!(seed, actions, unknown, ..faults, violations: u64::from(wrong.is_some())))?;
     let dir = dir.display();
-    campaign::verdict(wrong.map(|what| format!("{what}; the stores are kept in {dir}")), out)
+    let violation = wrong.map(|what| format!("{what}; the stores are kept in {dir}"));
+    let held = "nothing was lost: the clients' history is linearizable, and all servers hold the same data";
+    campaign::finish(violation, actions, held, out)
+}
+
+fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResult<()> {
+    out.line(format_args!(
+        "injected {}, {}, {}, {}, {}, {} and {}, with seed {seed}",
+        counted(faults.kills, "kill"),
+        counted(faults.pauses, "pause"),
+        counted(faults.ends, "shutdown"),
+        counted(faults.cuts, "network partition"),
+        counted(faults.slow_disks, "slow disk"),
+        counted(faults.full_disks, "full disk"),
+        counted(faults.replaced, "server replacement"),
+    ))?;
+    let healed_ms = HumanCount(faults.healed_ms);
+    out.line(format_args!("the longest wait for a leader after a fault was {healed_ms} ms"))
 }
 
 /// Injects one random fault, heals it, and lets the cluster run undisturbed for a while.

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults, violations};
-use crate::cli::{CliResult, Output, TextTable, fields, plural};
+use indicatif::HumanCount;
+
+use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults, counted};
+use crate::cli::{CliResult, Output, TextTable, fields};
 use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
@@ -22,15 +24,23 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
     let setup = |number| damage::setup(args.extent.seed + number);
     let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
     let unknown = &FaultScenario::Damage { case: 0 };
-    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
+    let stages = [("histories", cycles)];
+    let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
     print_rows(&ended.sum, out)?;
     let (cycles, sum) = (ended.played, ended.sum.sum());
     let DamageAnswers { damages, refused, on_read, as_tail, harmless, .. } = sum;
     out.line(format_args!(
-        "{damages} damaged files in {}: {refused} refused, {on_read} reported on reading, {as_tail} \
-         dropped as a torn tail, {harmless} without effect, {}",
-        plural(cycles, "history"),
-        violations(&ended.failure),
+        "corrupted {} on purpose, in {}",
+        counted(damages, "file"),
+        counted(cycles, "history"),
+    ))?;
+    out.line(format_args!(
+        "the store detected {} when opening and {} when reading, dropped {} as a torn tail, and was \
+         not harmed by {}",
+        HumanCount(refused),
+        HumanCount(on_read),
+        HumanCount(as_tail),
+        HumanCount(harmless),
     ))?;
     let promised = |(file, harm, answers): (&str, &str, &DamageAnswers)| {
         if (file, harm) == ("log", "older") { answers.must_refuse } else { 0 }
@@ -41,7 +51,9 @@ pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> 
         ("dropped torn tail", as_tail),
         ("older copy of a WAL that lacks synced data", ended.sum.rows().map(promised).sum()),
     ];
-    campaign::conclude(args, cycles, &ended, sum, &coverage, out)
+    let held =
+        "no corrupt data was returned: each corruption was detected, harmless, or like a crash";
+    campaign::conclude(args, cycles, &ended, sum, &coverage, held, out)
 }
 
 /// Prints the counts for each kind of corruption in each kind of file.
@@ -67,22 +79,34 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let setup = |number| TestCase::churning(args.extent.seed + number);
     let (unknown, sweep) =
         (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep(setup));
-    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, sweep)?;
+    let stages = [("histories", cycles)];
+    let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
     let cycles = ended.played;
     let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
     out.line(format_args!(
-        "{rounds} damaged stores in {}: {whole} repaired without a loss, {reported} with losses \
-         reported, {unnoticed} without a finding; {rebuilt} rebuilt without a manifest, {exact} \
-         of them exactly; {}",
-        plural(cycles, "history"),
-        violations(&ended.failure),
+        "corrupted {} on purpose, in {}",
+        counted(rounds, "store"),
+        counted(cycles, "history"),
+    ))?;
+    out.line(format_args!(
+        "repair restored {} completely, listed the destroyed data of {}, and found nothing to fix in {}",
+        HumanCount(whole),
+        HumanCount(reported),
+        HumanCount(unnoticed),
+    ))?;
+    out.line(format_args!(
+        "repair rebuilt {} without a manifest, {} of them with exactly the original data",
+        counted(rebuilt, "store"),
+        HumanCount(exact),
     ))?;
     let coverage = [
         ("repair without a loss", whole),
         ("repair with losses", reported),
         ("store rebuilt exactly without a manifest", exact),
     ];
-    campaign::conclude(args, cycles, &ended, ended.sum, &coverage, out)
+    let held =
+        "every repair was correct: each repaired store opened, and its report listed every loss";
+    campaign::conclude(args, cycles, &ended, ended.sum, &coverage, held, out)
 }
 
 /// Runs the concurrent-writer test many times.
@@ -91,18 +115,25 @@ pub(super) fn crowd(args: &ExtentArgs, out: &mut Output) -> CliResult {
     let runtime: Arc<dyn Runtime> = Arc::new(ThreadRuntime::default());
     // Run the tests one at a time, because each starts its own threads.
     let TaskResults { sum, failure, .. } =
-        campaign::run(args, out, ("crowds", cycles), 1, |number| {
+        campaign::run(args, out, &[("rounds", cycles)], 1, |number| {
             catch_panic(|| concurrent_faults::run(seed, number, &runtime), |broken| broken)
         })?;
     let CrowdCounts { runs, acknowledged, failed, shared, snapshots } = sum;
     out.line(format_args!(
-        "{}: {acknowledged} writes acknowledged, {failed} failed, {shared} shared a sync, {snapshots} \
-         snapshots read twice, {}",
-        plural(runs, "crowd"),
-        violations(&failure),
+        "ran {} of concurrent writers, and read {} twice",
+        counted(runs, "round"),
+        counted(snapshots, "snapshot"),
+    ))?;
+    out.line(format_args!(
+        "the store acknowledged {} ({} shared an fsync), and rejected {} because the test made the \
+         disk fail",
+        counted(acknowledged, "write"),
+        HumanCount(shared),
+        HumanCount(failed),
     ))?;
     out.summary(fields!(seed, ..sum, violations: u64::from(failure.is_some())))?;
     let again = format!("to try again: beach-crash crowd --seed {seed}");
     let describe = |(number, broken)| format!("crowd {number} of seed {seed}: {broken}; {again}");
-    campaign::verdict(failure.map(describe), out)
+    let held = "nothing was lost: every durable write survived, and every snapshot was consistent";
+    campaign::finish(failure.map(describe), runs, held, out)
 }

@@ -232,7 +232,13 @@ fn report(results: &[MutantResult], markdown: bool, out: &mut Output) -> CliResu
         slowest_ms: slowest.unwrap_or(0),
     ))?;
     let unnoticed = || format!("no campaign detected these mutants: {}", survivors.join(", "));
-    campaign::verdict((!survivors.is_empty()).then(unnoticed), out)
+    let violation = (!survivors.is_empty()).then(unnoticed);
+    if markdown {
+        // A sentence directly below the table would become one of its rows.
+        return campaign::verdict(violation, out);
+    }
+    let held = "no mutant survived: the campaigns detected every deliberate bug";
+    campaign::finish(violation, results.len() as u64, held, out)
 }
 
 /// Builds this program with all mutants inserted. Also builds the crate's tests if a campaign needs

@@ -3,8 +3,10 @@
 use std::ops::AddAssign;
 use std::sync::Arc;
 
-use super::campaign::{self, CampaignArgs, violations};
-use crate::cli::{CliResult, Output, TextTable, fields, plural, waiting};
+use indicatif::HumanCount;
+
+use super::campaign::{self, CampaignArgs, counted};
+use crate::cli::{CliResult, Output, TextTable, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::sim::artifact::FaultScenario;
 use crate::lab::sim::faults::{self, FaultCounts};
@@ -47,32 +49,16 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         let from = if number < short { setup.steps.len() } else { 0 };
         power::crash_everywhere(setup, from, &checked)
     };
-    let (tasks, began) = (("histories", short + args.extent.cycles(30, 400)), waiting::now());
-    let ended = campaign::run_histories(args, out, tasks, &NO_CRASH, setup, crash)?;
+    // A random history takes far longer than a short one, so each kind has its own progress bar.
+    let stages = [("short histories", short), ("random histories", args.extent.cycles(30, 400))];
+    let began = waiting::now();
+    let ended = campaign::run_histories(args, out, &stages, &NO_CRASH, setup, crash)?;
     let PowerCounts { histories, states, distinct, kills, recoveries_crashed, unclean, .. } =
         ended.sum;
     let PowerCounts { torn_tails, lost_batches, unknown_kept, refused, happened, .. } = ended.sum;
     let seconds = began.elapsed().as_secs_f64().max(0.001);
     let states_per_minute = (states as f64 * 60.0 / seconds) as u64;
-    out.line(format_args!(
-        "{states} states, {distinct} of them distinct, in {}: {states_per_minute} per minute",
-        plural(histories, "history"),
-    ))?;
-    out.line(format_args!(
-        "{unclean} not closed cleanly, {torn_tails} with a torn tail, {lost_batches} with buffered batches \
-         lost, {unknown_kept} with a batch whose write had not returned, {recoveries_crashed} left by a \
-         crash while opening, {}",
-        plural(kills, "kill"),
-    ))?;
-    out.line(format_args!(
-        "{refused} damaged stores refused; the histories had {} flushes, {} compactions, {} manifest rollovers, \
-         {} checkpoints; {}",
-        happened.flushes,
-        happened.compactions,
-        happened.rollovers,
-        happened.checkpoints,
-        violations(&ended.failure),
-    ))?;
+    print_power_counts(&ended.sum, states_per_minute, out)?;
     let sums = fields!(
         exhaustive_length: if ended.is_complete { length } else { 0 },
         states,
@@ -97,7 +83,46 @@ pub(super) fn power(args: &CampaignArgs, length: Option<u32>, out: &mut Output) 
         ("lost buffered batch", lost_batches),
         ("crash while opening", recoveries_crashed),
     ];
-    campaign::conclude(args, histories, &ended, sums, &coverage, out)
+    let held = "nothing was lost: after each simulated power cut, every durable write was there";
+    campaign::conclude(args, histories, &ended, sums, &coverage, held, out)
+}
+
+fn print_power_counts(
+    counts: &PowerCounts,
+    states_per_minute: u64,
+    out: &mut Output,
+) -> CliResult<()> {
+    out.line(format_args!(
+        "ran {} with {}, {}, {} and {}",
+        counted(counts.histories, "history"),
+        counted(counts.happened.flushes, "flush"),
+        counted(counts.happened.compactions, "compaction"),
+        counted(counts.happened.rollovers, "manifest rollover"),
+        counted(counts.happened.checkpoints, "checkpoint"),
+    ))?;
+    out.line(format_args!(
+        "checked {} ({} distinct), at {} per minute",
+        counted(counts.states, "disk state"),
+        HumanCount(counts.distinct),
+        HumanCount(states_per_minute),
+    ))?;
+    out.line(format_args!(
+        "the test covered {}, {} while opening, and {} without a clean close",
+        counted(counts.kills, "kill"),
+        counted(counts.recoveries_crashed, "crash"),
+        counted(counts.unclean, "state"),
+    ))?;
+    out.line(format_args!(
+        "as expected, {} had a torn tail, {} lacked a write that was only buffered, and {} held a \
+         write that had not returned yet",
+        counted(counts.torn_tails, "state"),
+        HumanCount(counts.lost_batches),
+        HumanCount(counts.unknown_kept),
+    ))?;
+    out.line(format_args!(
+        "the engine correctly refused to open {} that the test had corrupted on purpose",
+        counted(counts.refused, "store"),
+    ))
 }
 
 /// The counts for each fault location in [`faults::PLACES`].
@@ -123,17 +148,28 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
         }
         Ok(all)
     };
-    let ended = campaign::run(&args.extent, out, ("places", cycles * places), processors(), sweep)?;
+    let stages = [("places", cycles * places)];
+    let ended = campaign::run(&args.extent, out, &stages, processors(), sweep)?;
     let cycles = ended.played.div_ceil(places);
     let mut sum = FaultCounts::default();
     ended.sum.0.iter().for_each(|counts| sum += *counts);
     print_fault_rows(&ended.sum, out)?;
     let FaultCounts { runs, injected, told, unknown, poisoned, silent, .. } = sum;
     out.line(format_args!(
-        "{runs} runs with {injected} failed calls in {}: {told} errors reported, {poisoned} handles \
-         poisoned, {unknown} batches of unknown outcome, {silent} runs without an error, {}",
-        plural(cycles, "history"),
-        violations(&ended.failure),
+        "made {} fail on purpose, in {} of {}",
+        counted(injected, "file system call"),
+        counted(runs, "run"),
+        counted(cycles, "history"),
+    ))?;
+    out.line(format_args!(
+        "as expected, the store reported {}, and rejected further writes in {}",
+        counted(told, "error"),
+        counted(poisoned, "run"),
+    ))?;
+    out.line(format_args!(
+        "the fault left the outcome of one batch open in {}, and was harmless in {}",
+        counted(unknown, "run"),
+        counted(silent, "run"),
     ))?;
     // Each run checks two disk states: one after a kill, and one after a power failure.
     let sums = fields!(states: 2 * runs, kills: runs, ..sum);
@@ -143,7 +179,9 @@ pub(super) fn faults(args: &CampaignArgs, out: &mut Output) -> CliResult {
         ("batch of unknown outcome", unknown),
         ("fault at one or more call sites", ended.sum.0.iter().all(|tally| tally.runs > 0).into()),
     ];
-    campaign::conclude(args, cycles, &ended, sums, &coverage, out)
+    let held =
+        "nothing was lost: no failed write was acknowledged, and every durable write survived";
+    campaign::conclude(args, cycles, &ended, sums, &coverage, held, out)
 }
 
 /// Prints the counts for each fault location.
@@ -171,34 +209,36 @@ pub(super) fn variants(args: &CampaignArgs, out: &mut Output) -> CliResult {
     };
     let compare = |setup: &TestCase, _| metamorphic::compare(setup);
     let unknown = &FaultScenario::Metamorphic { variant: 0 };
-    let ended = campaign::run_histories(args, out, ("histories", cycles), unknown, setup, compare)?;
+    let stages = [("histories", cycles)];
+    let ended = campaign::run_histories(args, out, &stages, unknown, setup, compare)?;
     let (cycles, answers, variants) = (ended.played, ended.sum, metamorphic::VARIANTS);
     out.line(format_args!(
-        "{answers} answers compared in {}, each under {variants} sets of options, {}",
-        plural(cycles, "history"),
-        violations(&ended.failure),
+        "ran {} under {variants} sets of options, and compared {}",
+        counted(cycles, "history"),
+        counted(answers, "result"),
     ))?;
-    campaign::conclude(args, cycles, &ended, fields!(variants, answers), &[], out)
+    let held = "nothing differed: every read gave the same result under every set of options";
+    campaign::conclude(args, cycles, &ended, fields!(variants, answers), &[], held, out)
 }
 
 /// Runs histories that mix all kinds of steps.
 pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     // With `--duration`, the default number of histories is unlimited.
     let (ci, full) = args.extent.duration.map_or((200, 20_000), |_| (u64::MAX, u64::MAX));
-    let (tasks, seed) = (("histories", args.extent.cycles(ci, full)), args.extent.seed);
+    let (stages, seed) = ([("histories", args.extent.cycles(ci, full))], args.extent.seed);
     let setup = |number| TestCase::mixed(seed + number);
     let ended =
-        campaign::run_histories(args, out, tasks, &FaultScenario::Mixed {}, setup, |it, _| {
+        campaign::run_histories(args, out, &stages, &FaultScenario::Mixed {}, setup, |it, _| {
             mixed::run(it)
         })?;
     let MixedCounts { histories, steps, happened } = ended.sum;
     out.line(format_args!(
-        "{} with {steps} steps: {} flushes, {} compactions, {} checkpoints, {}",
-        plural(histories, "history"),
-        happened.flushes,
-        happened.compactions,
-        happened.checkpoints,
-        violations(&ended.failure),
+        "ran {} with {}, {}, {} and {}",
+        counted(histories, "history"),
+        counted(steps, "step"),
+        counted(happened.flushes, "flush"),
+        counted(happened.compactions, "compaction"),
+        counted(happened.checkpoints, "checkpoint"),
     ))?;
     if let Some((number, _)) = ended.failure {
         let seed = seed + number;
@@ -210,5 +250,7 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
         ("checkpoint", happened.checkpoints),
         ("iterator older than a compaction", happened.late_iterators),
     ];
-    campaign::conclude(args, histories, &ended, fields!(steps, ..happened), &coverage, out)
+    let held =
+        "nothing differed: every operation gave the same result as a simple model of the store";
+    campaign::conclude(args, histories, &ended, fields!(steps, ..happened), &coverage, held, out)
 }

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::campaign;
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, waiting};
+use super::campaign::{self, counted};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
 use crate::lab::{SeededRng, tiny_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{RespClient, RespValue, Server, ServerOptions};
@@ -276,9 +276,13 @@ pub(super) fn kill_servers(args: &ServerKillArgs, out: &mut Output) -> CliResult
     drop(progress);
     shutdown.check()?;
     let answered: u64 = records.iter().map(|records| records.answered).sum();
-    let (killed, violated) = (plural(kills, "kill"), campaign::violations(&wrong));
-    out.line(format_args!("{killed}, {answered} answers, {violated}, seed {seed}"))?;
+    let (killed, requests) = (counted(kills, "time"), counted(answered, "request"));
+    out.line(format_args!(
+        "the server answered {requests} and was killed {killed}, with seed {seed}"
+    ))?;
     out.summary(fields!(seed, kills, answered, violations: u64::from(wrong.is_some())))?;
     let dir = args.dir.display();
-    campaign::verdict(wrong.map(|what| format!("{what}; the store is kept in {dir}")), out)
+    let violation = wrong.map(|what| format!("{what}; the store is kept in {dir}"));
+    let held = "nothing was lost: after each kill, every acknowledged write was there";
+    campaign::finish(violation, kills, held, out)
 }
