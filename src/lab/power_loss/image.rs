@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -143,7 +142,7 @@ impl Image {
 impl DiskEntry {
     fn add_to(&self, hash: &mut Xxh3) {
         let add_path = |hash: &mut Xxh3, path: &Path| {
-            hash.update(path.as_os_str().as_bytes());
+            hash.update(path.as_os_str().as_encoded_bytes());
             hash.update(&[0]);
         };
         add_path(hash, &self.path);

@@ -42,7 +42,7 @@ pub(super) struct Rules {
     /// The first cut at which each change is certainly on the disk.
     durable_from: Vec<usize>,
     /// The earlier changes that each change cannot be on the disk without.
-    needs: Vec<Vec<usize>>,
+    pub(super) needs: Vec<Vec<usize>>,
     /// Whether each call is a write that extends its file.
     pub(super) is_append: Vec<bool>,
 }
@@ -56,15 +56,7 @@ impl Rules {
             }
             builder.add(index);
         }
-        let mut rules = builder.rules;
-        // Whatever a durable change needs is durable too.
-        for (index, needs) in rules.needs.iter().enumerate().rev() {
-            for &earlier in needs {
-                rules.durable_from[earlier] =
-                    rules.durable_from[earlier].min(rules.durable_from[index]);
-            }
-        }
-        rules
+        builder.rules
     }
 
     /// The first cut at which a power cut can no longer undo this call.
@@ -99,14 +91,34 @@ impl Rules {
 /// What the builder tracks for each node while it goes through the calls.
 #[derive(Default)]
 struct NodeProgress {
-    size: u64,
     /// The changes that a sync of this node would make durable.
     unsynced: Vec<usize>,
-    /// Each size that the file has grown to since it last shrank, with the change that set it.
-    growth: Vec<(u64, usize)>,
-    /// The last change that created or resized the file.
+    /// The steps by which the file reached its size, in ascending order. Each is a size and the
+    /// change that set it, which is `None` for the starting size.
+    growth: Vec<(u64, Option<usize>)>,
+    created_by: Option<usize>,
+    /// The last [`Effect::Resize`] of the file.
     resized_by: Option<usize>,
-    has_unsynced_append: bool,
+}
+
+impl NodeProgress {
+    fn size(&self) -> u64 {
+        self.growth.last().map_or(0, |(size, _)| *size)
+    }
+
+    /// The position in `growth` of the step at which the file first had at least `size` bytes.
+    fn step_to(&self, size: u64) -> usize {
+        self.growth.partition_point(|(grown, _)| *grown < size)
+    }
+
+    fn resize(&mut self, index: usize, size: u64) {
+        let step = self.step_to(size);
+        let grown_by = self.growth.get(step).map_or(Some(index), |(_, change)| *change);
+        self.growth.truncate(step);
+        self.growth.push((size, grown_by));
+        self.resized_by = Some(index);
+        self.unsynced.push(index);
+    }
 }
 
 struct RulesBuilder<'r> {
@@ -117,6 +129,8 @@ struct RulesBuilder<'r> {
     names: BTreeMap<(NodeId, &'r OsStr), (bool, Option<usize>)>,
     /// On ext4, the changes of names and sizes, which reach the disk in this order.
     journal: Vec<usize>,
+    /// The number of calls that a sync of everything has covered.
+    synced_count: usize,
 }
 
 impl<'r> RulesBuilder<'r> {
@@ -125,7 +139,7 @@ impl<'r> RulesBuilder<'r> {
         for (id, node) in record.nodes.iter().enumerate() {
             let mut progress = NodeProgress::default();
             match &node.kind {
-                NodeKind::File(content) => progress.size = content.size(),
+                NodeKind::File(content) => progress.growth.push((content.size(), None)),
                 NodeKind::Directory(entries) => {
                     names.extend(entries.keys().map(|name| ((id, name.as_os_str()), (true, None))));
                 }
@@ -136,7 +150,7 @@ impl<'r> RulesBuilder<'r> {
         let count = record.calls.len();
         let (needs, is_append) = (vec![Vec::new(); count], vec![false; count]);
         let rules = Rules { model, durable_from: vec![NEVER; count], needs, is_append };
-        RulesBuilder { record, rules, nodes, names, journal: Vec::new() }
+        RulesBuilder { record, rules, nodes, names, journal: Vec::new(), synced_count: 0 }
     }
 
     fn is_ext4(&self) -> bool {
@@ -149,11 +163,7 @@ impl<'r> RulesBuilder<'r> {
                 self.write(index, *node, offset + bytes.len() as u64, *is_durable);
             }
             Effect::Resize { node, size } => {
-                let file = &mut self.nodes[*node];
-                file.growth.retain(|(grown, _)| grown < size);
-                file.growth.push((*size, index));
-                (file.size, file.resized_by) = (*size, Some(index));
-                file.unsynced.push(index);
+                self.nodes[*node].resize(index, *size);
                 self.add_to_journal(index);
             }
             Effect::Names(changes) => {
@@ -170,29 +180,24 @@ impl<'r> RulesBuilder<'r> {
 
     fn write(&mut self, index: usize, node: NodeId, end: u64, is_durable: bool) {
         let (is_ext4, file) = (self.is_ext4(), &mut self.nodes[node]);
-        let (is_append, needs) = (end > file.size, &mut self.rules.needs[index]);
-        if is_ext4 && is_append {
-            // The new size goes through the journal, after the earlier appends.
-            needs.extend(file.growth.last().map(|(_, change)| *change));
-            needs.extend(self.journal.last());
-        } else if is_ext4 {
-            // An overwrite is visible only once the file has grown to hold it.
-            let holder = file.growth.partition_point(|(size, _)| *size < end);
-            needs.extend(file.growth.get(holder).map(|(_, change)| *change));
+        let (is_append, needs) = (end > file.size(), &mut self.rules.needs[index]);
+        if is_ext4 {
+            // An append follows the earlier appends. An overwrite is visible only once the file has
+            // grown to hold it.
+            let step = file.growth.get(file.step_to(end)).or(file.growth.last());
+            needs.extend(step.and_then(|(_, change)| *change));
+            // The new size of an append goes through the journal.
+            needs.extend(self.journal.last().filter(|_| is_append));
         }
         if is_append {
-            file.growth.push((end, index));
-            file.size = end;
+            file.growth.push((end, Some(index)));
         }
         self.rules.is_append[index] = is_append;
         if is_durable {
             // A synchronous write also flushes the size that is needed to read it back.
-            needs.extend(file.resized_by.filter(|change| {
-                matches!(self.record.calls[*change].effect, Effect::Resize { .. })
-            }));
-            self.rules.durable_from[index] = index + 1;
+            needs.extend(file.resized_by);
+            self.make_durable(vec![index], index + 1);
         } else {
-            file.has_unsynced_append |= is_append;
             file.unsynced.push(index);
         }
     }
@@ -205,7 +210,7 @@ impl<'r> RulesBuilder<'r> {
         self.nodes[change.directory].unsynced.push(index);
         let Some(node) = change.node else { return };
         if self.record.calls[index].to.is_none() {
-            self.nodes[node].resized_by = Some(index);
+            self.nodes[node].created_by = Some(index);
         }
         if self.is_ext4() && existed && matches!(self.record.nodes[node].kind, NodeKind::File(_)) {
             // ext4 writes a file's data before a rename that replaces another file with it.
@@ -225,35 +230,49 @@ impl<'r> RulesBuilder<'r> {
         let node = match scope {
             SyncScope::Node(node) | SyncScope::Range(node, _) => *node,
             SyncScope::Everything => {
-                let nodes = 0..self.nodes.len();
-                return nodes.for_each(|node| self.sync(&SyncScope::Node(node), began, cut));
+                let changes = (self.synced_count..began).collect();
+                self.synced_count = self.synced_count.max(began);
+                return self.make_durable(changes, cut);
             }
         };
-        let is_covered = |index: &mut usize| match (scope, &self.record.calls[*index].effect) {
+        let record = self.record;
+        let is_covered = |index: &mut usize| match (scope, &record.calls[*index].effect) {
             _ if *index >= began => false,
             (SyncScope::Range(_, range), Effect::Write { offset, bytes, .. }) => {
                 range.start <= *offset && offset + bytes.len() as u64 <= range.end
             }
             _ => true,
         };
-        let (progress, durable_from) = (&mut self.nodes[node], &mut self.rules.durable_from);
-        let commits_journal = matches!(self.record.nodes[node].kind, NodeKind::Directory(_))
-            || progress.has_unsynced_append
-            || progress.resized_by.is_some_and(|change| durable_from[change] == NEVER);
-        for index in progress.unsynced.extract_if(.., is_covered) {
-            durable_from[index] = durable_from[index].min(cut);
+        let mut changes: Vec<usize> =
+            self.nodes[node].unsynced.extract_if(.., is_covered).collect();
+        if self.commits_journal(node, &changes, began) {
+            // Each journal entry needs the one before it, so the last stands for all of them.
+            let count = self.journal.partition_point(|index| *index < began);
+            changes.extend(self.journal[..count].last());
         }
-        progress.has_unsynced_append &= !progress.unsynced.is_empty();
-        if commits_journal {
-            let before = &self.journal[..self.journal.partition_point(|index| *index < began)];
-            // Each journal entry needs the one before it, so marking the last would be enough. The
-            // others are marked for the test of `resized_by` above.
-            for index in before.iter().rev() {
-                let was_marked = durable_from[*index] < cut;
-                durable_from[*index] = durable_from[*index].min(cut);
-                if was_marked {
-                    break;
-                }
+        self.make_durable(changes, cut);
+    }
+
+    /// Whether a sync that covers these changes of `node` is the sync of a directory, or of a new
+    /// or resized file.
+    fn commits_journal(&self, node: NodeId, changes: &[usize], began: usize) -> bool {
+        let changes_size = |index: &usize| {
+            self.rules.is_append[*index]
+                || matches!(self.record.calls[*index].effect, Effect::Resize { .. })
+        };
+        let creation = self.nodes[node].created_by.filter(|index| *index < began);
+        let mut reasons = changes.iter().copied().filter(changes_size).chain(creation);
+        matches!(self.record.nodes[node].kind, NodeKind::Directory(_))
+            || reasons.any(|index| self.rules.durable_from[index] == NEVER)
+    }
+
+    /// Makes these changes durable from `cut` on, with every change that they need. The cuts never
+    /// decrease, so a change that is already durable keeps its cut.
+    fn make_durable(&mut self, mut changes: Vec<usize>, cut: usize) {
+        while let Some(index) = changes.pop() {
+            if self.rules.durable_from[index] == NEVER {
+                self.rules.durable_from[index] = cut;
+                changes.extend(&self.rules.needs[index]);
             }
         }
     }

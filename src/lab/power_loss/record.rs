@@ -83,7 +83,7 @@ pub(crate) struct NameChange {
 pub(crate) enum SyncScope {
     /// `fsync` or `fdatasync` of a file or a directory.
     Node(NodeId),
-    /// `msync` of these bytes of a file.
+    /// `msync` of these bytes of a file. It covers only the writes that lie wholly inside the range.
     Range(NodeId, Range<u64>),
     /// `sync` or `syncfs`.
     Everything,
@@ -116,10 +116,10 @@ impl Call {
 
 impl Record {
     /// Returns a text that is equal for calls of the same kind on files with similar names.
-    pub(super) fn signature(&self, call: &Call) -> String {
+    /// `has_header` holds for a write to a file whose start has a role of its own.
+    pub(super) fn signature(&self, call: &Call, has_header: bool) -> String {
         let detail = match &call.effect {
-            // A write at the start of a file is often a header, which has a role of its own.
-            Effect::Write { offset: 0, .. } => "at the start".to_owned(),
+            Effect::Write { offset: 0, .. } if has_header => "header".to_owned(),
             Effect::Print(line) => {
                 let line = String::from_utf8_lossy(&self.printed[line.clone()]);
                 let first_word = line.split_whitespace().next().unwrap_or_default();
@@ -133,13 +133,26 @@ impl Record {
 
 /// Replaces the numbers, hashes and random suffixes in a path with `#`.
 pub(crate) fn mask_name(path: &str) -> String {
+    let mask = |(depth, name): (usize, &str)| match name.split_once("tmp") {
+        // The first two digits of a hash often name a subdirectory, as in Git's `objects/ab`.
+        _ if depth > 0 && name.len() == 2 && is_hexadecimal(name) => "#".to_owned(),
+        Some((start, suffix)) if !suffix.is_empty() => mask_words(start) + "tmp#",
+        _ => mask_words(name),
+    };
+    path.split('/').enumerate().map(mask).collect::<Vec<_>>().join("/")
+}
+
+fn is_hexadecimal(word: &str) -> bool {
+    word.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn mask_words(name: &str) -> String {
     let mut masked = String::new();
-    for part in path.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
+    for part in name.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
         let word = part.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
         let stem = word.trim_end_matches(|c: char| c.is_ascii_digit());
         let has = |test: fn(&u8) -> bool| stem.bytes().skip(1).any(|byte| test(&byte));
-        let is_hash = word.bytes().all(|byte| byte.is_ascii_hexdigit())
-            && (word.len() >= 8 || (word.len() == 2 && part.ends_with('/')));
+        let is_hash = word.len() >= 8 && is_hexadecimal(word);
         let is_random = stem.contains(|c: char| c.is_ascii_digit())
             || (word.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase));
         match (is_hash || is_random, stem == word) {

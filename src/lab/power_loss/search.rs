@@ -23,7 +23,7 @@ pub(crate) trait Checker {
     /// returns the complaint of the check.
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Self::Error>;
 
-    /// Called before each selected state. `checked` counts the calls of `check` so far, and `left`
+    /// Called before each selected state. `checked` counts the states checked so far, and `left`
     /// the selected states that remain in this model. Returning false ends the search.
     fn may_continue(&mut self, checked: u64, left: u64) -> Result<bool, Self::Error>;
 
@@ -220,6 +220,11 @@ impl<'s, C: Checker> Search<'s, C> {
         if self.fails(&CrashState::intact(cut))? {
             return self.explain_gap(cut);
         }
+        // At this earlier cut, a later loss may be the real cause.
+        let fewer = losing(from + 1, cut);
+        if self.fails(&fewer)? {
+            return self.explain(fewer, rules);
+        }
         let places = self.advise(lost, cut - 1, rules);
         self.add_cause(CauseKind::MissingSync { lost, harm: cut - 1 }, places, &losing(from, cut))
     }
@@ -243,19 +248,27 @@ impl<'s, C: Checker> Search<'s, C> {
         self.add_cause(kind, self.count_like(after), &CrashState::intact(first))
     }
 
-    /// Goes from the failing cut `from` towards the passing cut `limit` in growing steps, and returns
-    /// the last failing cut before an intact state passes.
+    /// Goes from the failing cut `from` towards the passing cut `limit`, and returns the last failing
+    /// cut before an intact state passes.
+    ///
+    /// Of the cuts between like calls, only the 1st, 2nd, 4th and so on are checked. Steps that
+    /// simply doubled could jump from this gap into the gap of the loop's next iteration.
     fn gap_edge(&mut self, mut from: usize, limit: usize) -> Step<usize, C> {
-        let mut step = 1;
+        let (mut next, mut counts) = (from, HashMap::<_, usize>::new());
         loop {
-            let next = match limit < from {
-                true => from.saturating_sub(step),
-                false => (from + step).min(limit),
-            };
+            next = if limit < from { next - 1 } else { next + 1 };
+            if next != limit {
+                let around = (self.signatures[next - 1], self.signatures[next]);
+                let count = counts.entry(around).or_default();
+                *count += 1;
+                if !count.is_power_of_two() {
+                    continue;
+                }
+            }
             if !self.fails(&CrashState::intact(next))? {
                 return self.bisect(from, next, CrashState::intact);
             }
-            (from, step) = (next, step * 2);
+            from = next;
         }
     }
 
@@ -276,7 +289,7 @@ impl<'s, C: Checker> Search<'s, C> {
     /// Adds a sync between each call like `lost` and the next call like `harm`, wherever one is
     /// missing. Returns the number of added syncs.
     fn advise(&mut self, lost: usize, harm: usize, rules: &Rules) -> usize {
-        let (before, mut next_harm) = (self.advised.len(), None);
+        let (before, mut next_harm) = (self.advised.len(), None::<usize>);
         for (index, call) in self.record.calls.iter().enumerate().rev() {
             if self.signatures[index] == self.signatures[lost]
                 && let Some(next) = next_harm.filter(|next| rules.is_pending(index, next + 1))

@@ -8,19 +8,40 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::image::{CrashState, Tear};
-use super::model::{DiskModel, Rules};
-use super::record::{Effect, NodeId, Record};
+use super::model::{AdvisedSyncs, DiskModel, Rules};
+use super::record::{Call, Effect, NodeId, Record};
+
+/// The most signatures whose pending changes are lost separately at one cut. The most recent ones
+/// are chosen. Without a limit, a program that writes thousands of differently named files would
+/// have a quadratic number of states.
+const PENDING_SIGNATURES_MAX: usize = 32;
 
 /// A number that is equal for calls with the same signature.
 pub(super) type Signature = usize;
 
 pub(super) fn signatures(record: &Record) -> Vec<Signature> {
-    let mut numbers = HashMap::new();
-    let number = |call| {
+    let (with_header, mut numbers) = (files_with_header(record), HashMap::new());
+    let number = |call: &Call| {
+        let has_header = call.effect.sync_target().is_some_and(|node| with_header.contains(&node));
         let next = numbers.len();
-        *numbers.entry(record.signature(call)).or_insert(next)
+        *numbers.entry(record.signature(call, has_header)).or_insert(next)
     };
     record.calls.iter().map(number).collect()
+}
+
+/// Returns the files in which the program goes back to overwrite the start. In any other file, such
+/// as a log, the first write is like the later ones.
+fn files_with_header(record: &Record) -> BTreeSet<NodeId> {
+    let is_append = Rules::new(record, DiskModel::Posix, &AdvisedSyncs::new()).is_append;
+    let (mut written, mut with_header) = (BTreeSet::new(), BTreeSet::new());
+    for (call, is_append) in record.calls.iter().zip(is_append) {
+        let Effect::Write { node, offset, .. } = call.effect else { continue };
+        let is_first = written.insert(node);
+        if offset == 0 && !is_first && !is_append {
+            with_header.insert(node);
+        }
+    }
+    with_header
 }
 
 /// A selected state in compact form. The full list of its lost changes is computed only when the
@@ -113,6 +134,10 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
             pending.entry(signatures[index]).or_default().remove(&index);
         }
         pending.retain(|_, changes| !changes.is_empty());
+        if pending.len() > PENDING_SIGNATURES_MAX {
+            let oldest = pending.values().filter_map(|changes| changes.last()).min().copied();
+            pending.retain(|_, changes| changes.last().copied() != oldest);
+        }
 
         let is_end = cut == record.calls.len();
         if matches!(call.effect, Effect::Sync { .. }) && !is_end {
@@ -132,11 +157,9 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
         for (&signature, changes) in &pending {
             // The newest change comes first, because a short run most often loses that one.
             for position in counts.select(Likeness::Change(signature), around, changes.len()) {
-                changes
-                    .iter()
-                    .nth_back(position)
-                    .into_iter()
-                    .for_each(|it| add(2, Loss::Change(*it)));
+                if let Some(change) = changes.iter().nth_back(position) {
+                    add(2, Loss::Change(*change));
+                }
             }
             let node = changes.last().and_then(|index| record.calls[*index].effect.sync_target());
             if let Some(node) =

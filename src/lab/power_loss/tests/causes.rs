@@ -1,0 +1,174 @@
+//! Tests of the search: the causes that it reports, and the cases in which it gives no verdict.
+
+use std::convert::Infallible;
+
+use super::builder::{file, record, repeated};
+use crate::lab::power_loss::{
+    Cause, CauseKind, Checker, DiskModel, DiskState, NoVerdict, Record, SearchReport, search,
+};
+
+const COMPLAINT: &str = "the data is wrong";
+
+/// Passes the bytes of the file `data` and the number of printed lines to `accepts`.
+struct DataChecker<F> {
+    accepts: F,
+    /// The search is ended once this many states are checked.
+    checked_max: u64,
+    found: Vec<Cause>,
+}
+
+impl<F: FnMut(&[u8], usize) -> bool> Checker for DataChecker<F> {
+    type Error = Infallible;
+
+    fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Infallible> {
+        let line_count = String::from_utf8_lossy(printed).lines().count();
+        let is_accepted = (self.accepts)(&file(disk, "data").unwrap_or_default(), line_count);
+        Ok((!is_accepted).then(|| COMPLAINT.to_owned()))
+    }
+
+    fn may_continue(&mut self, checked: u64, _: u64) -> Result<bool, Infallible> {
+        Ok(checked < self.checked_max)
+    }
+
+    fn found(&mut self, cause: &Cause, disk: &DiskState, printed: &[u8]) -> Result<(), Infallible> {
+        assert!(self.check(disk, printed)?.is_some(), "the state of a cause must fail");
+        self.found.push(cause.clone());
+        Ok(())
+    }
+}
+
+fn search_within(
+    checked_max: u64,
+    record: &Record,
+    accepts: impl FnMut(&[u8], usize) -> bool,
+) -> Result<SearchReport, NoVerdict> {
+    let mut checker = DataChecker { accepts, checked_max, found: Vec::new() };
+    let Ok(result) = search(record, &mut checker);
+    let report = result?;
+    assert_eq!(report.causes, checker.found);
+    Ok(report)
+}
+
+/// The kind, the model and the number of places of each cause.
+fn causes(
+    record: &Record,
+    accepts: impl FnMut(&[u8], usize) -> bool,
+) -> Vec<(CauseKind, DiskModel, usize)> {
+    let report = search_within(u64::MAX, record, accepts).expect("a verdict");
+    assert_eq!((report.unchecked_ext4, report.unchecked_posix), (0, 0));
+    assert!(!report.is_check_blind);
+    assert!(report.causes.iter().all(|cause| cause.complaint == COMPLAINT));
+    report.causes.iter().map(|cause| (cause.kind, cause.model, cause.places)).collect()
+}
+
+/// Saves three versions of `data` through the file `new`. Each is one byte longer than the last.
+fn replacing(steps: &str) -> Record {
+    let save = |n: usize| format!("create new; write new 0 {}; {steps}; print saved {n}", 11 + n);
+    record("data:10", &repeated(3, save))
+}
+
+fn has_saved_version(data: &[u8], saved: usize) -> bool {
+    data.len() >= 10 + saved && !data.contains(&0)
+}
+
+#[test]
+fn a_correct_program_has_no_cause() {
+    let record = replacing("fsync new; rename new data; fsync .");
+    assert!(causes(&record, has_saved_version).is_empty());
+}
+
+#[test]
+fn a_missing_directory_sync_is_one_cause_for_all_like_places() {
+    let record = replacing("fsync new; rename new data");
+    let kind = CauseKind::MissingSync { lost: 3, harm: 4 };
+    assert_eq!(causes(&record, has_saved_version), [(kind, DiskModel::Ext4, 3)]);
+    assert_eq!(record.calls[3].sync_path(), ".");
+}
+
+#[test]
+fn a_missing_sync_before_a_replacing_rename_matters_only_outside_ext4() {
+    let record = replacing("rename new data; fsync .");
+    let kind = CauseKind::MissingSync { lost: 1, harm: 2 };
+    assert_eq!(causes(&record, has_saved_version), [(kind, DiskModel::Posix, 3)]);
+    assert_eq!(record.calls[1].sync_path(), "new");
+}
+
+#[test]
+fn a_program_without_any_sync_gets_each_missing_sync_once() {
+    let expected = [
+        (CauseKind::MissingSync { lost: 2, harm: 3 }, DiskModel::Ext4, 3),
+        (CauseKind::MissingSync { lost: 1, harm: 2 }, DiskModel::Posix, 3),
+    ];
+    assert_eq!(causes(&replacing("rename new data"), has_saved_version), expected);
+}
+
+/// Only the third of five appends is synced. The first starts at offset 0, and is still like the rest.
+#[test]
+fn advice_counts_only_the_places_that_lack_the_sync() {
+    let sync = |n: usize| if n == 2 { "fsync data; " } else { "" };
+    let script = repeated(5, |n| format!("write data {} 10; {}print saved", n * 10, sync(n)));
+    let found = causes(&record("data:0", &script), |data, saved| data.len() >= saved * 10);
+    assert_eq!(found, [(CauseKind::MissingSync { lost: 0, harm: 1 }, DiskModel::Ext4, 4)]);
+}
+
+#[test]
+fn a_header_that_overtakes_an_append_is_a_missing_sync_on_ext4() {
+    let record = record("data:4096", "write data 4096 10; write data 0 1; fsync data");
+    let found = causes(&record, |data, _| data[0] != 2 || data.len() > 4096);
+    assert_eq!(found, [(CauseKind::MissingSync { lost: 0, harm: 1 }, DiskModel::Ext4, 1)]);
+}
+
+/// The check trusts every record that has its full size.
+#[test]
+fn a_torn_append_is_one_cause_for_all_appends() {
+    let script = repeated(3, |n| format!("write data {} 600; fsync data; print saved", n * 600));
+    let found = causes(&record("data:0", &script), |data, saved| {
+        let whole = &data[..data.len() - data.len() % 600];
+        whole.len() >= saved * 600 && !whole.contains(&0)
+    });
+    assert_eq!(found, [(CauseKind::TornWrite { call: 0 }, DiskModel::Posix, 3)]);
+}
+
+/// The file is complete at only one cut in five, so a search that skips cuts can miss the gap's end.
+#[test]
+fn a_gap_ends_at_the_call_that_closes_it() {
+    let writes = repeated(4, |n| format!("write data {} 10", n * 10));
+    let script = repeated(6, |_| format!("truncate data 0; {writes}"));
+    let found = causes(&record("data:40", &script), |data, _| data.len() == 40);
+    assert_eq!(found, [(CauseKind::Gap { after: 0, before: 4 }, DiskModel::Ext4, 6)]);
+}
+
+#[test]
+fn a_check_that_ignores_the_output_is_reported_as_blind() {
+    let report = search_within(u64::MAX, &replacing("rename new data"), |_, _| true);
+    assert!(report.expect("a verdict").is_check_blind);
+}
+
+#[test]
+fn a_check_that_changes_its_answer_gives_no_verdict() {
+    let (record, mut has_failed) = (record("data:10", "truncate data 0; write data 0 10"), false);
+    let result = search_within(u64::MAX, &record, |data, _| {
+        !data.is_empty() || std::mem::replace(&mut has_failed, true)
+    });
+    assert_eq!(result.err(), Some(NoVerdict::Unstable(COMPLAINT.to_owned())));
+}
+
+#[test]
+fn a_check_that_rejects_the_first_or_the_last_state_gives_no_verdict() {
+    let record = record("data:10", "truncate data 0");
+    let first = search_within(u64::MAX, &record, |data, _| data.is_empty());
+    assert_eq!(first.err(), Some(NoVerdict::RejectsFirstState(COMPLAINT.to_owned())));
+    let last = search_within(u64::MAX, &record, |data, _| !data.is_empty());
+    assert_eq!(last.err(), Some(NoVerdict::RejectsLastState(COMPLAINT.to_owned())));
+}
+
+#[test]
+fn a_search_that_runs_out_of_time_counts_the_unchecked_states() {
+    let record = replacing("fsync new; rename new data; fsync .");
+    let [early, later] = [4, 8].map(|checked_max| {
+        search_within(checked_max, &record, has_saved_version).expect("a verdict")
+    });
+    assert_eq!((early.checked, later.checked), (4, 8));
+    assert!(early.unchecked_ext4 > later.unchecked_ext4 && later.unchecked_ext4 > 0);
+    assert!(early.unchecked_posix > 0 && early.unchecked_posix == later.unchecked_posix);
+}
