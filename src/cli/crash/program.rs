@@ -1,40 +1,43 @@
-//! `beach-crash run -- PROGRAM`: kills the user's own program, and checks the store against the
-//! operations that the program printed.
+//! `beach-crash run -- PROGRAM`: kills the user's own program, and checks its data after the kills.
 //!
-//! The test opens the store read-only. The program itself must recover the store on its next start.
+//! A cycle is one execution of the program. The data is checked after most cycles, but not after
+//! all: a `--dump` or `--check` command may repair the data, and the program's own recovery would
+//! then never run. A store given by `--db` is opened read-only, so it is checked after every cycle.
 
 pub(super) mod checks;
 mod execution;
+mod judge;
+mod kill_point;
 pub(super) mod pipes;
+mod planner;
+mod report;
+mod steps;
 pub(super) mod transcript;
 
 use std::ffi::OsString;
-use std::io::Cursor;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use super::campaign;
 use super::run::KillArgs;
-use crate::cli::bulk::{DumpReader, InputError, SheetArgs};
-use crate::cli::{
-    CliResult, CommandError, Output, ShutdownGuard, expiry, fields, parse_duration, plural, quoted,
-    waiting,
-};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, parse_duration, waiting};
 use crate::lab::SeededRng;
-use crate::runtime::Runtime;
-use crate::runtime::processes::Supervisor;
-use crate::runtime::threads::ThreadRuntime;
-use crate::{Error, Options};
-use execution::{CommandPipes, KillPlanner, KillPoint, KillSite, KillTrigger, ProgramExecution};
-use transcript::{NamedKey, StoreContents, ValueDigest, WrongKey};
+use checks::{CommandRunner, ContentSource};
+use execution::{KillPlan, ProgramExecution, ProgramOutput};
+use judge::{CommandJudge, KeyJudge, ProgramFailure};
+use kill_point::{KillPoint, KillSite, KillTrigger};
+use planner::KillPlanner;
+use transcript::Transcript;
 
-/// The maximum number of wrong keys in the text output.
-const LISTED_MAX: usize = 10;
-
-const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
+/// The default of `--wait`.
+const DEFAULT_WAIT: Duration = Duration::from_secs(30);
+/// The least time that `--dump` and `--check` get, so that a short `--wait` gives no false alarm.
+const COMMAND_WAIT_MIN: Duration = Duration::from_secs(2);
+/// With `--check`, the program need not print. This is the longest wait for its next line.
+const LINE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The options of `run` for testing the user's own program.
 #[derive(Clone, Debug, clap::Args)]
@@ -48,25 +51,27 @@ pub(crate) struct ProgramArgs {
     /// of `beach load`
     #[arg(long, value_name = "COMMAND", conflicts_with = "dir")]
     dump: Option<String>,
-    /// Always kill at this point, for 10 cycles by default: 12:fsync:2 is the second fsync after
-    /// the 12th `ok`, and 12:350us is 350 microseconds after that `ok`
-    #[arg(long, value_name = "POINT", conflicts_with = "dir")]
-    kill_at: Option<KillPoint>,
+    /// To test any other program: a shell command that exits with 0 if the program's files are
+    /// acceptable. BEACH_PRINTED names a file with the lines that the program has printed in all
+    /// cycles so far
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["dir", "db", "dump"])]
+    check: Option<String>,
+    /// Always kill at this point, 10 times by default: 12:fsync:2 is the second fsync after the
+    /// 12th `ok`, and 12:350us is 350 microseconds after that `ok`. With --check, every printed
+    /// line counts as an `ok`. Several points, separated by commas, kill consecutive cycles, and
+    /// the data is checked only after the last point
+    #[arg(long, value_name = "POINT", value_delimiter = ',', conflicts_with = "dir")]
+    kill_at: Vec<KillPoint>,
     /// Do not trace system calls with ptrace; kill only at random moments
     #[arg(long, conflicts_with = "dir")]
     no_trace: bool,
-    /// How long to wait for the next `ok`
+    /// How long to wait for the next `ok`, and for --dump or --check to finish. Give a number of
+    /// seconds, or a duration such as 2m
     #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, conflicts_with = "dir")]
     wait: Duration,
     /// The program to kill, and its arguments
     #[arg(last = true, value_name = "PROGRAM")]
     pub program: Vec<OsString>,
-}
-
-/// Where the database's content is read from: a store, or the output of the `--dump` command.
-enum ContentSource {
-    Store(PathBuf),
-    Command(String),
 }
 
 /// The totals of a run.
@@ -76,109 +81,87 @@ struct ProgramCounts {
     kills: u64,
     kills_at_calls: u64,
     operations: u64,
-    /// The number of keys that confirmed operations changed, in executions that ended with a kill.
-    changed: u64,
-    /// The number of keys that confirmed operations set to their existing value, in executions that
-    /// ended with a kill.
-    unchanged: u64,
+    /// The number of times that the data was checked after a cycle.
+    states: u64,
 }
 
-/// Why a run ends before its last cycle.
-enum ProgramFailure {
-    /// The store's content violates a guarantee.
-    Violation(Vec<WrongKey>, String),
-    /// The test is inconclusive, for the given reason.
-    Undecided(String),
+/// How the data is judged.
+enum Judge {
+    Keys(KeyJudge),
+    Command(CommandJudge),
 }
 
 struct ProgramTest<'a> {
     args: &'a ProgramArgs,
-    source: ContentSource,
-    supervisor: Supervisor,
-    shutdown: ShutdownGuard,
+    /// Runs `--dump` and `--check`.
+    runner: CommandRunner<'a>,
+    judge: Judge,
+    planner: KillPlanner,
+    first_seed: u64,
     counts: ProgramCounts,
-    /// The database's content after the previous execution of the program.
-    contents: StoreContents,
+    /// The executions since the data was last found acceptable.
+    unchecked: Vec<ProgramExecution>,
 }
 
 /// Runs the cycles and prints the result.
 pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> CliResult {
-    let mut test = ProgramTest::begin(args, out)?;
-    let first_seed = campaign::seed_or_random(extent.seed);
-    let usual = if args.kill_at.is_some() { 10 } else { extent.profile.pick(100, 2000) };
+    let shutdown = ShutdownGuard::begin();
+    let mut test = ProgramTest::begin(args, &shutdown, campaign::seed_or_random(extent.seed), out)?;
+    let usual = match args.kill_at.len() as u64 {
+        0 => extent.profile.pick(100, 2000),
+        points => 10 * points,
+    };
     let cycles = extent.cycles.or(extent.duration.is_none().then_some(usual));
     let (began, mut progress) = (waiting::now(), out.count_bar("cycles", cycles));
-    let (mut planner, mut failure) = (KillPlanner::default(), None);
+    let is_late = || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it);
+    let mut failure = None;
     for cycle in 1..=cycles.unwrap_or(u64::MAX) {
-        let seed = first_seed.wrapping_add(cycle - 1);
-        let planned = planner.plan(cycle, &mut SeededRng::new(seed, 0), test.supervisor.is_tracing);
-        let execution = test.execute(seed, planned)?;
+        let execution = test.execute(cycle)?;
         progress.set(cycle);
-        let site = execution.site.as_ref();
-        out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged: execution.transcript.confirmed, ..site: site.map(site_fields)))?;
-        out.flush_stdout()?;
-        let judged = test.check(&execution)?;
-        planner.learn(&execution, test.counts.unchanged > test.counts.changed / 4);
-        failure = judged.map(|failure| (failure, execution, seed));
-        if failure.is_some() || extent.duration.is_some_and(|it| began.elapsed().as_secs() >= it) {
+        let is_checked = execution.plan.is_checked
+            || execution.site.is_none()
+            || execution.has_timed_out()
+            || cycles == Some(cycle)
+            || is_late();
+        report::cycle(cycle, &execution, is_checked, out)?;
+        test.unchecked.push(execution);
+        failure = test.end_cycle(is_checked)?;
+        if failure.is_some() || (is_checked && is_late()) {
             break;
         }
     }
     drop(progress);
-    let cycle = test.counts.cycles;
-    let ending = |execution: &ProgramExecution| match &execution.site {
-        Some(site) => format!("cycle {cycle}, killed {site}"),
-        None => format!("cycle {cycle}, in which the program exited by itself"),
-    };
     match failure {
-        None => test.conclude(first_seed, out),
-        Some((ProgramFailure::Undecided(why), execution, _)) => {
-            Err(CommandError::Vacuous(format!("no verdict: {}: {why}", ending(&execution))))
-        }
-        Some((ProgramFailure::Violation(keys, what), execution, seed)) => {
-            list(&keys, out)?;
-            let (site, again) = (execution.site.as_ref(), test.repeat_command(seed, &execution));
-            out.report(fields!("violation", cycle, seed, what: &what, ..site: site.map(site_fields), again: &again))?;
-            test.summarize(first_seed, 1, out)?;
-            campaign::verdict(
-                Some(format!("{}: {what}; to reproduce: {again}", ending(&execution))),
-                out,
-            )
-        }
+        None => test.conclude(out),
+        Some(failure) => test.report_failure(failure, out),
     }
 }
 
-fn site_fields(site: &KillSite) -> impl Serialize + use<> {
-    let call = site.call.as_ref().map(|call| call.name);
-    fields!(kill_at: site.point.to_string(), call, file: site.file())
-}
-
-fn list(keys: &[WrongKey], out: &mut Output) -> CliResult<()> {
-    keys.iter().try_for_each(|key| out.report(key.fields()))?;
-    keys.iter().take(LISTED_MAX).try_for_each(|key| out.line(key))?;
-    match keys.len().saturating_sub(LISTED_MAX) {
-        0 => Ok(()),
-        more => out.line(format_args!("and {more} more, which --json lists")),
-    }
-}
-
-impl ProgramTest<'_> {
-    fn begin<'a>(args: &'a ProgramArgs, out: &mut Output) -> CliResult<ProgramTest<'a>> {
-        let named = args.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
-        let source = match (&args.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
-            (Some(command), _) => ContentSource::Command(command.clone()),
-            (None, Some(dir)) => ContentSource::Store(dir),
+impl ProgramArgs {
+    /// Returns where the keys are read from, if there is no `--check`.
+    fn source(&self) -> CliResult<ContentSource> {
+        let named = self.db.clone().or_else(|| std::env::var_os("BEACH_DB").map(PathBuf::from));
+        match (&self.dump, named.filter(|dir| !dir.as_os_str().is_empty())) {
+            (Some(command), _) => Ok(ContentSource::Command(command.clone())),
+            (None, Some(dir)) => Ok(ContentSource::Store(dir)),
             (None, None) => {
-                let what = "no store named; give --db DIR or set BEACH_DB=DIR, or for another database --dump COMMAND";
-                return Err(CommandError::Usage(what.to_owned()));
+                let what = "no store named; give --db DIR or set BEACH_DB=DIR, or use --dump COMMAND for another database, or --check COMMAND for any other program";
+                Err(CommandError::Usage(what.to_owned()))
             }
-        };
-        let this = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
-        let mut probe = Command::new(this);
-        probe.arg("--version").stdout(Stdio::piped());
-        let supervisor = Supervisor::new((!args.no_trace).then_some(probe));
+        }
+    }
+}
+
+impl<'a> ProgramTest<'a> {
+    fn begin(
+        args: &'a ProgramArgs,
+        shutdown: &'a ShutdownGuard,
+        first_seed: u64,
+        out: &mut Output,
+    ) -> CliResult<ProgramTest<'a>> {
+        let supervisor = checks::supervisor(!args.no_trace)?;
         if !supervisor.is_tracing {
-            if let Some(KillPoint { trigger: KillTrigger::Call(..), .. }) = args.kill_at {
+            if args.kill_at.iter().any(|point| matches!(point.trigger, KillTrigger::Call(..))) {
                 return Err(CommandError::Usage(
                     "--kill-at names a system call, but system calls cannot be traced without ptrace"
                         .to_owned(),
@@ -187,223 +170,86 @@ impl ProgramTest<'_> {
                 out.warn("cannot trace system calls here (this needs ptrace, on Linux 5.3 or later): the program is killed only at random moments");
             }
         }
-        let (shutdown, counts, contents) =
-            (ShutdownGuard::begin(), ProgramCounts::default(), StoreContents::default());
-        let mut test = ProgramTest { args, source, supervisor, shutdown, counts, contents };
-        match test.read() {
-            Ok(contents) => test.contents = contents.unwrap_or_default(),
-            Err(CommandError::Vacuous(why)) => out
-                .hint(format_args!("assuming that the database is initially empty, because {why}")),
-            Err(other) => return Err(other),
-        }
-        Ok(test)
+        let wait = args.wait.max(COMMAND_WAIT_MIN);
+        let runner = CommandRunner { supervisor, shutdown, wait, dir: None };
+        let judge = match &args.check {
+            Some(command) => Judge::Command(CommandJudge::begin(command, &runner)?),
+            None => Judge::Keys(KeyJudge::begin(args.source()?, &runner)?),
+        };
+        let may_repair = args.check.is_some() || args.dump.is_some();
+        let planner = KillPlanner::new(supervisor.is_tracing, args.check.is_none(), may_repair);
+        let (counts, unchecked) = (ProgramCounts::default(), Vec::new());
+        Ok(ProgramTest { args, runner, judge, planner, first_seed, counts, unchecked })
     }
 
-    fn execute(&mut self, seed: u64, planned: KillPoint) -> CliResult<ProgramExecution> {
+    fn seed(&self, cycle: u64) -> u64 {
+        self.first_seed.wrapping_add(cycle - 1)
+    }
+
+    fn plan(&self, cycle: u64) -> KillPlan {
+        let points = &self.args.kill_at;
+        let Some(index) = (cycle - 1).checked_rem(points.len() as u64) else {
+            return self.planner.plan(cycle, &mut SeededRng::new(self.seed(cycle), 0));
+        };
+        let is_checked = index as usize + 1 == points.len();
+        KillPlan { is_checked, ..KillPlan::at(points[index as usize], self.args.wait) }
+    }
+
+    fn execute(&mut self, cycle: u64) -> CliResult<ProgramExecution> {
         let ProgramArgs { program, kill_at, wait, .. } = self.args;
         let mut command = Command::new(&program[0]);
-        command.args(&program[1..]).env("BEACH_SEED", seed.to_string());
-        if let ContentSource::Store(dir) = &self.source {
-            command.env("BEACH_DB", dir);
-        }
-        let point = (kill_at.unwrap_or(planned), kill_at.is_some());
+        command.args(&program[1..]).env("BEACH_SEED", self.seed(cycle).to_string());
+        let (output, wait) = match &self.judge {
+            Judge::Keys(judge) => {
+                if let ContentSource::Store(dir) = &judge.source {
+                    command.env("BEACH_DB", dir);
+                }
+                (ProgramOutput::Operations(Transcript::default()), *wait)
+            }
+            Judge::Command(_) => {
+                let longest = if kill_at.is_empty() { LINE_WAIT_MAX } else { Duration::MAX };
+                (ProgramOutput::Text(Vec::new()), longest.min(*wait))
+            }
+        };
+        let (runner, plan) = (CommandRunner { wait, ..self.runner }, self.plan(cycle));
         let execution =
-            ProgramExecution::run((self.supervisor, &self.shutdown), command, point, *wait)?;
+            ProgramExecution::run(&runner, command, plan, output, &mut self.planner.coverage)?;
         self.counts.cycles += 1;
         self.counts.kills += u64::from(execution.site.is_some());
         self.counts.kills_at_calls +=
             u64::from(execution.site.as_ref().is_some_and(KillSite::is_at_call));
-        self.counts.operations += execution.transcript.confirmed;
+        self.counts.operations += execution.confirmed();
         Ok(execution)
     }
 
-    /// Checks the database's content after an execution of the program. Returns the failure that
-    /// ends the run, if any.
-    fn check(&mut self, execution: &ProgramExecution) -> CliResult<Option<ProgramFailure>> {
-        let ProgramExecution { transcript, site, status, errors, point, .. } = execution;
-        let undecided = |why| Ok(Some(ProgramFailure::Undecided(why)));
-        let found = match self.read() {
-            Ok(found) => found,
-            // The database may not have been created yet.
-            Err(CommandError::Vacuous(_))
-                if self.contents.pairs.is_empty() && transcript.oks == 0 =>
-            {
-                None
-            }
-            Err(CommandError::Vacuous(why)) => return undecided(why),
-            Err(CommandError::Engine(error @ Error::Corruption(_))) => {
-                return Ok(Some(ProgramFailure::Violation(Vec::new(), error.to_string())));
-            }
-            Err(other) => return Err(other),
+    /// Checks the data if `is_checked` is set. Returns the failure that ends the run, if any.
+    fn end_cycle(&mut self, is_checked: bool) -> CliResult<Option<ProgramFailure>> {
+        let mut failure = match &mut self.judge {
+            _ if !is_checked => None,
+            Judge::Keys(judge) => judge.judge(&self.runner, &mut self.unchecked)?,
+            Judge::Command(judge) => judge.judge(&self.runner, &self.unchecked)?,
         };
-        let is_missing = found.is_none();
-        let found =
-            found.unwrap_or_else(|| StoreContents { now_ms: now_ms(), ..StoreContents::default() });
-        let judgement = transcript.check(&self.contents, &found);
-        self.contents = found;
-        if !judgement.wrong.is_empty() {
-            let unprinted = judgement.wrong.iter().find(|key| key.kind == "unprinted");
-            if let Some(key) = unprinted.filter(|_| transcript.seems_buffered()) {
-                return undecided(format!("{key}; {HOW_TO_PRINT}"));
+        self.counts.states += u64::from(is_checked);
+        let (changed, unchanged) = self.key_changes();
+        if let Some(last) = self.unchecked.last() {
+            self.planner.learn(last, unchanged > changed / 4);
+            let is_violation = matches!(failure, Some(ProgramFailure::Violation(_)));
+            if last.site.is_none() && !last.status.success() && !is_violation {
+                let why = format!("the program failed ({}){}", last.status, last.errors);
+                failure = Some(ProgramFailure::Undecided(why));
             }
-            let mut what = format!("{} wrong", plural(judgement.wrong.len() as u64, "key"));
-            what.extend(unprinted.map(|_| format!(", unless lines are missing: {HOW_TO_PRINT}")));
-            if transcript.may_mix_writers() {
-                what += r#" (if threads write side by side, each needs a "writer":"NAME" and its own `ok NAME`)"#;
-            }
-            if let (ContentSource::Store(dir), true) = (&self.source, is_missing) {
-                what += &format!(
-                    "; there is no store in {} (if the program writes elsewhere, see --db and --dump)",
-                    dir.display()
-                );
-            }
-            return Ok(Some(ProgramFailure::Violation(judgement.wrong, what)));
         }
-        if site.is_some() {
-            self.counts.changed += judgement.changed;
-            self.counts.unchanged += judgement.unchanged;
+        if is_checked && failure.is_none() {
+            self.unchecked.clear();
         }
-        match site {
-            None if !status.success() => {
-                undecided(format!("the program failed ({status}){errors}"))
-            }
-            Some(_) if transcript.oks == 0 && point.oks > 0 => {
-                let printed = plural(transcript.printed(), "operation");
-                undecided(format!(
-                    "the program printed {printed} but no `ok` within --wait; {HOW_TO_PRINT}{errors}"
-                ))
-            }
-            _ => Ok(None),
-        }
+        Ok(failure)
     }
 
-    /// Reads the current content, or returns `None` if there is no store. A failing `--dump`
-    /// command gives [`CommandError::Vacuous`].
-    fn read(&self) -> CliResult<Option<StoreContents>> {
-        match &self.source {
-            ContentSource::Command(command) => self.run_dump_command(command).map(Some),
-            ContentSource::Store(dir) => match waiting::retry_while_moved(|| read_store(dir)) {
-                Err(Error::NoStore { .. }) if !dir.is_file() && !dir.join("CURRENT").exists() => {
-                    Ok(None)
-                }
-                Err(error @ Error::NoStore { .. }) => {
-                    Err(CommandError::during("--db (for another database, see --dump)")(error))
-                }
-                read => Ok(Some(read?)),
-            },
+    /// Returns how many keys the confirmed operations changed, and how many they left unchanged.
+    fn key_changes(&self) -> (u64, u64) {
+        match &self.judge {
+            Judge::Keys(judge) => (judge.changed, judge.unchanged),
+            Judge::Command(_) => (0, 0),
         }
     }
-
-    /// Runs the `--dump` command and parses its output. Any server that the command starts is
-    /// stopped when the command ends.
-    fn run_dump_command(&self, text: &str) -> CliResult<StoreContents> {
-        let (mut command, failed) = (Command::new("sh"), CommandError::trying("run --dump"));
-        let pipes = CommandPipes::of(command.args(["-c", text])).map_err(&failed)?;
-        let mut printed = Vec::new();
-        let mut listen = || {
-            pipes.wait(Duration::MAX);
-            pipes.take(|bytes| printed.extend_from_slice(bytes));
-            self.shutdown.check().is_ok()
-        };
-        let status =
-            self.supervisor.untraced().run(command, |_| true, &mut listen).map_err(&failed)?;
-        listen();
-        self.shutdown.check()?;
-        if !status.success() {
-            return Err(CommandError::Vacuous(format!(
-                "--dump failed ({status}){}",
-                pipes.errors()
-            )));
-        }
-        let mut found = StoreContents { now_ms: now_ms(), ..StoreContents::default() };
-        if printed.trim_ascii().is_empty() {
-            return Ok(found);
-        }
-        let refused = |why: InputError| {
-            let how = r#"it should print KEY<TAB>VALUE or {"key":"a","value":"1"} on each line"#;
-            let why = why.to_string();
-            CommandError::Usage(format!(
-                "the output of --dump: {}; {how}",
-                why.split("; ").next().unwrap_or_default()
-            ))
-        };
-        for record in DumpReader::open(Box::new(Cursor::new(printed)), None, SheetArgs::default())
-            .map_err(refused)?
-        {
-            let record = record.map_err(refused)?;
-            let key = NamedKey::new(record.keyspace.as_deref(), &record.key);
-            found.pairs.insert(key, ValueDigest::new(&record.value, record.attributes));
-        }
-        Ok(found)
-    }
-
-    /// Returns the command line that repeats an execution on the store in its current state.
-    fn repeat_command(&self, seed: u64, execution: &ProgramExecution) -> String {
-        let ProgramArgs { no_trace, wait, program, .. } = self.args;
-        let source = match &self.source {
-            ContentSource::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
-            ContentSource::Command(command) => format!("--dump {}", quoted(command)),
-        };
-        let point = execution.site.as_ref().map_or(execution.point, |site| site.point);
-        let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {point}");
-        line.extend(no_trace.then_some(" --no-trace"));
-        line.extend((wait.as_secs() > 30).then(|| format!(" --wait {}", wait.as_secs())));
-        program
-            .iter()
-            .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
-    }
-
-    fn summarize(&self, seed: u64, violations: u64, out: &mut Output) -> CliResult<()> {
-        let ProgramCounts { cycles, kills, kills_at_calls, operations, .. } = self.counts;
-        let traced = self.supervisor.is_tracing;
-        out.summary(fields!(seed, ..counts: &self.counts, states: cycles, traced, power_loss_tested: false, violations))?;
-        out.line(format_args!(
-            "{}, {} ({kills_at_calls} at system calls), {}, {}, seed {seed}",
-            plural(cycles, "cycle"),
-            plural(kills, "kill"),
-            plural(operations, "confirmed operation"),
-            plural(violations, "violation"),
-        ))?;
-        out.line("power loss was not tested: a kill keeps what was written but not synced")
-    }
-
-    /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
-    fn conclude(&self, seed: u64, out: &mut Output) -> CliResult {
-        const VARY: &str = "let the program put $BEACH_SEED into its values";
-        let ProgramCounts { kills, operations, changed, unchanged, .. } = self.counts;
-        let why = match (operations, kills, changed) {
-            (0, ..) => format!("no operation was confirmed; {HOW_TO_PRINT}"),
-            (_, 0, _) => {
-                "the program always ended before it was killed; let it write for longer".to_owned()
-            }
-            (.., 0) => format!(
-                "the writes confirmed before a kill changed no value, so a lost write could not be detected; {VARY}"
-            ),
-            _ => {
-                if unchanged > changed {
-                    out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {VARY}"));
-                }
-                self.summarize(seed, 0, out)?;
-                return campaign::verdict(None, out);
-            }
-        };
-        Err(CommandError::Vacuous(format!("the run proves nothing: {why}")))
-    }
-}
-
-fn read_store(dir: &Path) -> crate::Result<StoreContents> {
-    let db = Options::new().filters(false).open_read_only(dir)?;
-    let (snapshot, ahead_ms, mut pairs) = (db.snapshot(), db.ahead_ms(), Vec::new());
-    for (name, keyspace) in snapshot.keyspaces()? {
-        for pair in snapshot.prefix(keyspace) {
-            let (key, value) = pair?;
-            let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
-            pairs.push((NamedKey::new(Some(&name), &key), ValueDigest::new(&value, attributes)));
-        }
-    }
-    Ok(StoreContents { pairs: pairs.into_iter().collect(), now_ms: now_ms(), has_attributes: true })
-}
-
-fn now_ms() -> u64 {
-    ThreadRuntime::default().now_ms()
 }

@@ -19,13 +19,17 @@ use crate::runtime::threads::ThreadRuntime;
 /// The number of threads that continuously check the bank's total.
 const READERS: u64 = 2;
 
+/// The last line of a kill test that has passed.
+pub(super) const NOTHING_LOST: &str =
+    "nothing was lost: after each kill, every acknowledged write was there";
+
 /// The default size of a test campaign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
-    /// About one minute of testing, or 100 kills in a kill test
+    /// A short test, which takes about a minute
     #[default]
     Ci,
-    /// The complete test. A kill test makes 2,000 kills, and requires every kind of event to occur
+    /// The complete test, which takes much longer
     Full,
 }
 
@@ -68,7 +72,7 @@ pub(crate) struct BankArgs {
 /// The options that `run` and `bank` share.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct KillArgs {
-    /// How many worker processes to run; most are killed [default: enough for the profile's number
+    /// How many times to start the program or worker [default: enough for the profile's number
     /// of kills, or no limit with --duration]
     #[arg(long, value_name = "N")]
     pub cycles: Option<u64>,
@@ -252,19 +256,13 @@ fn print_report(
         plural(report.operations, "operation"),
         plural(violations, "violation"),
     ))?;
-    let edits: Vec<String> =
-        report.edits.iter().map(|(name, count)| format!("{name} {count}")).collect();
-    out.line(format!("edits: {}", edits.join(", ")))?;
+    let edits = |name: &str| report.edits.get(name).copied().unwrap_or(0);
     out.line(format!(
-        "{}, {}, {} and {} repeated, {} in {}; opening took {} us (median), {} us at most",
-        plural(report.closed, "clean close"),
-        plural(report.snapshots, "snapshot"),
-        plural(report.checkpoints, "checkpoint"),
-        report.checkpoints_again,
+        "the test covered {}, {} and {}; reopening after a kill took at most {:.1} ms",
+        plural(edits("flush"), "flush"),
+        plural(edits("compaction"), "compaction"),
         plural(report.recoveries, "recovery"),
-        plural(report.stores, "store"),
-        report.reopen_p50_us,
-        report.reopen_max_us,
+        report.reopen_max_us as f64 / 1000.0,
     ))?;
     if !report.fired.is_empty() {
         let kills: u64 = report.fired.values().sum();
@@ -274,8 +272,9 @@ fn print_report(
         }
         out.line(line)?;
     }
-    if violations == 0 && report.kills > 0 {
-        out.line("nothing was lost: after each kill, every acknowledged write was there")?;
+    match (violations, report.kills) {
+        (0, 0) => out.line("no worker was killed, so recovery was not tested; run more cycles"),
+        (0, _) => out.line(NOTHING_LOST),
+        _ => Ok(()),
     }
-    Ok(())
 }

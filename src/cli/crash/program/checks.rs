@@ -42,7 +42,8 @@ pub(in crate::cli::crash) enum Reading {
     Unreadable(String),
 }
 
-/// Returns a supervisor that traces system calls if `wants_tracing` is set and the system allows it.
+/// Returns a supervisor that traces system calls if `wants_tracing` is set and the system allows
+/// it.
 pub(in crate::cli::crash) fn supervisor(wants_tracing: bool) -> CliResult<Supervisor> {
     let this = std::env::current_exe().map_err(CommandError::trying("find this program"))?;
     let mut probe = Command::new(this);

@@ -1,390 +1,373 @@
-//! One execution of the user's program: chooses a kill point, runs the program up to it, and
-//! records where the kill happened.
+//! One execution of the user's program: runs it up to the planned kill, and records where the kill
+//! happened.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::io::{self, PipeReader, Read};
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, ExitStatus, Stdio};
-use std::str::FromStr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::checks::CommandRunner;
+use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall};
+use super::pipes::CommandPipes;
+use super::steps::{Step, StepCoverage, StepEvent, StepId};
 use super::transcript::Transcript;
-use crate::cli::{CliResult, CommandError, ShutdownGuard, waiting};
-use crate::lab::SeededRng;
-use crate::runtime::processes::{Supervisor, SystemCall};
-use crate::runtime::streams::{await_any, nonblocking_pipe};
+use crate::cli::{CliResult, CommandError, waiting};
+use crate::runtime::processes::TracedCall;
 
-/// How often to check for signals and timeouts.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// An execution counts as long if it runs for this time after its first `ok`. Until there has been
-/// a long execution, each is killed later than the previous ones. This is also the longest wait for
-/// the system call of a planned kill.
-const LONG_EXECUTION: Duration = Duration::from_millis(500);
-/// If a program repeats the same writes in every execution, it is killed after its first `ok`, then
-/// after its second, and so on up to this number.
-const STEPWISE_OKS_MAX: u64 = 40;
-/// The maximum capacity of a pipe, so that one read empties it.
-const PIPE_SIZE: usize = 1 << 20;
-/// The number of bytes kept from the end of standard error.
-const ERRORS_SIZE: usize = 2000;
+/// An execution counts as long if it runs for this time after its first `ok`. This is also the
+/// usual wait for the system call of a planned kill.
+pub(super) const LONG_EXECUTION: Duration = Duration::from_millis(500);
+/// How long a timed kill waits for a running system call to return. After the return, it is certain
+/// that the call took effect, so the position of the next call repeats the kill.
+const RETURN_WAIT: Duration = Duration::from_millis(20);
 
-/// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
-/// times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KillPoint {
-    pub(super) oks: u64,
-    pub(super) trigger: KillTrigger,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KillTrigger {
-    /// Before the n-th system call (from 1) with this name, or with any name if `None`.
-    Call(Option<&'static str>, u64),
-    /// After this time.
-    Delay(Duration),
-}
-
-/// Formats as `12:fdatasync:2` or `12:350us`.
-impl fmt::Display for KillPoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.trigger {
-            KillTrigger::Call(name, number) => {
-                write!(f, "{}:{}:{number}", self.oks, name.unwrap_or("any"))
-            }
-            KillTrigger::Delay(delay) => write!(f, "{}:{}us", self.oks, delay.as_micros()),
-        }
-    }
-}
-
-impl FromStr for KillPoint {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<KillPoint, String> {
-        const FORMS: &str =
-            "expected OKS:CALL:N, like 12:fdatasync:1, or OKS:MICROSECONDS, like 12:350us";
-        let (oks, rest) = text.split_once(':').ok_or(FORMS)?;
-        let trigger = match rest.split_once(':') {
-            Some((name, number)) => {
-                let names = SystemCall::names();
-                let known = names.iter().copied().find(|it| *it == name);
-                if known.is_none() && name != "any" {
-                    return Err(format!(
-                        "unknown system call {name:?}; expected one of: any, {}",
-                        names.join(", ")
-                    ));
-                }
-                KillTrigger::Call(known, number.parse().ok().filter(|it| *it > 0).ok_or(FORMS)?)
-            }
-            None => {
-                let micros = rest.strip_suffix("us").and_then(|it| it.parse().ok());
-                KillTrigger::Delay(Duration::from_micros(micros.ok_or(FORMS)?))
-            }
-        };
-        Ok(KillPoint { oks: oks.parse().map_err(|_| FORMS)?, trigger })
-    }
-}
-
-/// The time and the number of system calls between two consecutive `ok` lines. The intervals before
-/// the first `ok` and after the last `ok` are gaps too.
-#[derive(Clone, Copy, Debug, Default)]
-struct OkGap {
-    length: Duration,
-    calls: u64,
-}
-
-impl OkGap {
-    fn widen(&mut self, other: OkGap) {
-        *self = OkGap { length: self.length.max(other.length), calls: self.calls.max(other.calls) };
-    }
-}
-
-/// Chooses kill points, based on earlier executions.
-///
-/// Each execution runs a little further than all earlier ones, until executions get long or the
-/// program exits. If the program writes the same data each time, a loss is detectable only in
-/// writes that no earlier execution reached.
-#[derive(Debug, Default)]
-pub(super) struct KillPlanner {
-    furthest: u64,
-    /// Whether an execution has lasted longer than `LONG_EXECUTION`.
-    was_long: bool,
-    /// Whether an execution has ended before its kill point.
-    has_end: bool,
-    /// Whether the program rewrites values that the store already holds.
-    is_repeating: bool,
-    /// The largest gaps between `ok` lines so far. Index 0 is for the gap before the first `ok`,
-    /// and index 1 for all later gaps.
-    gaps: [OkGap; 2],
-}
-
-impl KillPlanner {
-    pub(super) fn plan(&self, cycle: u64, rng: &mut SeededRng, is_tracing: bool) -> KillPoint {
-        // If the program repeats the same writes in every execution, a lost write is detectable
-        // only the first time it is made. So kill the program after the first `ok`, then after the
-        // second, and so on.
-        if self.is_repeating && !self.has_end && self.furthest < STEPWISE_OKS_MAX {
-            let at_once = KillTrigger::Delay(Duration::ZERO);
-            let trigger =
-                if is_tracing && cycle % 2 == 1 { KillTrigger::Call(None, 1) } else { at_once };
-            return KillPoint { oks: self.furthest + 1, trigger };
-        }
-        let oks = match (cycle % 12, self.was_long || self.has_end) {
-            // Kill the program while it starts and recovers from the previous kill.
-            (0 | 5 | 11, _) => 0,
-            (_, true) => 1 + rng.below(self.furthest.max(1)),
-            (_, false) => self.furthest + 1 + rng.below(self.furthest / 4 + 1),
-        };
-        let OkGap { length, calls } = self.gaps[usize::from(oks > 0)];
-        let trigger = match cycle % 6 {
-            1 | 3 | 5 if is_tracing => KillTrigger::Call(None, 1 + rng.below(calls.max(1))),
-            1 | 2 => KillTrigger::Delay(Duration::ZERO),
-            _ => KillTrigger::Delay(Duration::from_micros(
-                rng.below(length.min(LONG_EXECUTION).as_micros() as u64 + 1),
-            )),
-        };
-        KillPoint { oks, trigger }
-    }
-
-    pub(super) fn learn(&mut self, execution: &ProgramExecution, is_repeating: bool) {
-        self.is_repeating = is_repeating;
-        self.furthest = self.furthest.max(execution.transcript.oks);
-        self.was_long |=
-            execution.first_ok.is_some_and(|first| execution.last_ok - first > LONG_EXECUTION);
-        self.has_end |= execution.transcript.oks < execution.point.oks;
-        self.gaps.iter_mut().zip(execution.gaps).for_each(|(known, seen)| known.widen(seen));
-    }
-}
-
-/// Where a kill actually happened.
-#[derive(Debug)]
-pub(super) struct KillSite {
-    /// The kill point that reproduces this kill.
+/// When to kill one execution.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KillPlan {
     pub(super) point: KillPoint,
-    /// The system call that the kill prevented. For a kill after a delay, the last call that had
-    /// started.
-    pub(super) call: Option<SystemCall>,
+    pub(super) aim: Aim,
+    /// How long to wait for the right system call, once the `ok` lines of `point` have arrived.
+    pub(super) patience: Duration,
+    /// Whether the data is checked after this execution. If not, the next execution must recover
+    /// it.
+    pub(super) is_checked: bool,
 }
 
-impl KillSite {
-    pub(super) fn is_at_call(&self) -> bool {
-        matches!(self.point.trigger, KillTrigger::Call(..))
-    }
-
-    /// Returns the path of the system call's file. A path below the current directory is made
-    /// relative.
-    pub(super) fn file(&self) -> Option<String> {
-        let file = self.call.as_ref()?.file.as_ref()?;
-        let inside = std::env::current_dir().ok().and_then(|here| file.strip_prefix(here).ok());
-        let text = inside.unwrap_or(file).to_string_lossy();
-        Some(match text.split_once(":[") {
-            Some((kind @ ("pipe" | "socket"), _)) => format!("a {kind}"),
-            _ if text.is_empty() => ".".to_owned(),
-            _ => text.into_owned(),
-        })
+impl KillPlan {
+    pub(super) fn at(point: KillPoint, patience: Duration) -> KillPlan {
+        KillPlan { point, aim: Aim::Point, patience, is_checked: true }
     }
 }
 
-impl fmt::Display for KillSite {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let after = match self.point.oks {
-            0 => "its start".to_owned(),
-            oks => format!("ok number {oks}"),
-        };
-        let file = self.file().map(|file| format!(" ({file})")).unwrap_or_default();
-        let call = self.call.as_ref().map(|call| format!("{}{file}", call.name));
-        match (self.point.trigger, call) {
-            (KillTrigger::Call(..), call) => {
-                write!(f, "at the system call {}, after {after}", call.unwrap_or_default())
-            }
-            (KillTrigger::Delay(delay), call) => {
-                write!(f, "{} us after {after}", delay.as_micros())?;
-                call.map_or(Ok(()), |call| write!(f, ", when its last system call was {call}"))
-            }
-        }
-    }
+/// Selects the system call of a kill, once the `ok` lines of the kill point have arrived.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Aim {
+    /// The call that the kill point names.
+    Point,
+    /// The first untried step. An exploration looks for steps that have never been seen.
+    Untried { is_exploration: bool },
+    /// The n-th occurrence of this step. In a checked execution, an earlier untried step is taken.
+    Step(StepId, u64),
+    /// Like `Step`, but no later than the first call after the first `ok`.
+    Startup(Option<(StepId, u64)>),
 }
 
-/// Non-blocking pipes for a command's standard output and standard error.
-pub(super) struct CommandPipes {
-    pipes: [PipeReader; 2],
-    /// Keeps the write ends open. Without a writer, waiting for a pipe would return immediately.
-    _writers: [io::PipeWriter; 2],
-    /// The read buffer, and the last bytes of standard error.
-    read: Mutex<(Vec<u8>, Vec<u8>)>,
+/// The standard output of one execution.
+#[derive(Debug)]
+pub(super) enum ProgramOutput {
+    /// Operations and `ok` lines.
+    Operations(Transcript),
+    /// Any text, for `--check`. Every whole line counts as an `ok`.
+    Text(Vec<u8>),
 }
 
-impl CommandPipes {
-    pub(super) fn of(command: &mut Command) -> io::Result<CommandPipes> {
-        let ((output, to_output), (errors, to_errors)) = (nonblocking_pipe()?, nonblocking_pipe()?);
-        command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
-        let read = Mutex::new((vec![0; PIPE_SIZE], Vec::new()));
-        Ok(CommandPipes { pipes: [output, errors], _writers: [to_output, to_errors], read })
-    }
-
-    /// Waits briefly for output on either pipe, then reads any available standard error.
-    pub(super) fn wait(&self, longest: Duration) {
-        await_any(&self.pipes, longest.min(POLL_INTERVAL));
-        let (buffer, errors) = &mut *self.read.lock();
-        let size = (&self.pipes[1]).read(buffer).unwrap_or(0);
-        errors.extend_from_slice(&buffer[..size]);
-        errors.drain(..errors.len().saturating_sub(ERRORS_SIZE));
-    }
-
-    /// Passes the available bytes of standard output to `consume`.
-    pub(super) fn take<T>(&self, consume: impl FnOnce(&[u8]) -> T) -> T {
-        let (buffer, _) = &mut *self.read.lock();
-        let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
-        consume(&buffer[..size])
-    }
-
-    /// Returns the end of standard error, formatted for appending to an error message.
-    pub(super) fn errors(&self) -> String {
-        self.wait(Duration::ZERO);
-        match String::from_utf8_lossy(&self.read.lock().1).trim() {
-            "" => String::new(),
-            text => format!("; the end of its standard error:\n  {}", text.replace('\n', "\n  ")),
-        }
-    }
-}
-
-/// One execution of the program, from its start to its exit or kill.
+/// One finished execution of the program.
 #[derive(Debug)]
 pub(super) struct ProgramExecution {
-    pub(super) transcript: Transcript,
+    pub(super) plan: KillPlan,
+    pub(super) output: ProgramOutput,
+    pub(super) oks: u64,
     /// Where the program was killed. `None` if it exited by itself.
     pub(super) site: Option<KillSite>,
+    pub(super) killed_step: Option<StepId>,
     pub(super) status: ExitStatus,
     /// The end of the program's standard error: see [`CommandPipes::errors`].
     pub(super) errors: String,
-    pub(super) point: KillPoint,
-    /// Index 0 is how long to wait for the next `ok`. Index 1 is how long to wait for the kill
-    /// point's system call after the last required `ok`.
-    timeouts: [Duration; 2],
-    bad_line: Option<String>,
-    first_ok: Option<Instant>,
-    /// The time of the last `ok`, or the start time if there has been no `ok`.
-    last_ok: Instant,
-    /// The number of system calls since `last_ok`, by name.
-    calls: BTreeMap<&'static str, u64>,
-    last_call: Option<SystemCall>,
-    gaps: [OkGap; 2],
-    /// Set once the program has printed as many `ok` lines as the kill point requires. Holds the
-    /// time of that moment, and the number of matching system calls since then.
-    armed: Option<(Instant, u64)>,
+    /// The number of threads and processes that were seen writing to standard output.
+    pub(super) printing_threads: usize,
+    /// The time before the first `ok`, and the longest time between two `ok` lines.
+    pub(super) gaps: [Duration; 2],
+    /// The time from the first `ok` to the last.
+    pub(super) ok_span: Duration,
+    /// The time from the first `ok` to the end. Without an `ok`, it is the time from the start.
+    pub(super) working_time: Duration,
 }
 
 impl ProgramExecution {
-    /// Runs the command until the kill point, or until it has printed no `ok` for the duration
-    /// `wait`. `is_given` is whether the user chose the kill point. An automatically chosen point
-    /// may never be reached, so it gets a short timeout.
+    /// Runs the command until the planned kill, or until it has printed no `ok` for `runner.wait`.
     pub(super) fn run(
-        (supervisor, shutdown): (Supervisor, &ShutdownGuard),
+        runner: &CommandRunner<'_>,
         mut command: Command,
-        (point, is_given): (KillPoint, bool),
-        wait: Duration,
+        plan: KillPlan,
+        output: ProgramOutput,
+        coverage: &mut StepCoverage,
     ) -> CliResult<ProgramExecution> {
         let failed = CommandError::trying(format!("start {}", command.get_program().display()));
         let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
-        let execution = Mutex::new(ProgramExecution {
-            transcript: Transcript::default(),
-            site: None,
-            status: ExitStatus::default(),
-            errors: String::new(),
-            point,
-            timeouts: [wait, if is_given { wait } else { LONG_EXECUTION }],
-            bad_line: None,
-            first_ok: None,
-            last_ok: waiting::now(),
-            calls: BTreeMap::new(),
-            last_call: None,
-            gaps: Default::default(),
-            armed: (point.oks == 0).then(|| (waiting::now(), 0)),
-        });
+        let monitor = Mutex::new(Monitor::new(runner, plan, output, coverage));
         // Read the output while the traced thread is stopped at its system call, so that the same
         // system calls follow the same `ok` in each execution.
-        let at_call = |call| execution.lock().may_continue(&pipes, call);
-        let meanwhile = || {
-            let left = execution.lock().time_left();
-            pipes.wait(left);
-            execution.lock().may_continue(&pipes, None) && shutdown.check().is_ok()
+        let at_call = |call: Option<TracedCall>| {
+            let mut monitor = monitor.lock();
+            monitor.is_in_call = call.is_some();
+            monitor.may_continue(&pipes, call)
         };
-        let status = supervisor.run(command, at_call, meanwhile).map_err(&failed)?;
-        shutdown.check()?;
-        let mut execution = execution.into_inner();
-        execution.read_output(&pipes);
-        if let Some(why) = execution.bad_line {
+        let meanwhile = || {
+            let left = monitor.lock().time_left();
+            pipes.wait(left);
+            monitor.lock().may_continue(&pipes, None) && runner.shutdown.check().is_ok()
+        };
+        let status =
+            runner.supervisor.run_detailed(command, at_call, meanwhile).map_err(&failed)?;
+        runner.shutdown.check()?;
+        monitor.into_inner().finish(&pipes, status)
+    }
+
+    /// The number of operations that the program confirmed.
+    pub(super) fn confirmed(&self) -> u64 {
+        match &self.output {
+            ProgramOutput::Operations(transcript) => transcript.confirmed,
+            ProgramOutput::Text(_) => 0,
+        }
+    }
+
+    /// Whether the program was killed because its first `ok` did not arrive in time.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.site.is_some() && self.oks == 0 && self.plan.point.oks > 0
+    }
+}
+
+/// Follows a running execution, and decides when to kill it.
+struct Monitor<'c> {
+    coverage: &'c mut StepCoverage,
+    plan: KillPlan,
+    /// How long to wait for the next `ok`.
+    wait: Duration,
+    is_tracing: bool,
+    current_dir: Option<PathBuf>,
+    output: ProgramOutput,
+    bad_line: Option<String>,
+    oks: u64,
+    first_ok: Option<Instant>,
+    /// The time of the last `ok`, or the start time if there has been no `ok`.
+    last_ok: Instant,
+    gaps: [Duration; 2],
+    /// The number of system calls since `last_ok`, by name.
+    calls: BTreeMap<&'static str, u64>,
+    /// The number of steps since `last_ok`, by kind.
+    steps: BTreeMap<StepId, u64>,
+    last_call: Option<ShownCall>,
+    last_event: StepEvent,
+    /// Whether `last_call` may still be running.
+    is_in_call: bool,
+    printing_threads: BTreeSet<i32>,
+    /// When the program had printed as many `ok` lines as the kill point requires.
+    armed_at: Option<Instant>,
+    /// The number of calls since `armed_at` that match the plan's aim.
+    matches: u64,
+    site: Option<KillSite>,
+    killed_step: Option<StepId>,
+}
+
+impl<'c> Monitor<'c> {
+    fn new(
+        runner: &CommandRunner<'_>,
+        plan: KillPlan,
+        output: ProgramOutput,
+        coverage: &'c mut StepCoverage,
+    ) -> Monitor<'c> {
+        let now = waiting::now();
+        Monitor {
+            coverage,
+            plan,
+            wait: runner.wait,
+            is_tracing: runner.supervisor.is_tracing,
+            current_dir: std::env::current_dir().ok(),
+            output,
+            bad_line: None,
+            oks: 0,
+            first_ok: None,
+            last_ok: now,
+            gaps: [Duration::ZERO; 2],
+            calls: BTreeMap::new(),
+            steps: BTreeMap::new(),
+            last_call: None,
+            last_event: StepEvent::Start,
+            is_in_call: false,
+            printing_threads: BTreeSet::new(),
+            armed_at: (plan.point.oks == 0).then_some(now),
+            matches: 0,
+            site: None,
+            killed_step: None,
+        }
+    }
+
+    fn finish(mut self, pipes: &CommandPipes, status: ExitStatus) -> CliResult<ProgramExecution> {
+        self.read_output(pipes);
+        if let Some(why) = self.bad_line.take() {
             return Err(CommandError::Usage(why));
         }
         // The program may have exited just before the kill.
-        execution.site.take_if(|_| status.signal() != Some(libc::SIGKILL));
-        if execution.site.is_none() {
-            execution.end_gap(execution.transcript.oks);
+        if status.signal() != Some(libc::SIGKILL) {
+            (self.site, self.killed_step) = (None, None);
         }
-        Ok(ProgramExecution { status, errors: pipes.errors(), ..execution })
+        // For a program that prints nothing, the first gap is the whole execution.
+        let is_silent = self.oks == 0 && self.plan.point.oks > 0;
+        if self.site.is_none() || is_silent {
+            self.end_gap();
+        }
+        let working_time = self.working_time();
+        Ok(ProgramExecution {
+            plan: self.plan,
+            output: self.output,
+            oks: self.oks,
+            site: self.site,
+            killed_step: self.killed_step,
+            status,
+            errors: pipes.errors(),
+            printing_threads: self.printing_threads.len(),
+            gaps: self.gaps,
+            ok_span: self.last_ok - self.first_ok.unwrap_or(self.last_ok),
+            working_time,
+        })
     }
 
     fn read_output(&mut self, pipes: &CommandPipes) {
-        let oks = self.transcript.oks;
-        let parsed = pipes.take(|bytes| self.transcript.feed(bytes));
-        self.bad_line = self.bad_line.take().or(parsed.err());
-        if self.transcript.oks > oks {
-            self.end_gap(oks);
-            (self.last_ok, self.calls) = (waiting::now(), BTreeMap::new());
+        let oks = pipes.take(|bytes| match &mut self.output {
+            ProgramOutput::Operations(transcript) => {
+                self.bad_line = self.bad_line.take().or(transcript.feed(bytes).err());
+                transcript.oks
+            }
+            ProgramOutput::Text(text) => {
+                text.extend_from_slice(bytes);
+                self.oks + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
+            }
+        });
+        if oks > self.oks {
+            self.end_gap();
+            (self.oks, self.last_ok) = (oks, waiting::now());
+            self.calls.clear();
+            self.steps.clear();
+            self.last_event = StepEvent::Acknowledgment;
             self.first_ok.get_or_insert(self.last_ok);
-            self.armed =
-                self.armed.or((self.transcript.oks >= self.point.oks).then_some((self.last_ok, 0)));
+            self.armed_at = self.armed_at.or((oks >= self.plan.point.oks).then_some(self.last_ok));
         }
     }
 
-    fn end_gap(&mut self, oks: u64) {
-        let calls = self.calls.values().sum();
-        self.gaps[usize::from(oks > 0)].widen(OkGap { length: self.last_ok.elapsed(), calls });
+    fn end_gap(&mut self) {
+        let gap = &mut self.gaps[usize::from(self.oks > 0)];
+        *gap = self.last_ok.elapsed().max(*gap);
+    }
+
+    fn working_time(&self) -> Duration {
+        self.first_ok.unwrap_or(self.last_ok).elapsed()
     }
 
     /// The time until the program is killed, unless an `ok` or a system call comes first.
     fn time_left(&self) -> Duration {
-        match (self.armed, self.point.trigger) {
-            (None, _) => self.timeouts[0].saturating_sub(self.last_ok.elapsed()),
-            (Some((at, _)), KillTrigger::Delay(delay)) => delay.saturating_sub(at.elapsed()),
-            (Some((at, _)), KillTrigger::Call(..)) => self.timeouts[1].saturating_sub(at.elapsed()),
-        }
+        let (since, limit) = match (self.armed_at, self.plan.point.trigger) {
+            (None, _) => (self.last_ok, self.wait),
+            (Some(at), KillTrigger::Delay(delay)) => (at, delay),
+            (Some(at), KillTrigger::Call(..)) => (at, self.plan.patience),
+        };
+        let extra = if self.is_in_call { RETURN_WAIT } else { Duration::ZERO };
+        limit.saturating_add(extra).saturating_sub(since.elapsed())
     }
 
     /// Returns whether the program may keep running and make `call`.
-    fn may_continue(&mut self, pipes: &CommandPipes, call: Option<SystemCall>) -> bool {
+    fn may_continue(&mut self, pipes: &CommandPipes, call: Option<TracedCall>) -> bool {
         if self.site.is_some() {
             return false;
         }
         self.read_output(pipes);
-        let trigger = match call {
-            Some(call) => self.count(call),
-            None if self.time_left().is_zero() => Some(match self.point.trigger {
-                KillTrigger::Delay(delay) if self.transcript.oks == self.point.oks => {
-                    KillTrigger::Delay(delay)
-                }
-                _ => KillTrigger::Delay(self.last_ok.elapsed()),
-            }),
-            None => None,
-        };
-        let point = trigger.map(|trigger| KillPoint { oks: self.transcript.oks, trigger });
-        self.site = point.map(|point| KillSite { point, call: self.last_call.take() });
+        match call {
+            Some(call) => self.count(&call),
+            None if self.time_left().is_zero() => self.kill_now(),
+            None => {}
+        }
         self.site.is_none() && self.bad_line.is_none()
     }
 
-    /// Counts a system call. If the program is to be killed at this call, returns a trigger that
-    /// identifies it relative to the last `ok`.
-    fn count(&mut self, call: SystemCall) -> Option<KillTrigger> {
-        let name = self.last_call.insert(call).name;
-        *self.calls.entry(name).or_default() += 1;
-        let (KillTrigger::Call(target, number), Some((_, counted))) =
-            (self.point.trigger, &mut self.armed)
-        else {
-            return None;
+    fn kill_now(&mut self) {
+        let trigger = match self.plan.point.trigger {
+            planned @ KillTrigger::Delay(_) if self.oks == self.plan.point.oks => planned,
+            _ => KillTrigger::Delay(self.last_ok.elapsed()),
         };
-        *counted += u64::from(target.is_none_or(|target| target == name));
-        (*counted == number).then_some(KillTrigger::Call(Some(name), self.calls[name]))
+        let next_call = KillTrigger::Call(None, self.calls.values().sum::<u64>() + 1);
+        self.set_site(trigger, if self.is_tracing { next_call } else { trigger });
+    }
+
+    fn set_site(&mut self, trigger: KillTrigger, repeat_trigger: KillTrigger) {
+        self.site = Some(KillSite {
+            point: KillPoint { oks: self.oks, trigger },
+            repeat_point: KillPoint { oks: self.oks, trigger: repeat_trigger },
+            call: self.last_call.take(),
+            unit: if matches!(self.output, ProgramOutput::Text(_)) { "line" } else { "ok" },
+        });
+    }
+
+    /// Counts a system call, and sets `site` if the program is to be killed at this call.
+    fn count(&mut self, traced: &TracedCall) {
+        let name = traced.call.name;
+        let (call, event) = if traced.is_standard_output {
+            self.printing_threads.insert(traced.thread);
+            (ShownCall { name, file: Some("standard output".to_owned()) }, StepEvent::Output)
+        } else {
+            let file = traced.call.file.as_deref().map(|file| self.show_file(file));
+            let call = ShownCall { name, file };
+            let event = StepEvent::of(&call);
+            (call, event)
+        };
+        self.last_call = Some(call);
+        *self.calls.entry(name).or_default() += 1;
+        let step = self.count_step(event);
+        if self.armed_at.is_some() && self.is_target(name, step) {
+            let trigger = KillTrigger::Call(Some(name), self.calls[name]);
+            self.set_site(trigger, trigger);
+            self.killed_step = step;
+        }
+    }
+
+    fn count_step(&mut self, call: StepEvent) -> Option<StepId> {
+        let is_startup = match &self.output {
+            ProgramOutput::Operations(transcript) => transcript.printed() == 0,
+            ProgramOutput::Text(_) => self.oks == 0,
+        };
+        let previous = std::mem::replace(&mut self.last_event, call.clone());
+        let working_time = self.working_time();
+        let id =
+            self.coverage.record(Step { is_startup, previous, call }, self.oks, working_time)?;
+        let count = self.steps.entry(id).or_default();
+        *count += 1;
+        // An ordinary execution does not wait long enough for later occurrences.
+        if self.last_ok.elapsed() < LONG_EXECUTION {
+            let kind = &mut self.coverage.kinds[id];
+            kind.repeats = kind.repeats.max(*count);
+        }
+        Some(id)
+    }
+
+    /// Whether the plan selects this call.
+    fn is_target(&mut self, name: &str, step: Option<StepId>) -> bool {
+        let is_untried =
+            self.plan.is_checked && step.is_some_and(|id| !self.coverage.kinds[id].is_tried);
+        let (is_match, number) = match (self.plan.aim, self.plan.point.trigger) {
+            (Aim::Point, KillTrigger::Delay(_)) => return false,
+            (Aim::Point, KillTrigger::Call(target, number)) => {
+                (target.is_none_or(|target| target == name), number)
+            }
+            _ if is_untried => return true,
+            (Aim::Startup(_), _) if self.oks > 0 => return true,
+            (Aim::Untried { .. } | Aim::Startup(None), _) => return false,
+            (Aim::Step(id, number) | Aim::Startup(Some((id, number))), _) => {
+                (step == Some(id), number)
+            }
+        };
+        self.matches += u64::from(is_match);
+        self.matches == number
+    }
+
+    /// Formats the file of a system call. A path below the current directory is made relative.
+    fn show_file(&self, file: &Path) -> String {
+        let inside = self.current_dir.as_ref().and_then(|here| file.strip_prefix(here).ok());
+        let text = inside.unwrap_or(file).to_string_lossy();
+        match text.split_once(":[") {
+            Some((kind @ ("pipe" | "socket"), _)) => format!("a {kind}"),
+            _ if text.is_empty() => ".".to_owned(),
+            _ => text.into_owned(),
+        }
     }
 }

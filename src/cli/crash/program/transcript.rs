@@ -1,17 +1,23 @@
-//! Parses the output of one execution of the user's program, and checks the store against it.
+//! Parses the output of the user's program, and checks the store against it.
 //!
 //! An operation is confirmed once an `ok` line has acknowledged it. A key may hold the result of
 //! any operation that is not known to be superseded. A confirmed operation A supersedes an
 //! operation B if the same writer printed B earlier, or if B was confirmed before A was printed.
 //! The store's previous content is treated as confirmed before the first line. An unconfirmed batch
 //! must be present entirely or not at all.
+//!
+//! A transcript may span several executions. An operation that a kill left unconfirmed stays
+//! unconfirmed, and any confirmed operation of a later execution supersedes it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 
 use serde::Serialize;
 use serde_json::Value;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::Attributes;
 use crate::cli::bulk::{Operation, parse_operation};
@@ -116,6 +122,8 @@ struct PrintedOp {
     to: NamedKey,
     value: Option<ValueDigest>,
     writer: usize,
+    /// The number of earlier executions in the transcript.
+    execution: u32,
     /// The number of the output line that contains the operation.
     line: u64,
     /// The line number of the operation's `commit`. Equal to `line` if there is no `commit`.
@@ -133,7 +141,7 @@ struct UnconfirmedOps {
     committed: usize,
 }
 
-/// The parsed standard output of one execution.
+/// The parsed standard output of one execution, or of several consecutive executions.
 #[derive(Debug, Default)]
 pub(in crate::cli::crash) struct Transcript {
     operations: Vec<PrintedOp>,
@@ -141,13 +149,15 @@ pub(in crate::cli::crash) struct Transcript {
     /// The incomplete last line. It is ignored at the end, because the kill may have truncated it.
     partial: Vec<u8>,
     lines: u64,
+    /// The number of executions that were added with [`Transcript::append`].
+    appended: u32,
     /// The number of `ok` lines that confirmed an operation.
     pub(in crate::cli::crash) oks: u64,
     /// The number of confirmed operations.
     pub(in crate::cli::crash) confirmed: u64,
     /// Whether any operation was read from the pipe before its `ok`, in a separate read. If so, the
     /// program flushes its output.
-    has_announced: bool,
+    pub(super) has_announced: bool,
 }
 
 /// A key whose value the transcript does not allow.
@@ -160,6 +170,8 @@ pub(in crate::cli::crash) struct WrongKey {
     line: Option<u64>,
     expected: String,
     found: String,
+    /// The [`fingerprint`] of the value that was found.
+    fingerprint: Option<u64>,
 }
 
 impl WrongKey {
@@ -211,6 +223,30 @@ impl Transcript {
             }
         }
         Ok(())
+    }
+
+    /// Adds the transcript of the next execution. Its line numbers continue those of this
+    /// transcript.
+    pub(super) fn append(&mut self, later: Transcript) {
+        self.appended += 1;
+        let (offset, execution) = (self.lines, self.appended);
+        self.operations.extend(later.operations.into_iter().map(|it| PrintedOp {
+            execution,
+            line: it.line + offset,
+            batch: it.batch + offset,
+            // The addition saturates, so `UNCONFIRMED` keeps its value.
+            confirmed: it.confirmed.saturating_add(offset),
+            ..it
+        }));
+        self.writers.extend(later.writers);
+        self.writers.values_mut().for_each(|open| {
+            *open = UnconfirmedOps { writer: open.writer, ..UnconfirmedOps::default() };
+        });
+        self.partial = later.partial;
+        self.lines += later.lines;
+        self.oks += later.oks;
+        self.confirmed += later.confirmed;
+        self.has_announced |= later.has_announced;
     }
 
     /// How many operations were printed.
@@ -292,6 +328,7 @@ impl Transcript {
             to,
             value,
             writer,
+            execution: self.appended,
             line,
             batch: line,
             confirmed: UNCONFIRMED,
@@ -367,6 +404,7 @@ impl KeyChecker {
                 line: by.map(|it| it.line),
                 expected,
                 found: shown(found),
+                fingerprint: found.map(|value| fingerprint(key, value)),
             }
         };
         self.judgement.changed += u64::from(last.is_some() && !is_old);
@@ -375,10 +413,11 @@ impl KeyChecker {
         if last.is_some() || !is_old {
             let Some(first) = fitting.first() else {
                 let source = covering.find(fits);
+                let last_of_batch = source
+                    .filter(|it| it.confirmed == UNCONFIRMED)
+                    .and_then(|it| standing.iter().copied().find(|last| last.batch == it.batch));
                 return self.judgement.wrong.push(match source {
-                    Some(it) if it.confirmed == UNCONFIRMED => {
-                        wrong("torn", standing.iter().copied().find(|last| last.batch == it.batch))
-                    }
+                    Some(_) if last_of_batch.is_some() => wrong("torn", last_of_batch),
                     None if found.is_some() && !is_old => wrong("unprinted", last),
                     _ => wrong("lost", last),
                 });
@@ -389,7 +428,9 @@ impl KeyChecker {
         }
         for it in standing.iter().filter(|it| it.confirmed == UNCONFIRMED && it.batch != it.line) {
             let is_earlier = |other: &&PrintedOp| {
-                other.confirmed < it.line || (other.writer == it.writer && other.line < it.line)
+                other.confirmed < it.line
+                    || other.execution < it.execution
+                    || (other.writer == it.writer && other.line < it.line)
             };
             if fitting.iter().all(is_earlier) {
                 self.absent.push((it.batch, wrong("torn", Some(it))));
@@ -413,119 +454,35 @@ fn candidate_ops<'a>(covering: impl Iterator<Item = &'a PrintedOp>) -> Vec<&'a P
         };
         standing.extend(is_last.then_some(it));
     }
+    let confirmed = standing.iter().filter(|it| it.confirmed != UNCONFIRMED);
+    let newest_execution = confirmed.map(|it| it.execution).max().unwrap_or(0);
+    standing.retain(|it| it.execution >= newest_execution);
     standing
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Remembers the earlier values of all keys, to recognize a key that has gone back to one of them.
+#[derive(Debug, Default)]
+pub(super) struct ValueHistory(HashSet<u64>);
 
-    /// Builds an output line from shorthand: `a=1` is a put, `-a` a delete, `a..c` a range delete,
-    /// and `;` a commit. The prefix `A:` names the writer, and `ok:A` confirms that writer's
-    /// operations.
-    fn line(word: &str) -> String {
-        let (writer, rest) = word.split_once(':').unwrap_or(("", word));
-        let fields = match (rest.split_once('='), rest.split_once(".."), rest.strip_prefix('-')) {
-            _ if writer == "ok" || rest == "ok" => return word.replace(':', " ") + "\n",
-            (Some((key, value)), ..) => format!(r#""put","key":"{key}","value":"{value}""#),
-            (_, Some((from, to)), _) => format!(r#""del_range","from":"{from}","to":"{to}""#),
-            (.., Some(key)) => format!(r#""del","key":"{key}""#),
-            _ => r#""commit""#.to_owned(),
-        };
-        format!("{{\"writer\":\"{writer}\",\"op\":{fields}}}\n")
+impl ValueHistory {
+    pub(super) fn add_contents(&mut self, contents: &StoreContents) {
+        self.0.extend(contents.pairs.iter().map(|(key, value)| fingerprint(key, value)));
     }
 
-    fn holdings(pairs: &str) -> StoreContents {
-        let pairs = pairs.split_whitespace().filter_map(|pair| pair.split_once('='));
-        let pairs = pairs.map(|(key, value)| {
-            (
-                NamedKey::new(None, key.as_bytes()),
-                ValueDigest::new(value.as_bytes(), Attributes::default()),
-            )
-        });
-        StoreContents { pairs: pairs.collect(), now_ms: 100, has_attributes: true }
+    pub(super) fn add_transcript(&mut self, transcript: &Transcript) {
+        let operations = transcript.operations.iter();
+        self.0.extend(operations.filter_map(|it| Some(fingerprint(&it.from, it.value.as_ref()?))));
     }
 
-    fn wrong(before: &StoreContents, text: &str, after: &StoreContents) -> String {
-        let mut transcript = Transcript::default();
-        text.as_bytes().chunks(7).for_each(|part| transcript.feed(part).unwrap());
-        let wrong = transcript.check(before, after).wrong;
-        wrong
-            .iter()
-            .map(|it| format!("{} {}", it.kind, it.key).replace('"', ""))
-            .collect::<Vec<_>>()
-            .join(", ")
-    }
-
-    /// Each case lists the previous content, the printed lines, the final content, and the expected
-    /// violations.
-    #[test]
-    fn a_store_may_hold_only_what_the_lines_allow() {
-        for (before, words, after, expected) in [
-            ("", "a=1 b=1 ok", "a=1 b=1", ""),
-            ("", "a=1 b=1 ok", "a=1", "lost b"),
-            ("", "a=1 ok b=1 c=1", "a=1 c=1", ""),
-            ("a=0", "a=1 ok", "a=0", "lost a"),
-            ("a=0", "a=1 a=2 ok", "a=1", "lost a"),
-            ("a=0", "a=1 ok a=2 a=3", "a=2", ""),
-            ("a=0 z=0", "a=1", "a=0", "lost z"),
-            ("a=0", "", "a=7 b=7", "unprinted a, unprinted b"),
-            ("a=0", "-a ok", "a=0", "lost a"),
-            ("a=0", "-a", "", ""),
-            ("a=0 b=0 c=0", "a..c ok b=1 ok", "b=1 c=0", ""),
-            ("a=0 b=0 c=0", "b=1 ok a..c ok", "b=1", "lost b, lost c"),
-            ("b=0", "c..a ok", "b=0", ""),
-            // Batches.
-            ("", "a=1 b=1 ;", "", ""),
-            ("", "a=1 b=1 ;", "a=1 b=1", ""),
-            ("", "a=1 b=1 ;", "b=1", "torn a"),
-            ("", "a=1 a=2 ;", "a=1", "torn a"),
-            ("a=1", "a=1 b=1 ;", "a=1", ""),
-            ("", "a=1 b=1 ; a=2 ;", "a=2 b=1", ""),
-            ("", "a=1 ; a=2 b=2 ;", "a=1 b=2", "torn a"),
-            ("a=0 b=0", "a..c ;", "b=0", "torn b"),
-            // Operations of different writers that overlap in time may take effect in either order.
-            ("", "A:a=1 B:b=1 ok:B", "b=1", ""),
-            ("", "A:a=1 B:b=1 ok:B ok", "a=1", "lost b"),
-            ("", "A:a=1 B:a=2 ok:A ok:B", "a=1", ""),
-            ("", "A:a=1 B:a=2 ok:B ok:A", "a=2", ""),
-            ("", "A:a=1 ok:A B:a=2 ok:B", "a=1", "lost a"),
-            ("", "A:a=1 B:a=2 ok:B B:a=3 ok:B", "a=1", ""),
-            ("", "A:a=1 A:b=1 B:a=2 A:; ok:B", "a=2 b=1", ""),
-        ] {
-            let text: String = words.split_whitespace().map(line).collect();
-            let found = wrong(&holdings(before), &text, &holdings(after));
-            assert_eq!(found, expected, "{before} | {words} | {after}");
+    /// Changes `unprinted` to `lost` if the key has one of its earlier values.
+    pub(super) fn reclassify(&self, key: &mut WrongKey) {
+        if key.kind == "unprinted" && key.fingerprint.is_some_and(|it| self.0.contains(&it)) {
+            key.kind = "lost";
         }
     }
+}
 
-    #[test]
-    fn unrelated_and_truncated_lines_are_ignored() {
-        let (empty, put) = (holdings(""), line("a=1"));
-        for rest in ["OK\n", "okay\n", "ok", "ok 7\n", "{\"t\":\"ack\"}\n", "{\"op\":\"pu"] {
-            assert_eq!(wrong(&empty, &format!("{put}{rest}"), &empty), "", "{rest}");
-        }
-        assert_eq!(wrong(&empty, &format!("hello\n{put}\nok\r\n"), &empty), "lost a");
-        let why = Transcript::default().feed(b"\n{\"op\":\"set\"}\n").unwrap_err();
-        assert!(why.starts_with("line 2 of the program's output: unknown operation"), "{why}");
-    }
-
-    /// In these cases the store is read at time 100 ms, so an expiry time of 100 has passed and 101
-    /// has not.
-    #[test]
-    fn expiry_times_and_keyspaces_are_checked() {
-        let put =
-            |more: &str| format!("{{\"op\":\"put\",\"key\":\"a\",\"value\":\"1\",{more}}}\nok\n");
-        let (empty, mut kept) = (holdings(""), holdings("a=1"));
-        assert_eq!(wrong(&empty, &put("\"keyspace\":\"default\""), &kept), "");
-        assert_eq!(wrong(&kept, &put("\"keyspace\":\"k\""), &kept), "lost a in k");
-        let all = "{\"op\":\"del_range\",\"keyspace\":\"k\",\"from\":\"\"}\nok\n";
-        assert_eq!(wrong(&kept, &(put("\"keyspace\":\"k\"") + all), &kept), "");
-        assert_eq!(wrong(&empty, &put("\"expires_ms\":100"), &empty), "");
-        assert_eq!(wrong(&empty, &put("\"expires_ms\":101"), &empty), "lost a");
-        kept.pairs.values_mut().for_each(|it| it.attributes = Attributes::expiring(200));
-        assert_eq!(wrong(&empty, &put("\"expires_ms\":190"), &kept), "");
-        assert_eq!(wrong(&kept, &put("\"expires_ms\":300"), &kept), "lost a");
-        assert_eq!(wrong(&kept, &put("\"expires_ms\":null"), &kept), "lost a");
-    }
+/// A hash of a key together with a value.
+fn fingerprint(key: &NamedKey, value: &ValueDigest) -> u64 {
+    xxh3_64_with_seed(&key.0, value.hash)
 }

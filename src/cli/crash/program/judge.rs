@@ -1,0 +1,273 @@
+//! Decides whether the data that the executions have left behind is acceptable.
+#![allow(clippy::disallowed_methods, reason = "writes a file for --check, outside any store")]
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+
+use super::checks::{self, CommandRunner, ContentSource, Reading};
+use super::execution::{ProgramExecution, ProgramOutput};
+use super::transcript::{StoreContents, Transcript, ValueHistory, WrongKey};
+use crate::cli::scratch::ScratchDir;
+use crate::cli::{CliResult, CommandError, plural};
+
+pub(super) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
+
+/// Why a run ends before its last cycle.
+pub(super) enum ProgramFailure {
+    Violation(Violation),
+    /// The test is inconclusive, for the given reason.
+    Undecided(String),
+}
+
+/// Data that violates a guarantee.
+pub(super) struct Violation {
+    pub(super) what: String,
+    /// The wrong keys. The list is empty if the data is unreadable, or if `--check` rejected it.
+    pub(super) keys: Vec<WrongKey>,
+    /// Mistakes in the use of the test that could explain the violation too.
+    pub(super) notes: Vec<String>,
+}
+
+impl ProgramFailure {
+    fn damage(what: String) -> ProgramFailure {
+        ProgramFailure::Violation(Violation { what, keys: Vec::new(), notes: Vec::new() })
+    }
+}
+
+/// Compares the keys of a database with the operations that the program printed.
+pub(super) struct KeyJudge {
+    pub(super) source: ContentSource,
+    /// The contents at the last reading.
+    contents: StoreContents,
+    history: ValueHistory,
+    /// Why `--dump` failed before the first cycle. It is `None` once the dump has worked.
+    first_error: Option<String>,
+    has_seen_key: bool,
+    /// Whether any execution has shown that the program flushes its output.
+    has_flushed: bool,
+    /// The number of keys that confirmed operations changed before a kill.
+    pub(super) changed: u64,
+    /// The number of keys that confirmed operations set to their existing value before a kill.
+    pub(super) unchanged: u64,
+}
+
+impl KeyJudge {
+    /// Reads the starting contents. A failing dump counts as an empty database, because the program
+    /// may not have created the database yet.
+    pub(super) fn begin(source: ContentSource, runner: &CommandRunner<'_>) -> CliResult<KeyJudge> {
+        let (contents, first_error) = match &source {
+            ContentSource::Store(dir) => (checks::read_store(dir)?.unwrap_or_default(), None),
+            ContentSource::Command(_) => match runner.read(&source)? {
+                Reading::Contents(contents) => (contents, None),
+                Reading::NoStore => (StoreContents::default(), None),
+                Reading::Unreadable(why) => (StoreContents::default(), Some(why)),
+            },
+        };
+        let mut history = ValueHistory::default();
+        history.add_contents(&contents);
+        Ok(KeyJudge {
+            source,
+            has_seen_key: !contents.pairs.is_empty(),
+            contents,
+            history,
+            first_error,
+            has_flushed: false,
+            changed: 0,
+            unchanged: 0,
+        })
+    }
+
+    /// Judges the database after the executions since the last reading, and takes their
+    /// transcripts.
+    pub(super) fn judge(
+        &mut self,
+        runner: &CommandRunner<'_>,
+        executions: &mut [ProgramExecution],
+    ) -> CliResult<Option<ProgramFailure>> {
+        let mut transcript = Transcript::default();
+        for execution in executions.iter_mut() {
+            if let ProgramOutput::Operations(later) = &mut execution.output {
+                transcript.append(std::mem::take(later));
+            }
+        }
+        self.has_flushed |= transcript.has_announced;
+        let was_killed = has_kill(executions);
+        let reading = self.read(runner, was_killed)?;
+        let is_missing = matches!(reading, Reading::NoStore);
+        let (found, first_error) = match reading {
+            Reading::Contents(found) => (found, self.first_error.take()),
+            Reading::NoStore => (checks::empty_contents(), None),
+            // The database may not have been created yet.
+            Reading::Unreadable(_) if self.first_error.is_some() && transcript.oks == 0 => {
+                (checks::empty_contents(), None)
+            }
+            Reading::Unreadable(why) => return Ok(Some(self.unreadable(&why, was_killed))),
+        };
+        self.has_seen_key |= !found.pairs.is_empty();
+        let mut result = transcript.check(&self.contents, &found);
+        self.contents = found;
+        if result.wrong.is_empty() {
+            self.history.add_transcript(&transcript);
+            if was_killed {
+                self.changed += result.changed;
+                self.unchanged += result.unchanged;
+            }
+            return Ok(Self::missing_oks(&transcript, executions));
+        }
+
+        let may_buffer = !self.has_flushed && transcript.seems_buffered();
+        if !may_buffer {
+            result.wrong.iter_mut().for_each(|key| self.history.reclassify(key));
+        }
+        let mut notes = Vec::new();
+        if let Some(key) = result.wrong.iter().find(|key| key.kind == "unprinted") {
+            notes.extend(first_error.map(|why| {
+                format!("the database was assumed to be empty at first, because {why}")
+            }));
+            if may_buffer {
+                notes.insert(0, format!("{key}; {HOW_TO_PRINT}"));
+                return Ok(Some(ProgramFailure::Undecided(notes.join("\n  "))));
+            }
+            notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
+        }
+        let may_have_threads =
+            !runner.supervisor.is_tracing || executions.iter().any(|it| it.printing_threads > 1);
+        if may_have_threads && transcript.may_mix_writers() {
+            let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
+            notes.push(note.to_owned());
+        }
+        notes.extend(self.source_note(is_missing));
+        let what = format!("{} wrong", plural(result.wrong.len() as u64, "key"));
+        Ok(Some(ProgramFailure::Violation(Violation { what, keys: result.wrong, notes })))
+    }
+
+    /// Reads the database. A dump that has worked before gets a second attempt.
+    fn read(&self, runner: &CommandRunner<'_>, was_killed: bool) -> CliResult<Reading> {
+        let is_dump = matches!(self.source, ContentSource::Command(_));
+        let attempt = || match runner.read(&self.source) {
+            // The dump has printed keys in the right format before, so the kill garbled its output.
+            Err(CommandError::Usage(why)) if is_dump && was_killed && self.has_seen_key => {
+                Ok(Reading::Unreadable(why))
+            }
+            reading => reading,
+        };
+        match attempt()? {
+            Reading::Unreadable(_) if is_dump && self.first_error.is_none() => attempt(),
+            reading => Ok(reading),
+        }
+    }
+
+    fn unreadable(&self, why: &str, was_killed: bool) -> ProgramFailure {
+        match self.source {
+            _ if self.first_error.is_some() => {
+                ProgramFailure::Undecided(format!("the dump has not worked in this run: {why}"))
+            }
+            _ if was_killed => ProgramFailure::damage(format!(
+                "the database cannot be read after this kill: {why}"
+            )),
+            ContentSource::Store(_) => ProgramFailure::damage(why.to_owned()),
+            ContentSource::Command(_) => ProgramFailure::Undecided(why.to_owned()),
+        }
+    }
+
+    /// Returns a note if the test may be reading the wrong database.
+    fn source_note(&self, is_missing: bool) -> Option<String> {
+        match &self.source {
+            ContentSource::Store(dir) if is_missing => Some(format!(
+                "there is no store in {} (if the program writes elsewhere, see --db and --dump)",
+                dir.display()
+            )),
+            ContentSource::Command(_) if !self.has_seen_key => Some(
+                "the dump has never printed a key, so check that it reads the program's database"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
+    }
+
+    /// Returns a failure if the last execution was killed because it printed no `ok` in time.
+    fn missing_oks(
+        transcript: &Transcript,
+        executions: &[ProgramExecution],
+    ) -> Option<ProgramFailure> {
+        let last = executions.last().filter(|last| last.has_timed_out())?;
+        Some(ProgramFailure::Undecided(format!(
+            "the program printed {} but no `ok` within --wait; {HOW_TO_PRINT}{}",
+            plural(transcript.printed(), "operation"),
+            last.errors
+        )))
+    }
+}
+
+/// Runs the user's `--check` command.
+pub(super) struct CommandJudge {
+    pub(super) command: String,
+    /// The file that `BEACH_PRINTED` names. It holds the whole lines of all executions so far.
+    printed: File,
+    printed_path: PathBuf,
+    _scratch: ScratchDir,
+    has_passed: bool,
+}
+
+impl CommandJudge {
+    /// Runs the check on the starting contents. It may fail until the program has created its
+    /// files.
+    pub(super) fn begin(command: &str, runner: &CommandRunner<'_>) -> CliResult<CommandJudge> {
+        let scratch = ScratchDir::create("crash-run")?;
+        let path = scratch.0.join("printed");
+        let printed = File::create(&path).map_err(CommandError::file("create", &path))?;
+        let mut judge = CommandJudge {
+            command: command.to_owned(),
+            printed,
+            printed_path: path,
+            _scratch: scratch,
+            has_passed: false,
+        };
+        judge.has_passed = judge.run(runner)?.is_none();
+        Ok(judge)
+    }
+
+    /// Judges the data after the executions since the last check.
+    ///
+    /// A failed check is not repeated, because its first run may have changed the data.
+    pub(super) fn judge(
+        &mut self,
+        runner: &CommandRunner<'_>,
+        executions: &[ProgramExecution],
+    ) -> CliResult<Option<ProgramFailure>> {
+        for execution in executions {
+            if let ProgramOutput::Text(text) = &execution.output {
+                let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+                let written = self.printed.write_all(&text[..end]);
+                written.map_err(CommandError::file("write", &self.printed_path))?;
+            }
+        }
+        let Some(complaint) = self.run(runner)? else {
+            self.has_passed = true;
+            return Ok(None);
+        };
+        Ok(Some(match (self.has_passed, has_kill(executions)) {
+            (true, true) => {
+                ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
+            }
+            (true, false) => {
+                ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
+            }
+            (false, _) => ProgramFailure::Undecided(format!(
+                "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
+            )),
+        }))
+    }
+
+    /// Returns the complaint of the check, indented for an error message.
+    fn run(&self, runner: &CommandRunner<'_>) -> CliResult<Option<String>> {
+        let variables = [("BEACH_PRINTED", self.printed_path.as_os_str())];
+        let complaint = runner.run_shell("--check", &self.command, &variables)?;
+        Ok(complaint.map(|text| text.replace('\n', "\n  ")))
+    }
+}
+
+fn has_kill(executions: &[ProgramExecution]) -> bool {
+    executions.iter().any(|execution| execution.site.is_some())
+}

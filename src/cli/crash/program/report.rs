@@ -1,0 +1,178 @@
+//! Prints the cycles and the result of `beach-crash run -- PROGRAM`.
+
+use serde::Serialize;
+
+use super::checks::ContentSource;
+use super::execution::ProgramExecution;
+use super::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
+use super::kill_point::{KillSite, KillTrigger};
+use super::transcript::WrongKey;
+use super::{DEFAULT_WAIT, Judge, ProgramArgs, ProgramCounts, ProgramTest};
+use crate::cli::crash::campaign;
+use crate::cli::crash::run::NOTHING_LOST;
+use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, quoted};
+
+/// The maximum number of wrong keys in the text output.
+const LISTED_MAX: usize = 10;
+
+const HOW_TO_VARY: &str = "let the program put $BEACH_SEED into its values";
+
+/// Prints the JSON object of a cycle.
+pub(super) fn cycle(
+    cycle: u64,
+    execution: &ProgramExecution,
+    checked: bool,
+    out: &mut Output,
+) -> CliResult<()> {
+    let (site, acknowledged) = (execution.site.as_ref(), execution.confirmed());
+    out.report(fields!("cycle", cycle, killed: site.is_some(), acknowledged, checked, ..site: site.map(site_fields)))?;
+    out.flush_stdout()
+}
+
+impl ProgramTest<'_> {
+    /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
+    pub(super) fn conclude(&self, out: &mut Output) -> CliResult {
+        if let Some(why) = self.why_vacuous() {
+            return Err(CommandError::Vacuous(format!("the run proves nothing: {why}")));
+        }
+        let (changed, unchanged) = self.key_changes();
+        if unchanged > changed {
+            out.warn(format_args!("most writes set a key to its existing value, so losing them could not be detected; {HOW_TO_VARY}"));
+        }
+        self.summarize(0, out)?;
+        out.line(match self.judge {
+            Judge::Keys(_) => NOTHING_LOST,
+            Judge::Command(_) => "no damage was found: the check passed each time after the kills",
+        })?;
+        Ok(Status::Done)
+    }
+
+    pub(super) fn report_failure(&self, failure: ProgramFailure, out: &mut Output) -> CliResult {
+        let cycle = self.counts.cycles;
+        let first_cycle = cycle + 1 - self.unchecked.len() as u64;
+        let describe = |(cycle, execution): (u64, &ProgramExecution)| match &execution.site {
+            Some(site) => format!("cycle {cycle}, killed {site}"),
+            None => format!("cycle {cycle}, in which the program exited by itself"),
+        };
+        let endings: Vec<String> = (first_cycle..).zip(&self.unchecked).map(describe).collect();
+        let endings = endings.join(";\n  then ");
+        let Violation { what, keys, notes } = match failure {
+            ProgramFailure::Violation(violation) => violation,
+            ProgramFailure::Undecided(why) => {
+                return Err(CommandError::Vacuous(format!("no verdict: {endings}: {why}")));
+            }
+        };
+        list(&keys, out)?;
+        let lines = [vec![what], notes].concat();
+        let seed = self.seed(first_cycle);
+        let again = self.repeat_command(seed);
+        let site = self.unchecked.iter().rev().find_map(|execution| execution.site.as_ref());
+        out.report(fields!("violation", cycle, seed, what: lines.join("; "), ..site: site.map(site_fields), again: &again))?;
+        self.summarize(1, out)?;
+        let is_timed = self
+            .unchecked
+            .iter()
+            .filter_map(|it| it.site.as_ref())
+            .any(|site| matches!(site.repeat_point.trigger, KillTrigger::Delay(_)));
+        let first = if keys.is_empty() { "restore or remove the damaged files, and " } else { "" };
+        let caveat = if is_timed { " (the kill is timed, so the result may differ)" } else { "" };
+        let lines = lines.join("\n  ");
+        let message = format!("{endings}: {lines}\n  to reproduce, {first}run{caveat}:\n  {again}");
+        campaign::verdict(Some(message), out)
+    }
+
+    /// Returns the reason why a run without a violation has tested nothing, if there is a reason.
+    fn why_vacuous(&self) -> Option<String> {
+        let kinds = &self.planner.coverage.kinds;
+        let has_only_printed =
+            self.runner.supervisor.is_tracing && kinds.iter().all(|kind| kind.is_output);
+        Some(match &self.judge {
+            Judge::Keys(_) if self.counts.operations == 0 => {
+                format!("no operation was confirmed; {HOW_TO_PRINT}")
+            }
+            _ if self.counts.kills == 0 => {
+                "the program always ended before it was killed; let it write for longer".to_owned()
+            }
+            Judge::Keys(judge) if judge.changed == 0 => format!(
+                "the writes confirmed before a kill changed no value, so a lost write could not be detected; {HOW_TO_VARY}"
+            ),
+            Judge::Command(_) if has_only_printed => {
+                "the program made no system call that changes a file or sends data".to_owned()
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns the command line that repeats the unchecked executions.
+    fn repeat_command(&self, seed: u64) -> String {
+        let ProgramArgs { no_trace, wait, program, .. } = self.args;
+        let source = match &self.judge {
+            Judge::Command(judge) => format!("--check {}", quoted(&judge.command)),
+            Judge::Keys(judge) => match &judge.source {
+                ContentSource::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
+                ContentSource::Command(command) => format!("--dump {}", quoted(command)),
+            },
+        };
+        let point = |it: &ProgramExecution| {
+            it.site.as_ref().map_or(it.plan.point, |site| site.repeat_point).to_string()
+        };
+        let points = self.unchecked.iter().map(point).collect::<Vec<_>>().join(",");
+        let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {points}");
+        line.extend(no_trace.then_some(" --no-trace"));
+        line.extend((*wait != DEFAULT_WAIT).then(|| format!(" --wait {}", wait.as_secs_f64())));
+        program
+            .iter()
+            .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
+    }
+
+    fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {
+        let ProgramCounts { cycles, kills, kills_at_calls, operations, states } = self.counts;
+        let (seed, traced) = (self.first_seed, self.runner.supervisor.is_tracing);
+        let (changed, unchanged) = self.key_changes();
+        let coverage = &self.planner.coverage;
+        let (kinds, killed) = (coverage.kinds.len() as u64, coverage.killed_count());
+        out.summary(fields!(
+            seed,
+            ..counts: &self.counts,
+            changed,
+            unchanged,
+            step_kinds: traced.then_some(kinds),
+            step_kinds_killed: traced.then_some(killed),
+            traced,
+            power_loss_tested: false,
+            violations,
+        ))?;
+        let work = match self.judge {
+            Judge::Keys(_) => plural(operations, "confirmed operation"),
+            Judge::Command(_) => plural(states, "check"),
+        };
+        out.line(format_args!(
+            "{}, {} ({kills_at_calls} at system calls), {work}, {}, seed {seed}",
+            plural(cycles, "cycle"),
+            plural(kills, "kill"),
+            plural(violations, "violation"),
+        ))?;
+        if traced {
+            out.line(format_args!(
+                "killed at {killed} of {} of step (a step is a pair of consecutive system calls)",
+                plural(kinds, "kind")
+            ))?;
+        }
+        out.line("power loss was not tested: use `beach-crash power` to find a missing fsync")
+    }
+}
+
+fn site_fields(site: &KillSite) -> impl Serialize + use<> {
+    let call = site.call.as_ref().map(|call| call.name);
+    let file = site.call.as_ref().and_then(|call| call.file.clone());
+    fields!(kill_at: site.point.to_string(), call, file)
+}
+
+fn list(keys: &[WrongKey], out: &mut Output) -> CliResult<()> {
+    keys.iter().try_for_each(|key| out.report(key.fields()))?;
+    keys.iter().take(LISTED_MAX).try_for_each(|key| out.line(key))?;
+    match keys.len().saturating_sub(LISTED_MAX) {
+        0 => Ok(()),
+        more => out.line(format_args!("and {more} more, which --json lists")),
+    }
+}
