@@ -1,5 +1,7 @@
 //! System limits of a process.
 
+use std::sync::OnceLock;
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The highest limit on open files that the system is certain to honor, if the hard limit does not
@@ -9,6 +11,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// is 10,240. Newer versions accept an infinite one, but still enforce `kern.maxfilesperproc`.
 const OPEN_FILES_CEILING: Option<u64> =
     if cfg!(target_vendor = "apple") { Some(10_240) } else { None };
+
+/// The limit on open files before [`raise_open_files`] first changed it.
+static STARTING_OPEN_FILES: OnceLock<Rlimit> = OnceLock::new();
 
 /// Number of threads that can run at the same time.
 #[must_use]
@@ -29,8 +34,21 @@ pub fn open_files_max() -> u64 {
 /// If the system refuses, the limit is unchanged. Opening a store that has too many files then
 /// fails.
 pub fn raise_open_files() {
-    if let Some(limit) = raised(getrlimit(Resource::Nofile), OPEN_FILES_CEILING) {
+    let current = getrlimit(Resource::Nofile);
+    if let Some(limit) = raised(current, OPEN_FILES_CEILING) {
+        STARTING_OPEN_FILES.get_or_init(|| current);
         let _ = setrlimit(Resource::Nofile, limit);
+    }
+}
+
+/// Gives a child process the limit on open files that this process started with. If the system
+/// refuses, the child keeps the raised limit.
+#[cfg(all(target_os = "linux", feature = "cli"))]
+pub(crate) fn restore_open_files(child: i32) {
+    use rustix::process::{Pid, prlimit};
+
+    if let (Some(child), Some(limit)) = (Pid::from_raw(child), STARTING_OPEN_FILES.get()) {
+        let _ = prlimit(Some(child), Resource::Nofile, *limit);
     }
 }
 

@@ -10,6 +10,8 @@ pub(crate) mod heap;
 #[cfg(target_family = "wasm")]
 pub mod host;
 pub mod inline;
+#[cfg(all(target_os = "linux", feature = "cli"))]
+pub(crate) mod inodes;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod limits;
@@ -32,7 +34,8 @@ pub mod threads;
 #[cfg(target_os = "linux")]
 mod time_slice;
 #[cfg(target_os = "linux")]
-mod trace;
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` records calls"))]
+pub(crate) mod trace;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod usage;

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use rustix::process::{
@@ -130,10 +131,21 @@ impl SystemCall {
     #[must_use]
     pub fn names() -> Vec<&'static str> {
         cfg_select! {
-            target_os = "linux" => trace::call_names().collect(),
+            target_os = "linux" => trace::calls::names().collect(),
             _ => Vec::new(),
         }
     }
+}
+
+/// A [`SystemCall`] with the details that only this crate uses.
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` reads the details"))]
+pub(crate) struct TracedCall {
+    pub(crate) call: SystemCall,
+    /// The id of the calling thread.
+    pub(crate) thread: i32,
+    /// Whether the call writes to the file that the root process started with as its descriptor 1.
+    pub(crate) is_standard_output: bool,
 }
 
 /// Runs a program and ensures that none of its descendants outlives the run. This process must not
@@ -186,37 +198,81 @@ impl Supervisor {
     ///
     /// `at_call` is called before each [`SystemCall`], and returning false prevents the call. It is
     /// also called with `None` after every system call of any kind. The traced thread is stopped
-    /// while `at_call` runs. `meanwhile` is called repeatedly, and should sleep briefly.
+    /// while `at_call` runs.
+    ///
+    /// `meanwhile` is called repeatedly on the calling thread, and should wait briefly. When the
+    /// command has ended, the supervisor drops `command` and unparks the calling thread. The run
+    /// therefore ends without delay if `meanwhile` waits with [`std::thread::park_timeout`], or
+    /// polls a pipe whose writing end only `command` and its processes hold.
     ///
     /// # Errors
     /// The operating system's error, if the command cannot be started.
     pub fn run(
         self,
+        command: Command,
+        mut at_call: impl FnMut(Option<SystemCall>) -> bool + Send,
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        let at_call = move |traced: Option<TracedCall>| at_call(traced.map(|traced| traced.call));
+        self.run_detailed(command, at_call, meanwhile)
+    }
+
+    /// Like [`Supervisor::run`], but `at_call` also learns which thread makes each call, and
+    /// whether the call prints.
+    pub(crate) fn run_detailed(
+        self,
+        command: Command,
+        at_call: impl FnMut(Option<TracedCall>) -> bool + Send,
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        #[cfg(target_os = "linux")]
+        if self.is_tracing {
+            let mut observer = trace::kill_points::KillPoints::new(at_call);
+            return self.run_observed(command, &mut observer, meanwhile);
+        }
+        drop(at_call);
+        self.supervise(command, |child| ChildProcess::from(child).wait(), meanwhile)
+    }
+
+    /// Like [`Supervisor::run`], but always traces, and reports every event to `observer`.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn run_observed(
+        self,
         mut command: Command,
-        at_call: impl FnMut(Option<SystemCall>) -> bool + Send,
+        observer: &mut (impl trace::Observer + Send),
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        trace::ptrace::prepare(&mut command);
+        let follow = move |child: Child| trace::follow(Pid::from_child(&child), observer);
+        self.supervise(command, follow, meanwhile)
+    }
+
+    /// Spawns the command on a new thread, on which `wait` then waits for the child to exit.
+    fn supervise(
+        self,
+        mut command: Command,
+        wait: impl FnOnce(Child) -> io::Result<ExitStatus> + Send,
         mut meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
         command.process_group(0);
         let (pid_sender, started) = mpsc::channel();
-        let follow = move || {
-            #[cfg(target_os = "linux")]
-            if self.is_tracing {
-                trace::prepare(&mut command);
-            }
-            let child = command.spawn()?;
-            let root = Pid::from_child(&child);
-            pid_sender.send(root).map_err(io::Error::other)?;
-            #[cfg(target_os = "linux")]
-            if self.is_tracing {
-                return trace::follow(root, at_call);
-            }
-            drop(at_call);
-            ChildProcess::from(child).wait()
+        let (has_ended, caller) = (&AtomicBool::new(false), std::thread::current());
+        let follow = move || -> io::Result<ExitStatus> {
+            let ended = command.spawn().and_then(|child| {
+                pid_sender.send(Pid::from_child(&child)).map_err(io::Error::other)?;
+                wait(child)
+            });
+            // The flag is set before `meanwhile` is woken, so that it is not called once more.
+            has_ended.store(true, Ordering::SeqCst);
+            drop(command);
+            caller.unpark();
+            ended
         };
         let (group, ended) = std::thread::scope(|scope| {
             let follower = scope.spawn(follow);
             let group = started.recv().ok();
-            while !follower.is_finished() && meanwhile() {}
+            // A follower that panics finishes without setting the flag.
+            while !has_ended.load(Ordering::SeqCst) && !follower.is_finished() && meanwhile() {}
             group.map(kill_group);
             (group, follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
@@ -224,8 +280,8 @@ impl Supervisor {
         if self.adopts {
             trace::end_orphans();
         }
-        // Wait about a second at most for the process group to become empty. A zombie stays in the
-        // group until it is reaped, which may never happen.
+        // The process group is usually empty by now. Otherwise wait about a second at most: a zombie
+        // stays in the group until it is reaped, which may never happen.
         for _ in (0..1000).take_while(|_| group.is_some_and(kill_group)) {
             ThreadRuntime::default().sleep_us(1000);
         }

@@ -1,0 +1,315 @@
+//! Decodes the numbers and arguments of system calls.
+
+use std::ffi::c_long;
+
+use super::tracee::Tracee;
+
+/// The kernel's `AUDIT_ARCH_*` value for this build. It is `None` on an architecture where the
+/// tracer can find kill points, but cannot make a call fail or recognise a foreign call.
+pub(crate) const NATIVE_ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
+    Some(0xc000_003e)
+} else if cfg!(target_arch = "aarch64") {
+    Some(0xc000_00b7)
+} else {
+    None
+};
+const I386: u32 = 0x4000_0003;
+const ARM: u32 = 0x4000_0028;
+
+/// The x32 ABI has the architecture of x86-64, and sets this bit in the number of each call.
+const X32_BIT: u64 = 1 << 30;
+
+/// The `ioctl` requests `FICLONE` and `FICLONERANGE`.
+const REFLINK_REQUESTS: [i32; 2] = [0x4004_9409, 0x4020_940d];
+
+type CallTable = &'static [(c_long, &'static str)];
+
+/// The system calls that change a file or a directory, or send output. Crash tests kill a process
+/// only at these calls. Stores to a memory-mapped file are visible too, but involve no system call.
+const CHANGING_CALLS: CallTable = &[
+    (libc::SYS_write, "write"),
+    (libc::SYS_writev, "writev"),
+    (libc::SYS_pwrite64, "pwrite64"),
+    (libc::SYS_pwritev, "pwritev"),
+    (libc::SYS_pwritev2, "pwritev2"),
+    (libc::SYS_sendto, "sendto"),
+    (libc::SYS_sendmsg, "sendmsg"),
+    (libc::SYS_sendmmsg, "sendmmsg"),
+    (libc::SYS_sendfile, "sendfile"),
+    (libc::SYS_splice, "splice"),
+    (libc::SYS_vmsplice, "vmsplice"),
+    (libc::SYS_tee, "tee"),
+    (libc::SYS_fsync, "fsync"),
+    (libc::SYS_fdatasync, "fdatasync"),
+    (libc::SYS_sync, "sync"),
+    (libc::SYS_syncfs, "syncfs"),
+    (libc::SYS_fallocate, "fallocate"),
+    (libc::SYS_truncate, "truncate"),
+    (libc::SYS_ftruncate, "ftruncate"),
+    (libc::SYS_copy_file_range, "copy_file_range"),
+    (libc::SYS_msync, "msync"),
+    (libc::SYS_io_submit, "io_submit"),
+    (libc::SYS_io_uring_enter, "io_uring_enter"),
+    (libc::SYS_openat, "openat"),
+    (libc::SYS_openat2, "openat2"),
+    (libc::SYS_mkdirat, "mkdirat"),
+    (libc::SYS_mknodat, "mknodat"),
+    (libc::SYS_linkat, "linkat"),
+    (libc::SYS_symlinkat, "symlinkat"),
+    (libc::SYS_unlinkat, "unlinkat"),
+    (libc::SYS_renameat2, "renameat2"),
+];
+
+/// The changing calls that only some architectures have.
+#[cfg(target_arch = "x86_64")]
+const ARCHITECTURE_CALLS: CallTable = &[
+    (libc::SYS_renameat, "renameat"),
+    (libc::SYS_sync_file_range, "sync_file_range"),
+    (libc::SYS_open, "open"),
+    (libc::SYS_creat, "creat"),
+    (libc::SYS_mkdir, "mkdir"),
+    (libc::SYS_mknod, "mknod"),
+    (libc::SYS_link, "link"),
+    (libc::SYS_symlink, "symlink"),
+    (libc::SYS_unlink, "unlink"),
+    (libc::SYS_rmdir, "rmdir"),
+    (libc::SYS_rename, "rename"),
+];
+// The `libc` crate does not define these two numbers for every C library.
+#[cfg(target_arch = "aarch64")]
+const ARCHITECTURE_CALLS: CallTable = &[(38, "renameat"), (84, "sync_file_range")];
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+const ARCHITECTURE_CALLS: CallTable = &[];
+
+/// The calls that are no kill points, but that a record of the changes must take into account.
+const PREPARING_CALLS: CallTable = &[
+    #[cfg(target_pointer_width = "64")]
+    (libc::SYS_mmap, "mmap"),
+    (libc::SYS_mprotect, "mprotect"),
+    #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+    (libc::SYS_pkey_mprotect, "pkey_mprotect"),
+    (libc::SYS_ioctl, "ioctl"),
+    (libc::SYS_io_uring_setup, "io_uring_setup"),
+];
+
+/// The kill points of 32-bit programs on a 64-bit system. These calls have the same numbers on x86
+/// and on Arm.
+const CALLS_32_BIT: CallTable = &[
+    (4, "write"),
+    (5, "open"),
+    (8, "creat"),
+    (9, "link"),
+    (10, "unlink"),
+    (38, "rename"),
+    (39, "mkdir"),
+    (40, "rmdir"),
+    (83, "symlink"),
+    (93, "ftruncate"),
+    (118, "fsync"),
+    (146, "writev"),
+    (148, "fdatasync"),
+    (181, "pwrite64"),
+    (194, "ftruncate"),
+];
+
+/// A system call at its entry, as the kernel reports it.
+#[derive(Clone, Debug)]
+pub(crate) struct RawCall {
+    pub(crate) thread: Tracee,
+    pub(super) architecture: u32,
+    pub(super) number: u64,
+    pub(super) arguments: [u64; 6],
+}
+
+/// A path in a thread's memory, and the descriptor of the directory that it is relative to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PathArgument {
+    pub(super) directory: i32,
+    pub(super) address: u64,
+}
+
+/// What a system call asks for. An `i32` without a name is a file descriptor.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operation {
+    Write(WriteRequest),
+    /// Writes to a socket or a pipe, and never to a file.
+    Send(i32),
+    /// Opens a file with `O_CREAT` or `O_TRUNC`.
+    Open(PathArgument),
+    /// Creates or removes one name.
+    ChangeName(PathArgument),
+    Link {
+        from: PathArgument,
+        to: PathArgument,
+    },
+    Rename {
+        from: PathArgument,
+        to: PathArgument,
+    },
+    TruncatePath(PathArgument),
+    Truncate(i32),
+    Allocate {
+        descriptor: i32,
+        mode: i32,
+        offset: u64,
+        size: u64,
+    },
+    SyncFile(i32),
+    /// Syncs the file system of a descriptor, or all file systems.
+    SyncFileSystem(Option<i32>),
+    /// `msync`, which promises something only if it waits.
+    SyncMemory {
+        address: u64,
+        size: u64,
+        waits: bool,
+    },
+    /// `sync_file_range`, which promises nothing.
+    StartWriteback(i32),
+    /// Submits `count` requests for Linux AIO. `address` points to an array of their addresses.
+    SubmitAio {
+        count: u64,
+        address: u64,
+    },
+    SetUpIoUring,
+    EnterIoUring,
+    /// Creates a shared mapping of a file.
+    MapShared(i32),
+    /// Makes mapped memory writable.
+    AllowStores,
+    /// Makes the file share the blocks of another.
+    Reflink(i32),
+}
+
+/// A call that writes to a descriptor, which may be a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WriteRequest {
+    pub(crate) descriptor: i32,
+    /// The offset to write at, or `None` for the position of the descriptor.
+    pub(crate) offset: Option<u64>,
+    /// The `RWF_*` flags.
+    pub(crate) flags: i32,
+    /// The descriptor that the bytes come from, unless they come from memory.
+    pub(crate) source: Option<i32>,
+}
+
+/// The names of the calls that can be kill points.
+pub(in crate::runtime) fn names() -> impl Iterator<Item = &'static str> {
+    CHANGING_CALLS.iter().chain(ARCHITECTURE_CALLS).map(|(_, name)| *name)
+}
+
+impl RawCall {
+    /// Whether the call uses the conventions of another architecture, such as 32-bit x86.
+    pub(crate) fn is_foreign(&self) -> bool {
+        NATIVE_ARCHITECTURE.is_some_and(|native| {
+            self.architecture != native || (X32_BIT..2 * X32_BIT).contains(&self.number)
+        })
+    }
+
+    /// Returns the kernel's name for the call and its meaning, or `None` if the call cannot affect
+    /// any file. For a foreign call, only descriptors and paths are reliable.
+    pub(crate) fn decode(&self) -> Option<(&'static str, Operation)> {
+        let name = self.name()?;
+        Some((name, self.operation(name)?))
+    }
+
+    fn name(&self) -> Option<&'static str> {
+        let tables: &[CallTable] = match self.architecture {
+            _ if !self.is_foreign() => &[CHANGING_CALLS, ARCHITECTURE_CALLS, PREPARING_CALLS],
+            I386 | ARM => &[CALLS_32_BIT],
+            _ => return (self.number == X32_BIT + 1).then_some("write"),
+        };
+        let mut calls = tables.iter().copied().flatten();
+        calls.find(|(number, _)| *number as u64 == self.number).map(|(_, name)| *name)
+    }
+
+    fn operation(&self, name: &str) -> Option<Operation> {
+        let arguments = &self.arguments;
+        let int = |index: usize| arguments[index] as i32;
+        let path =
+            |index: usize| PathArgument { directory: libc::AT_FDCWD, address: arguments[index] };
+        let path_at =
+            |index: usize| PathArgument { directory: int(index), address: arguments[index + 1] };
+        let pointed_to = |index: usize| match arguments[index] {
+            0 => None,
+            address => self.thread.read_bytes(address).map(u64::from_ne_bytes),
+        };
+        let write = |descriptor: i32, offset: Option<u64>, flags: i32, source: Option<i32>| {
+            Operation::Write(WriteRequest { descriptor, offset, flags, source })
+        };
+        let changes = |flags: i32| flags & (libc::O_CREAT | libc::O_TRUNC) != 0;
+        Some(match name {
+            "write" | "writev" => write(int(0), None, 0, None),
+            "pwrite64" | "pwritev" => write(int(0), Some(arguments[3]), 0, None),
+            "pwritev2" => {
+                write(int(0), (arguments[3] != u64::MAX).then_some(arguments[3]), int(5), None)
+            }
+            "sendfile" => write(int(0), None, 0, Some(int(1))),
+            "splice" | "copy_file_range" => write(int(2), pointed_to(3), 0, Some(int(0))),
+            "sendto" | "sendmsg" | "sendmmsg" | "vmsplice" => Operation::Send(int(0)),
+            "tee" => Operation::Send(int(1)),
+            "creat" => Operation::Open(path(0)),
+            "open" if changes(int(1)) => Operation::Open(path(0)),
+            "openat" if changes(int(2)) => Operation::Open(path_at(0)),
+            // The flags are the first field of `struct open_how`.
+            "openat2" if changes(pointed_to(2)? as i32) => Operation::Open(path_at(0)),
+            "mkdir" | "mknod" | "unlink" | "rmdir" => Operation::ChangeName(path(0)),
+            "mkdirat" | "mknodat" | "unlinkat" => Operation::ChangeName(path_at(0)),
+            "symlink" => Operation::ChangeName(path(1)),
+            "symlinkat" => Operation::ChangeName(path_at(1)),
+            "link" => Operation::Link { from: path(0), to: path(1) },
+            "linkat" => Operation::Link { from: path_at(0), to: path_at(2) },
+            "rename" => Operation::Rename { from: path(0), to: path(1) },
+            "renameat" | "renameat2" => Operation::Rename { from: path_at(0), to: path_at(2) },
+            "truncate" => Operation::TruncatePath(path(0)),
+            "ftruncate" => Operation::Truncate(int(0)),
+            "fallocate" => Operation::Allocate {
+                descriptor: int(0),
+                mode: int(1),
+                offset: arguments[2],
+                size: arguments[3],
+            },
+            "fsync" | "fdatasync" => Operation::SyncFile(int(0)),
+            "sync" => Operation::SyncFileSystem(None),
+            "syncfs" => Operation::SyncFileSystem(Some(int(0))),
+            "msync" => Operation::SyncMemory {
+                address: arguments[0],
+                size: arguments[1],
+                waits: int(2) & libc::MS_SYNC != 0,
+            },
+            "sync_file_range" => Operation::StartWriteback(int(0)),
+            "io_submit" => Operation::SubmitAio { count: arguments[1], address: arguments[2] },
+            "io_uring_setup" => Operation::SetUpIoUring,
+            "io_uring_enter" => Operation::EnterIoUring,
+            "mmap" if int(3) & (libc::MAP_SHARED | libc::MAP_ANONYMOUS) == libc::MAP_SHARED => {
+                Operation::MapShared(int(4))
+            }
+            "mprotect" | "pkey_mprotect" if int(2) & libc::PROT_WRITE != 0 => {
+                Operation::AllowStores
+            }
+            "ioctl" if REFLINK_REQUESTS.contains(&int(1)) => Operation::Reflink(int(0)),
+            _ => return None,
+        })
+    }
+}
+
+#[cfg(all(test, target_arch = "x86_64"))]
+mod tests {
+    use super::*;
+
+    /// On 32-bit x86, call 1 is `exit` and call 4 is `write`. On x86-64 they are `write` and `stat`.
+    #[test]
+    fn a_call_is_named_by_the_table_of_its_own_architecture() {
+        let native = NATIVE_ARCHITECTURE.unwrap();
+        for (architecture, number, name, is_foreign) in [
+            (native, 1, Some("write"), false),
+            (native, 4, None, false),
+            (I386, 1, None, true),
+            (I386, 4, Some("write"), true),
+            (native, X32_BIT + 1, Some("write"), true),
+            (native, u64::MAX, None, false),
+        ] {
+            let call = RawCall { thread: Tracee(0), architecture, number, arguments: [0; 6] };
+            assert_eq!((call.name(), call.is_foreign()), (name, is_foreign), "{call:?}");
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Reads the memory, descriptors and mappings of a traced thread through `/proc`.
+
+use std::ffi::OsStr;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::calls::PathArgument;
+
+/// Paths whose meaning depends on the process that uses them, each with its place in `/proc/ID`.
+const OWN_PATHS: [(&str, &str); 7] = [
+    ("/proc/self", "."),
+    ("/proc/thread-self", "."),
+    ("/dev/fd", "fd"),
+    ("/dev/stdin", "fd/0"),
+    ("/dev/stdout", "fd/1"),
+    ("/dev/stderr", "fd/2"),
+    ("/", "root"),
+];
+
+/// The id of a traced thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Tracee(pub(crate) i32);
+
+/// The position and the `O_*` flags of an open file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DescriptorState {
+    pub(crate) position: u64,
+    pub(crate) flags: i32,
+}
+
+/// A shared mapping in a process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SharedMapping {
+    pub(crate) addresses: Range<u64>,
+    /// The offset in the file of the first address.
+    pub(crate) offset: u64,
+    pub(crate) is_writable: bool,
+    /// The device and inode of the file. On some file systems they differ from those of `stat`.
+    pub(crate) file: String,
+}
+
+impl Tracee {
+    /// Returns the path of the program that the thread runs.
+    pub(crate) fn program(self) -> io::Result<PathBuf> {
+        fs::read_link(self.proc_path("exe"))
+    }
+
+    /// Returns a symbolic link that leads to the file of a descriptor, even if it has no name.
+    pub(crate) fn descriptor_link(self, descriptor: i32) -> PathBuf {
+        self.proc_path(&format!("fd/{descriptor}"))
+    }
+
+    pub(crate) fn descriptor_state(self, descriptor: i32) -> Option<DescriptorState> {
+        let text = fs::read_to_string(self.proc_path(&format!("fdinfo/{descriptor}"))).ok()?;
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+        Some(DescriptorState {
+            position: field("pos:")?.trim().parse().ok()?,
+            flags: i32::from_str_radix(field("flags:")?.trim(), 8).ok()?,
+        })
+    }
+
+    pub(crate) fn read_bytes<const SIZE: usize>(self, address: u64) -> Option<[u8; SIZE]> {
+        let mut bytes = [0; SIZE];
+        fs::File::open(self.proc_path("mem")).ok()?.read_exact_at(&mut bytes, address).ok()?;
+        Some(bytes)
+    }
+
+    /// Returns a path as the thread has spelled it.
+    pub(crate) fn read_path(self, path: PathArgument) -> Option<PathBuf> {
+        let mut bytes = [0; libc::PATH_MAX as usize];
+        fs::File::open(self.proc_path("mem")).ok()?.read_at(&mut bytes, path.address).ok()?;
+        bytes.split(|byte| *byte == 0).next().map(|path| OsStr::from_bytes(path).into())
+    }
+
+    /// Returns a path that means to this process what the argument means to the thread.
+    pub(crate) fn resolve(self, path: PathArgument) -> Option<PathBuf> {
+        let directory = match path.directory {
+            libc::AT_FDCWD => self.proc_path("cwd"),
+            descriptor => self.descriptor_link(descriptor),
+        };
+        Some(self.resolve_from(&directory, &self.read_path(path)?))
+    }
+
+    /// Like [`Tracee::resolve`], for a path that is absolute or relative to `directory`.
+    pub(crate) fn resolve_from(self, directory: &Path, path: &Path) -> PathBuf {
+        let own = OWN_PATHS.iter().find_map(|(prefix, place)| {
+            let mut resolved = self.proc_path(place);
+            resolved.extend(path.strip_prefix(prefix).ok()?);
+            Some(resolved)
+        });
+        own.unwrap_or_else(|| directory.join(path))
+    }
+
+    /// Lists the shared mappings of the thread's process. A dead thread has none.
+    pub(crate) fn shared_mappings(self) -> Vec<SharedMapping> {
+        let bytes = fs::read(self.proc_path("maps")).unwrap_or_default();
+        String::from_utf8_lossy(&bytes).lines().filter_map(parse_shared_mapping).collect()
+    }
+
+    fn proc_path(self, name: &str) -> PathBuf {
+        format!("/proc/{}/{name}", self.0).into()
+    }
+}
+
+/// Parses a line such as `7f00-7f80 rw-s 00001000 fd:01 1234 /a/file`.
+fn parse_shared_mapping(line: &str) -> Option<SharedMapping> {
+    let hexadecimal = |text: &str| u64::from_str_radix(text, 16).ok();
+    let mut fields = line.split_ascii_whitespace();
+    let (start, end) = fields.next()?.split_once('-')?;
+    let permissions = fields.next().filter(|permissions| permissions.ends_with('s'))?;
+    let (offset, device, inode) = (fields.next()?, fields.next()?, fields.next()?);
+    Some(SharedMapping {
+        addresses: hexadecimal(start)?..hexadecimal(end)?,
+        offset: hexadecimal(offset)?,
+        is_writable: permissions.contains('w'),
+        file: format!("{device} {inode}"),
+    })
+}
