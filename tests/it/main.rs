@@ -31,6 +31,8 @@ mod log_history;
 mod model;
 mod mutants;
 mod orderings;
+#[cfg(target_os = "linux")]
+mod power_loss;
 mod programs;
 mod range_deletes;
 mod readme;

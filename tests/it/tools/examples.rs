@@ -208,6 +208,11 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
             lines.retain(|line| !line.trim_start().starts_with("man "));
         }
     }
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
+        for (_, lines) in &mut blocks {
+            lines.retain(|line| !(line.contains("beach-crash power ") && line.contains(" -- ")));
+        }
+    }
     // Blocks are taken from the end of the list, where the slow ones are.
     let (blocks, failures) = (Mutex::new(blocks), Mutex::new(Vec::new()));
     let next = || blocks.lock().expect("no panic").pop();

@@ -64,7 +64,8 @@ fn commands_are_grouped_and_the_other_programs_are_named() {
     let programs =
         ["\n  beach-walDump", "\n  beach-sstDump", "\n  beach-manifest", "\n  beach-crash"];
     assert_in_order(&help("beach --help"), &[&groups[..], &["\nLearn:"], &programs].concat());
-    let crash = ["\nTest your own program:\n  run ", "\nTest BeachDB itself:\n  power "];
+    let crash =
+        ["\nTest your own program:\n  run ", "\n  power ", "\nTest BeachDB itself:\n  faults "];
     assert_in_order(&help("beach-crash --help"), &crash);
 }
 

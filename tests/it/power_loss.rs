@@ -1,0 +1,144 @@
+//! Tests `beach-crash power -- PROGRAM` with small programs whose right verdicts are known.
+//!
+//! The checks are shell scripts, because a test runs its check once for every state.
+#![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
+
+mod causes;
+mod no_verdict;
+mod real_programs;
+mod recording;
+mod workspace;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::inspect::schema::assert_valid;
+use crate::support::skips::{Need, has};
+
+/// The options that test the scripts of a [`Trial`].
+const SCRIPTS: &str = "--dir scratch --setup 'sh setup.sh' --check 'sh check.sh' -- sh run.sh";
+
+/// Whether this machine allows ptrace. Records a skip if it does not.
+fn can_trace() -> bool {
+    has(Need::Strace, "strace -f -o /dev/null true")
+}
+
+/// A directory with the scripts `setup.sh`, `run.sh` and `check.sh`.
+struct Trial(TempDir);
+
+impl Trial {
+    fn new(setup: &str, program: &str, check: &str) -> Trial {
+        let trial = Trial(tempfile::tempdir().expect("a directory"));
+        trial.write("setup.sh", &format!("set -e\n{setup}\n"));
+        trial.write("run.sh", &format!("set -e\n{program}\n"));
+        trial.write("check.sh", &format!("{check}\n"));
+        trial
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect(name);
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).expect(name)
+    }
+
+    fn shell(&self, text: &str) -> Command {
+        let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
+        let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", text]).current_dir(&self.0).env("PATH", path).env_remove("BEACH_DB");
+        shell.stdin(Stdio::null());
+        shell
+    }
+
+    /// Runs a shell command, asserts that it exits with `code`, and returns its standard output and
+    /// standard error.
+    #[track_caller]
+    fn run(&self, text: &str, code: i32) -> (String, String) {
+        let output = self.shell(text).output().expect("a shell");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        assert_eq!(output.status.code(), Some(code), "{text}\n{}{out}{err}", self.read("run.sh"));
+        (out, err)
+    }
+
+    /// Tests the scripts, and returns the text report and the standard error.
+    #[track_caller]
+    fn text(&self, options: &str, code: i32) -> (String, String) {
+        self.run(&format!("beach-crash power {options} {SCRIPTS}"), code)
+    }
+
+    /// Tests the scripts with `--json`.
+    #[track_caller]
+    fn json(&self, options: &str, code: i32) -> JsonReport {
+        JsonReport::parse(&self.text(&format!("--json {options}"), code).0)
+    }
+
+    /// Starts a test of the scripts, and returns once a script has created the file `ready`.
+    fn start(&self, options: &str) -> Child {
+        let mut command = self.shell(&format!("exec beach-crash power {options} {SCRIPTS}"));
+        let mut child =
+            command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("a shell");
+        while !self.path("ready").exists() && child.try_wait().expect("a status").is_none() {
+            sleep(Duration::from_millis(5));
+        }
+        assert!(self.path("ready").exists(), "{:?}", child.wait_with_output());
+        child
+    }
+
+    /// Asserts that the test has emptied its directory and removed its lock file.
+    #[track_caller]
+    fn assert_cleaned_up(&self) {
+        assert_eq!(self.run("ls -A scratch", 0).0, "");
+        assert!(!self.path("scratch.beach-crash-lock").exists());
+    }
+}
+
+/// The objects that `--json` printed.
+#[derive(Debug)]
+struct JsonReport(Vec<Value>);
+
+impl JsonReport {
+    /// Parses the output, and checks it against the schema.
+    fn parse(out: &str) -> JsonReport {
+        assert_valid("crash-power-program", out);
+        JsonReport(out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect())
+    }
+
+    fn of_kind(&self, kind: &str) -> Vec<&Value> {
+        self.0.iter().filter(|object| object["t"] == kind).collect()
+    }
+
+    fn summary(&self) -> &Value {
+        self.of_kind("summary").pop().expect("a summary")
+    }
+
+    /// Returns the model, the kind and the sync target of each cause, as in `ext4 missing_sync log`.
+    fn causes(&self) -> Vec<String> {
+        let describe = |cause: &Value| {
+            let words = ["model", "kind", "sync"].map(|field| cause[field].as_str());
+            words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+        };
+        self.of_kind("cause").into_iter().map(describe).collect()
+    }
+
+    /// Asserts that every selected state of both models was checked and passed, and that the check
+    /// could have noticed a lost write.
+    #[track_caller]
+    fn assert_passes(&self) {
+        let summary = self.summary();
+        assert!(self.causes().is_empty() && summary["blind_check"] == false, "{self:?}");
+        assert!(summary["unchecked"] == 0 && summary["unchecked_other"] == 0, "{summary}");
+    }
+}

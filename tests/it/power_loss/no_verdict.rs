@@ -1,0 +1,60 @@
+//! A test that could not have found a bug exits with status 4, and says why.
+
+use super::{Trial, can_trace};
+
+#[test]
+fn a_faulty_setup_program_or_check_gives_no_verdict() {
+    if !can_trace() {
+        return;
+    }
+    let write = "echo 1 > file";
+    for (setup, program, check, why) in [
+        ("echo no room; exit 1", write, "true", "--setup failed: no room"),
+        ("", "echo 1 > file; exit 3", "true", "the program failed (exit status: 3)"),
+        ("", "echo saved", "true", "the program changed nothing in scratch"),
+        ("", write, "[ -e file ]", "the check rejects the starting contents"),
+        ("", write, "[ ! -e file ]", "the check rejects the final contents"),
+    ] {
+        let trial = Trial::new(setup, program, check);
+        let (out, err) = trial.text("--json", 4);
+        assert!(out.is_empty() && err.contains(&format!("no verdict: {why}")), "{why}: {out}{err}");
+        trial.assert_cleaned_up();
+    }
+}
+
+/// The test itself writes the file while the program waits, so the tracer cannot see the write.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_change_by_an_untraced_process_gives_no_verdict_unless_the_file_is_ignored() {
+    if !can_trace() {
+        return;
+    }
+    let program = "echo 1 > file; : > ../ready; until [ -e ../go ]; do sleep 0.01; done";
+    for (name, options, code) in [("notes", "", 4), ("stray", "", 4), ("stray", "--ignore 's*'", 0)]
+    {
+        let trial = Trial::new("echo old > notes", program, "true");
+        let child = trial.start(options);
+        trial.write(&format!("scratch/{name}"), "new\n");
+        trial.write("go", "");
+        let output = child.wait_with_output().expect("a status");
+        let err = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{name}: {err}");
+        assert!(code == 0 || (err.contains("no verdict") && err.contains(name)), "{name}: {err}");
+    }
+}
+
+/// The files are sparse, so they take no disk space.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_huge_file_is_refused_and_the_limit_is_stated() {
+    if !can_trace() {
+        return;
+    }
+    let huge = "truncate -s 100G huge";
+    for (setup, program) in [(huge, "echo 1 > file"), ("", huge)] {
+        let trial = Trial::new(setup, program, "true");
+        let (_, err) = trial.text("", 4);
+        assert!(err.contains("no verdict") && err.contains("1 GiB"), "{err}");
+        trial.assert_cleaned_up();
+    }
+}

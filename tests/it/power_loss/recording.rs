@@ -1,0 +1,123 @@
+//! The recorder sees each way of writing and syncing a file.
+//!
+//! Each program runs twice. It must pass as it is written, and it must fail without one of its syncs.
+//! The first run shows that the sync is recorded, and the second that the write is recorded.
+
+use super::{Trial, can_trace};
+use crate::support::skips::{Need, has};
+
+/// Requires the text `record N;` in the file `log` for each printed line `saved N`.
+const CHECK_RECORDS: &str = r#"while read -r _ n; do
+  grep -aq "record $n;" log || { echo "record $n is gone"; exit 1; }
+done < "$BEACH_PRINTED""#;
+
+fn can_trace_python() -> bool {
+    can_trace() && has(Need::Python, "python3 -S -c 'import mmap, threading'")
+}
+
+/// Returns a shell script that runs this Python program.
+fn python(program: &str) -> String {
+    format!("exec python3 -S -u - <<'END'\n{program}\nEND")
+}
+
+/// Asserts that the trial passes. Then replaces `sync` with `weaker` in its program, and asserts that
+/// the only cause is a missing sync of `target`.
+#[track_caller]
+fn assert_sync_is_needed(trial: &Trial, sync: &str, weaker: &str, target: &str) {
+    trial.json("", 0).assert_passes();
+    trial.write("run.sh", &trial.read("run.sh").replace(sync, weaker));
+    assert_eq!(trial.json("", 7).causes(), [format!("ext4 missing_sync {target}")]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_write_with_o_dsync_by_a_child_process_is_durable() {
+    if !can_trace() {
+        return;
+    }
+    let program = r#"for n in 1 2 3; do
+      echo "record $n;" | dd of=log oflag=append,dsync conv=notrunc
+      echo "saved $n"
+    done"#;
+    assert_sync_is_needed(&Trial::new(": > log", program, CHECK_RECORDS), ",dsync", "", "log");
+}
+
+/// The faulty version calls `msync` for the first page, which holds no record.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn msync_makes_only_its_range_of_a_shared_mapping_durable() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        r#"
+import mmap, os
+log, page = mmap.mmap(os.open("log", os.O_RDWR), 0), mmap.PAGESIZE
+for n in 1, 2, 3:
+    log[n * page:n * page + 9] = b"record %d;" % n
+    log.flush(n * page, page)
+    print("saved", n)"#,
+    );
+    let trial = Trial::new("truncate -s $((4 * $(getconf PAGESIZE))) log", &program, CHECK_RECORDS);
+    assert_sync_is_needed(&trial, "flush(n * page,", "flush(0,", "log");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_bytes_that_sendfile_copies_are_recorded() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        r#"
+import os
+copy = os.open("copy", os.O_WRONLY | os.O_CREAT, 0o644)
+os.sendfile(copy, os.open("original", os.O_RDONLY), 0, os.path.getsize("original"))
+os.fsync(copy)
+os.fsync(os.open(".", os.O_RDONLY))
+os.unlink("original")"#,
+    );
+    let check = "[ -e original ] || seq 3000 | cmp - copy";
+    let trial = Trial::new("seq 3000 > original", &program, check);
+    assert_sync_is_needed(&trial, "os.fsync(copy)", "", "copy");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn an_open_file_is_followed_when_its_directory_is_renamed() {
+    if !can_trace() {
+        return;
+    }
+    let program = "mkdir draft
+        exec 3> draft/log
+        sync draft
+        mv draft final
+        sync .
+        echo 'record 1;' >&3
+        sync final/log
+        echo saved 1";
+    let trial = Trial::new("", program, &CHECK_RECORDS.replace(" log ", " final/log "));
+    assert_sync_is_needed(&trial, "sync final/log", "", "final/log");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_writes_and_syncs_of_concurrent_threads_are_recorded() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        r#"
+import os, threading
+log = os.open("log", os.O_WRONLY | os.O_APPEND)
+def save(first):
+    for n in first, first + 1:
+        os.write(log, b"record %d;" % n)
+        os.fdatasync(log)
+        os.write(1, b"saved %d\n" % n)
+for first in 10, 20, 30:
+    threading.Thread(target=save, args=[first]).start()"#,
+    );
+    let trial = Trial::new(": > log", &program, CHECK_RECORDS);
+    assert_sync_is_needed(&trial, "os.fdatasync(log)", "", "log");
+}
