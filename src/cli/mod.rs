@@ -48,7 +48,7 @@ pub(crate) use output::Output;
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;
-pub(crate) use units::{plural, size};
+pub(crate) use units::{counted, plural, size};
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {

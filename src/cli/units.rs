@@ -26,9 +26,34 @@ pub(crate) fn plural(count: u64, word: &str) -> String {
     }
 }
 
+/// Formats a count with thousands separators, as in `40,000 entries`.
+pub(crate) fn counted(count: u64, word: &str) -> String {
+    let mut text = plural(count, word);
+    for at in (1..count.to_string().len()).rev().skip(2).step_by(3) {
+        text.insert(at, ',');
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A comma separates every three digits from the right, and never comes first.
+    #[test]
+    fn large_numbers_are_grouped() {
+        for (count, text) in [
+            (0, "0 files"),
+            (1, "1 file"),
+            (999, "999 files"),
+            (1000, "1,000 files"),
+            (12_345, "12,345 files"),
+            (999_999, "999,999 files"),
+            (1_234_567, "1,234,567 files"),
+        ] {
+            assert_eq!(counted(count, "file"), text);
+        }
+    }
 
     #[test]
     fn plurals_have_the_right_ending() {

@@ -19,6 +19,8 @@ pub mod kill;
 pub mod model;
 pub mod mutants;
 #[cfg(feature = "cli")]
+pub(crate) mod name_mask;
+#[cfg(all(feature = "cli", target_os = "linux"))]
 pub(crate) mod power_loss;
 pub mod sim;
 

@@ -7,8 +7,8 @@ use super::foreign;
 use super::store_kind::StoreKind;
 use crate::cli::output::{GREEN, RED};
 use crate::cli::{
-    Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, fields, finding, plural,
-    size,
+    Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
+    plural, size,
 };
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
@@ -106,9 +106,9 @@ fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output)
 fn line(report: &CheckReport) -> String {
     let read = format!(
         "{}, {}, {}",
-        plural_with_separators(report.files, "file"),
+        counted(report.files, "file"),
         size(report.bytes),
-        plural_with_separators(report.entries, "entry"),
+        counted(report.entries, "entry"),
     );
     let mut line = match report.damaged {
         0 if report.failed.is_empty() => format!("sound: {read}"),
@@ -122,34 +122,4 @@ fn line(report: &CheckReport) -> String {
         line += &format!("; {} could not be read", plural(report.failed.len() as u64, "file"));
     }
     line
-}
-
-/// Formats a count with thousands separators, as in `40,000 entries`.
-fn plural_with_separators(count: u64, word: &str) -> String {
-    let mut text = plural(count, word);
-    for at in (1..count.to_string().len()).rev().skip(2).step_by(3) {
-        text.insert(at, ',');
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::plural_with_separators;
-
-    /// A comma separates every three digits from the right, and never comes first.
-    #[test]
-    fn large_numbers_are_grouped() {
-        for (count, text) in [
-            (0, "0 files"),
-            (1, "1 file"),
-            (999, "999 files"),
-            (1000, "1,000 files"),
-            (12_345, "12,345 files"),
-            (999_999, "999,999 files"),
-            (1_234_567, "1,234,567 files"),
-        ] {
-            assert_eq!(plural_with_separators(count, "file"), text);
-        }
-    }
 }

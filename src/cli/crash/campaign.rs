@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use indicatif::HumanCount;
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::artifacts;
 use super::run::Profile;
-use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, waiting};
+use crate::cli::{CliResult, CommandError, Output, Status, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
 use crate::lab::sim::artifact::{Artifact, FaultScenario};
@@ -91,11 +90,6 @@ pub(super) struct TaskResults<T, F> {
 /// A run of similar tasks that has a progress bar of its own: its label, and its number of tasks.
 /// The bar's time estimate is only right if the tasks take about equally long.
 pub(super) type Stage = (&'static str, u64);
-
-/// Like [`plural`], with thousands separators: `40,000 states`.
-pub(super) fn counted(count: u64, word: &str) -> String {
-    plural(count, word).replacen(&count.to_string(), &HumanCount(count).to_string(), 1)
-}
 
 /// Runs histories on all processors. `setup` and `task` receive the number of each history. If a
 /// task panics, the fault that it had injected is not known, so the artifact records the
@@ -222,15 +216,4 @@ pub(super) fn verdict(violation: Option<String>, out: &mut Output) -> CliResult 
     out.flush_stdout()?;
     out.error(violation);
     Ok(Status::Violated)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn large_counts_have_separators() {
-        let texts = [1, 999, 1_234_567].map(|count| counted(count, "history"));
-        assert_eq!(texts, ["1 history", "999 histories", "1,234,567 histories"]);
-    }
 }

@@ -21,9 +21,11 @@ use std::time::Duration;
 
 use indicatif::HumanCount;
 
-use super::campaign::{self, counted};
+use super::campaign;
 use crate::cli::local_cluster::LocalCluster;
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
+use crate::cli::{
+    CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields, waiting,
+};
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{ClientAction, is_linearizable};
 use crate::runtime::processes::ProcessSignal;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use indicatif::HumanCount;
 
-use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults, counted};
-use crate::cli::{CliResult, Output, TextTable, fields};
+use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults};
+use crate::cli::{CliResult, Output, TextTable, counted, fields};
 use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;

@@ -51,13 +51,16 @@ pub(crate) enum CrashVerb {
     ///
     /// echo '{"op":"put","key":"a","value":"'$BEACH_SEED'"}'; beach put a $BEACH_SEED && echo ok
     ///
+    /// For a program that is not a key-value store, give --check instead. The program may then print
+    /// anything.
+    ///
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
     /// time. To test power loss, use `power`. See docs/crash-testing.md.
     ///
     /// With --dir instead of a program, BeachDB's built-in writers are tested.
     #[command(
-        override_usage = "beach-crash run [OPTIONS] <--db <DIR>|--dump <COMMAND>> -- <PROGRAM>...
+        override_usage = "beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...
        beach-crash run [OPTIONS] --dir <DIR>"
     )]
     Run(RunArgs),

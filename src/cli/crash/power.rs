@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use indicatif::HumanCount;
 
-use super::campaign::{self, CampaignArgs, counted};
-use crate::cli::{CliResult, Output, TextTable, fields, waiting};
+use super::campaign::{self, CampaignArgs};
+use crate::cli::{CliResult, Output, TextTable, counted, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::sim::artifact::FaultScenario;
 use crate::lab::sim::faults::{self, FaultCounts};

@@ -15,8 +15,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::campaign::{self, counted};
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
+use super::campaign;
+use crate::cli::{
+    CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields, waiting,
+};
 use crate::lab::{SeededRng, tiny_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{RespClient, RespValue, Server, ServerOptions};

@@ -6,7 +6,7 @@ mod causes;
 use super::image::{CrashState, ImageBuilder};
 use super::model::{AdvisedSyncs, Rules};
 use super::selection::{self, Candidate, Loss};
-use super::{DiskModel, DiskState, Record, mask_name};
+use super::{DiskModel, DiskState, Record};
 use crate::lab::SeededRng;
 use crate::support::by_tier;
 use builder::{OLD, RecordBuilder, file, record, repeated};
@@ -199,25 +199,6 @@ fn a_sync_does_not_cover_a_change_that_finished_after_it_began() {
     }
     // The file was not yet extended when its sync began, so the sync commits no name.
     assert_eq!(is_durable("create b; write empty 0 5; fsync empty 1", 0), [false, false]);
-}
-
-#[test]
-fn numbers_hashes_and_random_suffixes_are_masked() {
-    for (path, masked) in [
-        (".", "."),
-        ("settings.new", "settings.new"),
-        ("settings.tmp", "settings.tmp"),
-        ("db/000012.wal", "db/#.wal"),
-        ("MANIFEST-000004", "MANIFEST-#"),
-        ("mail/7/part12", "mail/#/part#"),
-        (".git/objects/ab", ".git/objects/#"),
-        (".git/objects/c3/deadbeefcafe", ".git/objects/#/#"),
-        (".git/objects/3f/tmp_obj_qwerty", ".git/objects/#/tmp#"),
-        ("sedAbCdEf", "#"),
-        ("größe1", "größe#"),
-    ] {
-        assert_eq!(mask_name(path), masked, "{path}");
-    }
 }
 
 #[test]

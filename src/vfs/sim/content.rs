@@ -96,6 +96,16 @@ impl FileContent {
         hash
     }
 
+    /// Returns the offset and the bytes of each page that is not all zeros, in order.
+    #[cfg(all(feature = "cli", target_os = "linux"))]
+    pub(crate) fn nonzero_pages(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        self.pages.iter().enumerate().filter_map(|(index, page)| {
+            let page = page.as_ref().filter(|page| page.hash() != 0)?;
+            let offset = (index * PAGE_SIZE) as u64;
+            Some((offset, &page.bytes[..(self.size - offset).min(PAGE_SIZE as u64) as usize]))
+        })
+    }
+
     fn page_mut(&mut self, index: usize) -> &mut [u8; PAGE_SIZE] {
         if self.pages.len() <= index {
             self.pages.resize(index + 1, None);

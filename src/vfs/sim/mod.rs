@@ -28,7 +28,7 @@ use parking_lot::{Mutex, ReentrantMutex};
 use crate::error::{Error, Result};
 use crate::vfs::{Access, Errno, File, Fill, Lock, Vfs};
 
-#[cfg(all(feature = "cli", unix))]
+#[cfg(all(feature = "cli", target_os = "linux"))]
 pub(crate) use content::FileContent;
 pub use crash::{CrashPlan, DataPlan, DirPlan};
 use disk::{Disk, Inode};

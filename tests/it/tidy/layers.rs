@@ -26,6 +26,7 @@ const FILE_USERS: &[&str] = &[
     "src/backup.rs",
     "src/bin/site.rs",
     "src/runtime/trace.rs",
+    "src/runtime/trace/",
     "src/runtime/usage.rs",
 ];
 
@@ -33,7 +34,7 @@ const FILE_USERS: &[&str] = &[
 const EDGES: &[(&str, &[&str])] = &[
     ("std::fs", FILE_USERS),
     ("std::os::unix::fs", FILE_USERS),
-    ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/"]),
+    ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/", "src/runtime/inodes.rs"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
     ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/bench/"]),
     ("std::thread", &["src/runtime/", "src/cli/", "src/server/"]),
@@ -53,7 +54,7 @@ const UNSAFE: &[&str] = &[
     "src/runtime/heap.rs",
     "src/runtime/host.rs",
     "src/runtime/signals.rs",
-    "src/runtime/trace.rs",
+    "src/runtime/trace/ptrace.rs",
     "src/runtime/time_slice.rs",
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",

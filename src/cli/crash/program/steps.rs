@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use super::kill_point::ShownCall;
-use crate::lab::power_loss::mask_name;
+use crate::lab::name_mask::mask_name;
 
 /// Further kinds are not counted. A program that names its files after its keys has unlimited
 /// kinds.

@@ -184,7 +184,7 @@ impl WrongKey {
 
 impl fmt::Display for WrongKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let WrongKey { kind, key, line, expected, found } = self;
+        let WrongKey { kind, key, line, expected, found, .. } = self;
         let source = match (line, *kind) {
             (Some(line), "torn") => format!("line {line}, in a partially written batch"),
             (Some(line), _) => format!("line {line}, confirmed"),
