@@ -48,6 +48,13 @@ pub(crate) fn process_id() -> u32 {
     if cfg!(unix) { std::process::id() } else { 1 }
 }
 
+pub(crate) use std::thread::ThreadId;
+
+/// The id of the current thread.
+pub(crate) fn thread_id() -> ThreadId {
+    std::thread::current().id()
+}
+
 /// What a step function reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {

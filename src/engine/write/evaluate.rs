@@ -16,7 +16,6 @@
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::thread;
 
 use parking_lot::Mutex;
 
@@ -29,6 +28,7 @@ use crate::engine::read::reader::StoreReader;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
+use crate::runtime::thread_id;
 use crate::table::{self, MissingPart};
 use crate::types::SeqNo;
 
@@ -135,7 +135,7 @@ impl StoreWriter {
             outcome = Some((done, batch.size_bytes() as u64));
             batch
         };
-        let on_this_thread = Some(Evaluate::OnThread(thread::current().id()));
+        let on_this_thread = Some(Evaluate::OnThread(thread_id()));
         let request = Request { batch: WriteBatch::new(), durability, evaluate: on_this_thread };
         self.enqueue_write(request, LocalWork::of(&mut evaluate))?;
         let (done, size) = outcome.ok_or_else(never_ran_error)?;

@@ -6,7 +6,6 @@ use std::hint;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::{self, ThreadId};
 
 use parking_lot::{Condvar, Mutex};
 
@@ -14,7 +13,7 @@ use crate::engine::read::clock::ReadPoint;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
-use crate::runtime::Worker;
+use crate::runtime::{ThreadId, Worker, thread_id};
 use crate::types::SeqNo;
 
 /// How durable a write is when it returns.
@@ -258,7 +257,7 @@ impl QueuedWriter {
     }
 
     fn needs_this_thread(&self) -> bool {
-        self.thread.is_some_and(|id| id == thread::current().id())
+        self.thread.is_some_and(|id| id == thread_id())
     }
 
     /// Takes a follower's request, in a form that the leader can evaluate.
