@@ -130,6 +130,8 @@ pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
 #[doc(inline)]
 pub use format::tuple::{KeyReader, KeyWriter};
+#[doc(hidden)]
+pub use keyspace::FromPair;
 pub use keyspace::{
     CodecError, EncodeKey, HandleKey, KeyPrefix, KeyRange, KeyspaceHandle, KeyspaceIter, NoBound,
     TypedKey, TypedKeyspace, TypedValue, UserKey, Writable,

@@ -126,7 +126,7 @@ impl<S: Readable> KeyspaceHandle<S> {
     }
 
     /// Every key in order.
-    pub fn keys(&self) -> KeyspaceIter<HandleKey> {
+    pub fn keys(&self) -> KeyspaceIter<HandleKey, true> {
         self.iter().keys()
     }
 

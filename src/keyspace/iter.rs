@@ -1,13 +1,31 @@
 //! The iterator of keyspace handles.
 
 use std::iter::FusedIterator;
+use std::marker::PhantomData;
 
 use super::key::{HandleKey, Scope, UserKey};
 use crate::engine::{Iter, Value};
 use crate::error::Result;
 
-/// Turns the key and the value of a stored pair into an item of the iterator.
-pub(super) type Convert<T> = fn(HandleKey, Value) -> Result<T>;
+/// An item of a [`KeyspaceIter`]. The parameter distinguishes a tuple key from a key-value pair.
+pub trait FromPair<const KEYS_ONLY: bool>: Sized {
+    /// Converts a stored pair.
+    fn from_pair(key: HandleKey, value: Value) -> Result<Self>;
+}
+
+impl FromPair<false> for (HandleKey, Value) {
+    #[inline]
+    fn from_pair(key: HandleKey, value: Value) -> Result<Self> {
+        Ok((key, value))
+    }
+}
+
+impl FromPair<true> for HandleKey {
+    #[inline]
+    fn from_pair(key: HandleKey, _: Value) -> Result<Self> {
+        Ok(key)
+    }
+}
 
 /// The pairs or keys of a keyspace in key order, as of the iterator's creation. `.rev()` goes
 /// backwards.
@@ -16,20 +34,20 @@ pub(super) type Convert<T> = fn(HandleKey, Value) -> Result<T>;
 /// decoded is yielded as an `Err` too, but the iterator continues after it.
 #[derive(Debug)]
 #[must_use = "an iterator reads nothing until it is used"]
-pub struct KeyspaceIter<T = (HandleKey, Value)> {
+pub struct KeyspaceIter<T = (HandleKey, Value), const KEYS_ONLY: bool = false> {
     pairs: Iter,
     scope: Scope,
-    convert: Convert<T>,
+    item: PhantomData<fn() -> T>,
 }
 
 impl KeyspaceIter {
     pub(super) fn new(pairs: Iter, scope: Scope) -> KeyspaceIter {
-        KeyspaceIter { pairs, scope, convert: |key, value| Ok((key, value)) }
+        KeyspaceIter { pairs, scope, item: PhantomData }
     }
 
     /// Yields only the keys.
-    pub fn keys(self) -> KeyspaceIter<HandleKey> {
-        self.converted(|key, _| Ok(key))
+    pub fn keys(self) -> KeyspaceIter<HandleKey, true> {
+        self.converted()
     }
 
     /// Moves the front of the iterator to the first key at or after `key`; see [`Iter::seek`].
@@ -41,7 +59,7 @@ impl KeyspaceIter {
     }
 }
 
-impl<T> KeyspaceIter<T> {
+impl<T: FromPair<KEYS_ONLY>, const KEYS_ONLY: bool> KeyspaceIter<T, KEYS_ONLY> {
     /// Counts the remaining pairs without decoding them. This method takes the place of
     /// [`Iterator::count`], which would count a read error as a pair.
     ///
@@ -51,18 +69,18 @@ impl<T> KeyspaceIter<T> {
         self.pairs.try_count()
     }
 
-    pub(super) fn converted<U>(self, convert: Convert<U>) -> KeyspaceIter<U> {
-        KeyspaceIter { pairs: self.pairs, scope: self.scope, convert }
+    pub(super) fn converted<U, const KEYS: bool>(self) -> KeyspaceIter<U, KEYS> {
+        KeyspaceIter { pairs: self.pairs, scope: self.scope, item: PhantomData }
     }
 
     #[inline]
     fn item(&self, pair: Result<(Vec<u8>, Value)>) -> Result<T> {
         let (key, value) = pair?;
-        (self.convert)(self.scope.owned(key), value)
+        T::from_pair(self.scope.owned(key), value)
     }
 }
 
-impl<T> Iterator for KeyspaceIter<T> {
+impl<T: FromPair<KEYS_ONLY>, const KEYS_ONLY: bool> Iterator for KeyspaceIter<T, KEYS_ONLY> {
     type Item = Result<T>;
 
     #[inline]
@@ -76,11 +94,13 @@ impl<T> Iterator for KeyspaceIter<T> {
     }
 }
 
-impl<T> DoubleEndedIterator for KeyspaceIter<T> {
+impl<T: FromPair<KEYS_ONLY>, const KEYS_ONLY: bool> DoubleEndedIterator
+    for KeyspaceIter<T, KEYS_ONLY>
+{
     #[inline]
     fn next_back(&mut self) -> Option<Result<T>> {
         self.pairs.next_back().map(|pair| self.item(pair))
     }
 }
 
-impl<T> FusedIterator for KeyspaceIter<T> {}
+impl<T: FromPair<KEYS_ONLY>, const KEYS_ONLY: bool> FusedIterator for KeyspaceIter<T, KEYS_ONLY> {}

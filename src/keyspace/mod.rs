@@ -10,7 +10,7 @@ mod typed_value;
 mod writes;
 
 pub use handle::KeyspaceHandle;
-pub use iter::KeyspaceIter;
+pub use iter::{FromPair, KeyspaceIter};
 pub use key::{HandleKey, KeyRange, NoBound, UserKey};
 pub use typed::TypedKeyspace;
 pub use typed_key::{EncodeKey, KeyPrefix, TypedKey};

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::ops::{Bound, Range};
 
 use super::handle::KeyspaceHandle;
-use super::iter::KeyspaceIter;
+use super::iter::{FromPair, KeyspaceIter};
 use super::key::{HandleKey, KeyRange};
 use super::typed_key::{EncodeKey, KeyPrefix, TypedKey};
 use super::typed_value::TypedValue;
@@ -94,18 +94,18 @@ impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
 
     /// The pairs with a key in `range`.
     pub fn range(&self, range: impl KeyRange<Key: EncodeKey<K>>) -> KeyspaceIter<(K, V)> {
-        self.raw.range(encode_range(&range)).converted(decode_pair)
+        self.raw.range(encode_range(&range)).converted()
     }
 
     /// The pairs whose tuple key begins with exactly these elements. `("tide",)` does not match a
     /// key that begins with `"tide2"`.
     pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> KeyspaceIter<(K, V)> {
-        self.raw.range(prefix_range(&prefix)).converted(decode_pair)
+        self.raw.range(prefix_range(&prefix)).converted()
     }
 
     /// Every key in order. The values are not decoded.
-    pub fn keys(&self) -> KeyspaceIter<K> {
-        self.raw.iter().converted(|key, _| decode_key(&key))
+    pub fn keys(&self) -> KeyspaceIter<K, true> {
+        self.raw.iter().converted()
     }
 
     /// Returns the pair with the smallest key.
@@ -270,6 +270,18 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     }
 }
 
+impl<K: TypedKey, V: TypedValue> FromPair<false> for (K, V) {
+    fn from_pair(key: HandleKey, value: Value) -> Result<(K, V)> {
+        Ok((decode_key(&key)?, decode_value(&key, &value)?))
+    }
+}
+
+impl<K: TypedKey> FromPair<true> for K {
+    fn from_pair(key: HandleKey, _: Value) -> Result<K> {
+        decode_key(&key)
+    }
+}
+
 impl<K, V, S: Clone> Clone for TypedKeyspace<K, V, S> {
     fn clone(&self) -> Self {
         TypedKeyspace { raw: self.raw.clone(), types: PhantomData }
@@ -298,10 +310,6 @@ fn encode_value<V: TypedValue>(value: &V) -> Result<Vec<u8>> {
     value.encode().map_err(|error| {
         Error::Codec(format!("cannot encode a value of type {}: {error}", type_name::<V>()))
     })
-}
-
-fn decode_pair<K: TypedKey, V: TypedValue>(key: HandleKey, value: Value) -> Result<(K, V)> {
-    Ok((decode_key(&key)?, decode_value(&key, &value)?))
 }
 
 fn decode_key<K: TypedKey>(key: &[u8]) -> Result<K> {

@@ -6,7 +6,7 @@ use beachdb::{CodecError, Db, Durability, Error, KeyspaceIter, Result, TypedValu
 
 use super::block_on;
 
-fn values<K>(pairs: KeyspaceIter<(K, usize)>) -> Result<Vec<usize>> {
+fn values<K: beachdb::TypedKey>(pairs: KeyspaceIter<(K, usize)>) -> Result<Vec<usize>> {
     pairs.map(|pair| pair.map(|(_, value)| value)).collect()
 }
 
