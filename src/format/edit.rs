@@ -39,7 +39,10 @@ pub struct Edit {
     pub logs_added: Vec<LogMeta>,
     /// WALs that were preallocated further, each with its new size.
     pub logs_grown: Vec<(FileNumber, u64)>,
-    /// WALs that were recovered, each with the offset at which its last valid frame ends.
+    /// WALs that were recovered, each with the offset at which its durable frames end.
+    ///
+    /// Recovery has copied any later writes that it replayed to a new WAL, so a reader must ignore
+    /// all bytes from this offset on.
     pub logs_ended: Vec<(FileNumber, u64)>,
     /// WALs that are no longer needed.
     pub logs_dropped: Vec<FileNumber>,
