@@ -54,7 +54,7 @@ pub use crate::format::frame::{ClosePayload, EndPayload, FrameKind, GapPayload, 
 pub use crate::format::header::{FileKind, Header};
 pub use crate::format::key::{InternalKey, Trailer};
 pub use crate::format::state::State;
-pub use crate::format::table::{Handle, Properties, TableMeta};
+pub use crate::format::table::{Handle, Origin, Properties, TableMeta};
 pub use crate::format::timeline::{Period, Timeline};
 pub use crate::record::{FileType, identify};
 pub use crate::types::utc;

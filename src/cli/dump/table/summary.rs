@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::foreign;
 use crate::cli::view::{ellipsis, shorten};
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
-use crate::format::table::Origin;
+use crate::inspect::Origin;
 use crate::inspect::foreign::parts::{
     ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind, read_foreign_table,
 };
