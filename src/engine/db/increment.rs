@@ -18,6 +18,10 @@ const COUNTER_PREFIX: &[u8] = b"appended ";
 /// after the key for this number, is not an entry of the append log.
 const NUMBER_END: u64 = 10_000_000_000_000_000;
 
+/// How many keys of neighbouring prefixes an append reads while it looks for entries that were
+/// written without `append`.
+const NEIGHBOURS_MAX: usize = 16;
+
 impl Transaction {
     /// The number of digits that [`Transaction::append`] adds to a prefix.
     pub(crate) const DIGITS: usize = 20;
@@ -27,6 +31,10 @@ impl Transaction {
     ///
     /// Entries become visible in key order, so a reader that resumes after the last key it saw
     /// misses no entry. No key is used twice, even if entries were deleted or have expired.
+    ///
+    /// End the prefix with a separator, as in `room1:`. The first four digits of every number are
+    /// zeros, so `db.prefix("room1:0000")` then reads this append log without its neighbours, such
+    /// as `room10:` and `room1:dead:`.
     ///
     /// ```
     /// # fn main() -> beachdb::Result<()> {
@@ -47,21 +55,39 @@ impl Transaction {
     ) -> Result<Vec<u8>> {
         let stored = self.reader.stored(&prefix)?;
         let (keyspace, prefix) = Keyspace::split(&stored);
-        let key = |number: u64| [prefix, format!("{number:020}").as_bytes()].concat();
         let counter = counter_key(&stored);
-        let mut last = self.get(&counter)?.and_then(|it| parse_number(&it)).unwrap_or(0);
-        // Entries may also have been written without `append`, for example by loading a dump.
-        for pair in self.range(keyspace.key(key(last + 1))..keyspace.key(key(NUMBER_END))).rev() {
-            if let Some(number) = pair?.0[prefix.len()..].get(..Self::DIGITS).and_then(parse_number)
-            {
-                last = number;
-                break;
-            }
-        }
-        let next = key(last + 1);
+        let counted = self.get(&counter)?.and_then(|it| parse_number(&it));
+        let last = self.last_number(keyspace, prefix, counted)?;
+        let next = entry_key(prefix, last + 1);
         self.put(&counter, (last + 1).to_string());
         self.put_with(keyspace.key_ref(&next), value, attributes);
         Ok(next)
+    }
+
+    /// Returns the last number that an append log has used. It is higher than `counted`, the log's
+    /// counter, if entries were written without `append`, for example by loading a dump.
+    fn last_number(
+        &mut self,
+        keyspace: Keyspace,
+        prefix: &[u8],
+        counted: Option<u64>,
+    ) -> Result<u64> {
+        let last = counted.unwrap_or(0);
+        let key = |number: u64| keyspace.key(entry_key(prefix, number));
+        for (skipped, pair) in self.range(key(last + 1)..key(NUMBER_END)).rev().enumerate() {
+            let (found, _) = pair?;
+            let digits = &found[prefix.len()..];
+            if let Some(number) = parse_number(digits).filter(|_| digits.len() == Self::DIGITS) {
+                return Ok(number);
+            }
+            // The entries of `room1` and `room10` are interleaved, so no seek can skip a neighbour.
+            // Read all of its keys only for the first append, or if the next key is already taken.
+            if skipped == NEIGHBOURS_MAX && counted.is_some() && self.get(key(last + 1))?.is_none()
+            {
+                break;
+            }
+        }
+        Ok(last)
     }
 
     /// Makes an append log skip all numbers up to `last`, because the store that is being copied
@@ -118,6 +144,10 @@ impl Transaction {
     }
 }
 
+fn entry_key(prefix: &[u8], number: u64) -> Vec<u8> {
+    [prefix, format!("{number:020}").as_bytes()].concat()
+}
+
 /// The key that holds the last number of the append log with this stored prefix.
 fn counter_key(stored_prefix: &[u8]) -> StoredKey {
     Keyspace::SYSTEM.key([COUNTER_PREFIX, stored_prefix].concat())
@@ -125,4 +155,67 @@ fn counter_key(stored_prefix: &[u8]) -> StoredKey {
 
 fn parse_number(digits: &[u8]) -> Option<u64> {
     str::from_utf8(digits).ok()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::runtime::inline::InlineRuntime;
+    use crate::vfs::sim::SimVfs;
+    use crate::{Db, Options};
+
+    fn open(vfs: &SimVfs) -> Result<Db> {
+        let runtime = Arc::new(InlineRuntime::new(1));
+        Options::new().vfs(Arc::new(vfs.clone())).runtime(runtime).open("sand")
+    }
+
+    /// Appends `count` entries, and returns the number of the last entry.
+    fn append(db: &Db, prefix: &'static str, count: usize) -> Result<u64> {
+        let key = db.transact(move |tx| {
+            (0..count).try_fold(Vec::new(), |_, _| tx.append(prefix, "v", Attributes::default()))
+        })?;
+        Ok(parse_number(&key[prefix.len()..]).expect("the key ends with a number"))
+    }
+
+    #[test]
+    fn append_logs_with_neighbouring_prefixes_are_numbered_separately() -> Result<()> {
+        for (first, second) in [("room10", "room1"), ("room1", "room10"), ("q:dead:", "q:")] {
+            let db = open(&SimVfs::new())?;
+            assert_eq!(append(&db, first, 300)?, 300);
+            // The first append finds a loaded entry among the neighbour's entries.
+            db.put(entry_key(second.as_bytes(), 3), "loaded")?;
+            assert_eq!(append(&db, second, 2)?, 5, "{second}");
+            for number in [6, 9] {
+                db.put(entry_key(second.as_bytes(), number), "loaded")?;
+            }
+            assert_eq!(append(&db, second, 1)?, 10, "{second}");
+            assert_eq!(append(&db, first, 1)?, 301, "{first}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn an_append_does_not_read_all_entries_of_a_neighbour() -> Result<()> {
+        let vfs = SimVfs::new();
+        let db = open(&vfs)?;
+        append(&db, "q10", 1)?;
+        db.transact(|tx| {
+            for number in 1..=2000 {
+                tx.put(entry_key(b"q1", number), [b'v'; 400]);
+            }
+            Ok::<(), Error>(())
+        })?;
+        db.flush()?;
+        db.close()?;
+        let db = open(&vfs)?;
+        let blocks_read = || db.stats().reads.blocks_read;
+        let before = blocks_read();
+        assert_eq!(append(&db, "q10", 1)?, 2);
+        let appended = blocks_read();
+        assert_eq!(db.prefix("q1").count(), 2002);
+        assert!(appended - before < blocks_read() - appended);
+        Ok(())
+    }
 }

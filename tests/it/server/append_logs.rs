@@ -22,7 +22,7 @@ pub(crate) fn append(server: &ServerProcess, query: &str, value: &str) -> Option
 /// Long-polls the append log until it has read `count` entries, and returns their keys and values.
 /// Retries on status 503.
 pub(crate) fn follow(server: &ServerProcess, count: usize) -> Vec<(String, String)> {
-    let (mut next, mut seen) = ("/v1/keys?prefix=log:&wait=60s".to_owned(), Vec::new());
+    let (mut next, mut seen) = ("/v1/keys?prefix=log:0000&wait=60s".to_owned(), Vec::new());
     while seen.len() < count {
         let page = until("a page", || {
             Some(http_call(server, &format!("GET {next}"), "")).filter(|it| it.status != 503)
@@ -56,6 +56,8 @@ fn info_counter(client: &mut Connection, name: &str) -> usize {
 #[test]
 fn consumers_miss_no_entry() {
     let (_home, server) = served(HTTP);
+    // The consumers must not get the entries of a neighbouring append log.
+    server.connect().call(&["LOGADD", "log:dead:", "neighbour"]);
     let count = AtomicUsize::new(0);
     let write = |is_http: bool| {
         let mut client = server.connect();
