@@ -223,7 +223,24 @@ impl Replica {
 
     /// Forwards a client to the leader. If there is no leader, the client waits for a limited time.
     pub fn forward_to_leader(&self, client: forward::ForwardedClient) {
-        self.runtime().spawn(forward::forward_to_leader(Arc::clone(&self.shared), client));
+        self.forward_until(client, std::future::pending());
+    }
+
+    /// Like [`Replica::forward_to_leader`], but disconnects the client when `revoked` completes.
+    pub(crate) fn forward_until(
+        &self,
+        client: forward::ForwardedClient,
+        revoked: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let proxy = forward::forward_to_leader(Arc::clone(&self.shared), client);
+        self.runtime().spawn(async move {
+            tokio::select! {
+                // Poll in this order, so that no request is relayed after the revocation.
+                biased;
+                () = revoked => {}
+                () = proxy => {}
+            }
+        });
     }
 
     fn runtime(&self) -> &Runtime {

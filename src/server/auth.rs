@@ -14,7 +14,8 @@ use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use blake2::{Blake2s256, Digest as _};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::oneshot;
 
 use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds};
 use super::resp::parser::Arguments;
@@ -232,6 +233,9 @@ pub(crate) struct UserFile {
     /// Argon2 hash takes as long as thousands of commands. This cache avoids repeating it for every
     /// connection when a client's whole connection pool logs in after a restart.
     login_cache: RwLock<BTreeMap<String, (Arc<User>, FastHash)>>,
+    /// The users of the clients that this server proxies to its cluster's leader, each with the
+    /// signal that disconnects the client.
+    proxied: Mutex<Vec<(Arc<User>, oneshot::Sender<()>)>>,
     /// Mixed into every fast hash, so that the hash is useless outside this process.
     secret: [u64; 4],
 }
@@ -264,7 +268,38 @@ impl UserFile {
             .map_err(|error| Error::io("read", path, error))?;
         let wrong = |why| Error::InvalidArgument(format!("{}: {why}", path.display()));
         *self.users.write() = parse(&text).map_err(wrong)?;
+        let mut proxied = self.proxied.lock();
+        for (_, revoke) in proxied.extract_if(.., |(user, _)| !self.is_current(user)) {
+            // An error means that the client has already disconnected.
+            let _ = revoke.send(());
+        }
         Ok(())
+    }
+
+    /// Returns a future that completes when a reload changes or removes a proxied client's user.
+    pub(crate) fn revocation(&self, user: Option<&Arc<User>>) -> impl Future<Output = ()> + use<> {
+        let (revoke, revoked) = oneshot::channel();
+        let mut proxied = self.proxied.lock();
+        match user.filter(|user| !Arc::ptr_eq(user, &OWNER)) {
+            Some(user) if self.is_current(user) => {
+                if proxied.len() == proxied.capacity() {
+                    // Forget the clients that have left before the list grows.
+                    proxied.retain(|(_, revoke)| !revoke.is_closed());
+                }
+                proxied.push((Arc::clone(user), revoke));
+            }
+            Some(_) => {
+                // The receiver is still alive, so this cannot fail.
+                let _ = revoke.send(());
+            }
+            None => {}
+        }
+        async move {
+            if revoked.await.is_err() {
+                // The client has no user from the file, so no reload can affect it.
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     /// Whether there is a users file.
@@ -317,5 +352,36 @@ impl UserFile {
     /// Whether a user is unchanged in the file. The built-in owner is always considered unchanged.
     pub(crate) fn is_current(&self, user: &Arc<User>) -> bool {
         Arc::ptr_eq(user, &OWNER) || self.users.read().get(&user.name).is_some_and(|it| it == user)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    fn is_done(future: impl Future<Output = ()>) -> bool {
+        pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[test]
+    fn a_reload_revokes_only_the_proxied_clients_of_changed_users() -> Result<()> {
+        let home = tempfile::tempdir().expect("a directory");
+        let path = home.path().join("users.txt");
+        let hash = "$argon2id$v=19$m=8,t=1,p=1$c29tZXNhbHQ$c29tZWhhc2hzb21laGFzaA";
+        let write = |text: String| std::fs::write(&path, text).expect("a file");
+        write(format!("kept read {hash}\nchanged write {hash}\nremoved read {hash}"));
+        let file = UserFile::open(Some(path.clone()))?;
+        let users = ["kept", "changed", "removed"].map(|name| file.named(name));
+        let revocations = users.each_ref().map(|user| file.revocation(user.as_ref()));
+        let owner = file.revocation(Some(&*OWNER));
+        write(format!("kept read {hash}\nchanged read {hash}"));
+        file.reload()?;
+        assert_eq!(revocations.map(is_done), [false, true, true]);
+        assert!(!is_done(owner));
+        assert!(is_done(file.revocation(users[2].as_ref())));
+        Ok(())
     }
 }

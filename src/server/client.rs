@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::auth::{OWNER, User};
 use super::commands::{self, Command};
+use super::databases::HeldDatabases;
 use super::dataset::LARGE_SIZE;
 use super::log::Waits;
 use super::memory_pool::{LargeValues, MemoryClaim};
@@ -240,6 +241,8 @@ const WATCH_SIZE: usize = 256;
 pub(crate) struct ClientSession {
     pub(crate) id: u64,
     pub(crate) database: usize,
+    /// The named databases that must keep their numbers for this client.
+    pub(crate) held_databases: HeldDatabases,
     pub is_resp3: bool,
     /// The user, once the client has authenticated.
     pub(crate) user: Option<Arc<User>>,
@@ -315,6 +318,21 @@ impl ClientSession {
         std::mem::take(&mut self.watched).keys().for_each(|key| server.watches.release(key));
     }
 
+    /// Releases the named databases that the client has not selected and watches no key in. No
+    /// transaction that ran this client's requests may still be in progress.
+    #[inline]
+    pub(crate) fn release_databases(&mut self) {
+        if self.held_databases.is_empty() {
+            return;
+        }
+        let (selected, watched) = (self.database, &self.watched);
+        let is_watched = |database: usize| {
+            let first: DatabaseKey = (database, Vec::new());
+            watched.range(first..).next().is_some_and(|(key, _)| key.0 == database)
+        };
+        self.held_databases.retain(|database, _| *database == selected || is_watched(*database));
+    }
+
     /// Resets the session to its state after connecting.
     pub(crate) fn reset(&mut self, server: &ServerState) {
         self.unwatch(server);
@@ -326,7 +344,9 @@ impl ClientSession {
         let user = info.is_owner.then(|| Arc::clone(&OWNER));
         drop(info);
         let (info, claim) = (Arc::clone(&self.info), std::mem::take(&mut self.claim));
-        *self = ClientSession { id: self.id, info, user, claim, ..ClientSession::default() };
+        // The current transaction may have written to these databases.
+        let (id, held_databases) = (self.id, std::mem::take(&mut self.held_databases));
+        *self = ClientSession { id, info, user, claim, held_databases, ..ClientSession::default() };
     }
 }
 

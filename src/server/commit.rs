@@ -5,9 +5,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::client::Client;
+use super::databases::Databases;
 use super::dataset::Dataset;
 use super::dispatch::{BlockReason, COLD_TRIES_MAX, process_requests};
-use super::state::{Databases, ServerState};
+use super::state::ServerState;
 use crate::cluster::CommitFailure;
 use crate::runtime::Runtime;
 use crate::{Error, Result, Transaction};

@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use undo::Effects;
 
+use super::databases::Databases;
 use super::memory_pool::MemoryClaim;
-use super::state::{self, DATABASES, Databases, ServerState};
+use super::state::{self, DATABASES, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
 use crate::live::trace_line;

@@ -77,6 +77,10 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
     if client.unconfirmed.is_empty() {
         client.term = server.term.load(Ordering::Acquire);
     }
+    // The client may have lost its user, or have been killed, since the event loop last closed the
+    // connections of such clients.
+    let is_killed = client.session.info.lock().is_killed;
+    client.session.close_after_reply |= is_killed;
     let (mut answered, mut prefetched) = (0, 0);
     let slower_than_us = server.parameters.slower_than_us();
     let mut began_us = server.runtime.monotonic_us();

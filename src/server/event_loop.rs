@@ -384,7 +384,7 @@ impl EventLoop {
         self.state.record_latency("commit", now_us.saturating_sub(self.began_us));
         let (why, stall_us, log_us) = match committed {
             Ok(run) => {
-                *self.state.databases.write() = run.databases;
+                self.state.databases.write().merge(&run.databases);
                 if run.has_written {
                     self.reopening.reset_backoff();
                     self.state.wrote_ms.store(now_us / 1000, Ordering::Release);
@@ -490,6 +490,7 @@ impl EventLoop {
         }
         if let Some(client) = &mut connection.client {
             client.return_claims(reason == BlockReason::Memory);
+            client.session.release_databases();
         }
         connection.has_prefetched = reason == BlockReason::Disk && !connection.has_prefetched;
         let is_runnable = match reason {

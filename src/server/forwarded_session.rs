@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::auth::OWNER;
 use super::client::{ClientSession, ReplyMode};
+use super::databases::HeldDatabases;
 use super::state::{DATABASES, ServerState};
 
 /// The transferable part of a client's session.
@@ -51,15 +52,23 @@ impl ForwardedSession {
         })
     }
 
-    /// Returns the number that the client's database has on this server, and adds the client's
-    /// keyspace if it is unknown here.
+    /// Returns the number that the client's database has on this server, and reserves it in `held`.
+    /// Adds the client's keyspace if it is unknown here.
     ///
     /// # Errors
-    /// If the keyspace cannot be added. The client must then be refused, because its writes would
+    /// If the keyspace's name is invalid. The client must then be refused, because its writes would
     /// go to another keyspace.
-    pub(crate) fn database(&self, server: &ServerState) -> Result<usize, String> {
+    pub(crate) fn database(
+        &self,
+        server: &ServerState,
+        held: &mut HeldDatabases,
+    ) -> Result<usize, String> {
         match &self.keyspace {
-            Some(name) => server.databases.write().named(name, true),
+            Some(name) => {
+                let mut shared = server.databases.write();
+                let mut copy = shared.clone();
+                copy.select(&mut shared, name, held)
+            }
             None => Ok(self.database.min(DATABASES - 1)),
         }
     }
@@ -67,11 +76,12 @@ impl ForwardedSession {
     /// Applies the user, client name, protocol version and reply mode to the session of a newly
     /// forwarded client.
     pub(crate) fn apply(self, session: &mut ClientSession, server: &ServerState) {
+        // Lock first, so that a reload of the users file cannot miss this client.
+        let mut info = session.info.lock();
         session.user = match &self.user {
             None => Some(Arc::clone(&OWNER)),
             Some(name) => server.users.named(name),
         };
-        let mut info = session.info.lock();
         (info.user, info.name) = (session.user.clone(), self.name);
         drop(info);
         (session.is_resp3, session.reply_mode) = (self.is_resp3, self.answers);

@@ -14,6 +14,7 @@ mod commands;
 mod commit;
 mod connection;
 mod cursors;
+mod databases;
 mod dataset;
 mod dispatch;
 mod event_loop;
@@ -317,6 +318,8 @@ impl ServerControl {
         let reloaded = self.state.with(|state| {
             state.service_manager.reloading();
             let users = state.reload_users();
+            // If the wake-up fails, the event loop disconnects the clients within a second.
+            let _ = self.waker.wake();
             let keys = self.keys.as_ref().map_or(Ok(()), |keys| keys.reload());
             let reloaded = keys.and(users);
             state.service_manager.reloaded(&reloaded);

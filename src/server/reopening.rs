@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use parking_lot::{RwLock, RwLockWriteGuard};
 
-use super::state::{Databases, ServerState, count};
+use super::databases::Databases;
+use super::state::{ServerState, count};
 use crate::runtime::Runtime;
 use crate::{Error, Event, Listener, Options, Result};
 

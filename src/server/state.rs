@@ -8,6 +8,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::auth::{User, UserFile};
 use super::cursors::ScanCursors;
+use super::databases::Databases;
 use super::log::ClientLog;
 use super::memory_pool::LargeValues;
 use super::metrics::ServerMetrics;
@@ -20,7 +21,7 @@ use crate::live::EventFeed;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, limits};
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
-use crate::{Db, Durability, Key, KeyRef, Keyspace, Result, Transaction, Value};
+use crate::{Db, Durability, Key, KeyRef, Result, Transaction, Value};
 
 /// The number of databases for `SELECT`.
 pub(crate) const DATABASES: usize = 16;
@@ -41,119 +42,8 @@ pub(crate) fn sockets_max() -> u64 {
 /// The number of latency samples kept for each kind of event.
 const LATENCIES_MAX: usize = 160;
 
-/// The maximum number of never-written keyspaces that clients may select during one server run.
-/// Their names exist only in memory.
-pub(super) const UNUSED_MAX: usize = 10_000;
-
-/// The key that stores the keyspace name of each numbered database, one per line. It exists only
-/// after a `SWAPDB`.
-const DATABASES_KEY: &str = "databases";
 /// Key for the last time that a test write succeeded.
 const PROBE_KEY: &str = "mark";
-
-/// Maps each database to its keyspace. The numbered databases come first, followed by the keyspaces
-/// that have a name but no database number.
-#[derive(Clone, Debug)]
-pub(crate) struct Databases {
-    /// The name of each database's keyspace.
-    pub(crate) names: Arc<Vec<String>>,
-    /// Each database's keyspace, or `None` if it does not exist in the store yet.
-    pub(crate) known: Arc<Vec<Option<Keyspace>>>,
-}
-
-impl Databases {
-    pub(crate) fn load(db: &Db) -> Result<Databases> {
-        let own = |index: usize| match index {
-            0 => "default".to_owned(),
-            _ => index.to_string(),
-        };
-        let mut names: Vec<String> = (0..DATABASES).map(own).collect();
-        let snapshot = db.snapshot();
-        if let Some(swapped) = snapshot.get(snapshot.keyspace(OWN_KEYSPACE)?.key(DATABASES_KEY))? {
-            let swapped = String::from_utf8_lossy(&swapped).into_owned();
-            let swapped = swapped.lines().filter(|line| Keyspace::check_name(line).is_ok());
-            names.iter_mut().zip(swapped).for_each(|(name, line)| *name = line.to_owned());
-        }
-        // In a cluster, `keyspace_names` also makes the store load the keyspace numbers that
-        // earlier leaders assigned.
-        let mut known = vec![None; DATABASES];
-        for (keyspace, name) in snapshot.keyspace_names()? {
-            if name == OWN_KEYSPACE {
-                continue; // Clients cannot reach it, by name or by number.
-            }
-            if let Some(index) = names[..DATABASES].iter().position(|other| *other == name) {
-                known[index] = Some(keyspace);
-            } else {
-                names.push(name);
-                known.push(Some(keyspace));
-            }
-        }
-        Ok(Databases { names: Arc::new(names), known: Arc::new(known) })
-    }
-
-    /// Merges in the databases newly loaded from the store, preserving the database numbers that
-    /// clients already hold.
-    pub(crate) fn replaced_by(&self, found: &Databases) -> Databases {
-        let mut there: BTreeMap<_, _> =
-            found.names.iter().zip(found.known.iter().copied()).collect();
-        let mut names = [&found.names[..DATABASES], &self.names[DATABASES..]].concat();
-        let mut known: Vec<_> = names.iter().map(|name| there.remove(name).flatten()).collect();
-        for (name, keyspace) in there {
-            names.push(name.clone());
-            known.push(keyspace);
-        }
-        Databases { names: Arc::new(names), known: Arc::new(known) }
-    }
-
-    /// Returns the database for a keyspace, given by name or by number as in `#7`. With `may_add`,
-    /// an unknown name adds a database.
-    ///
-    /// # Errors
-    /// If the name is invalid, or the keyspace does not exist and cannot be added.
-    pub(crate) fn named(
-        &mut self,
-        name: &str,
-        may_add: bool,
-    ) -> std::result::Result<usize, String> {
-        Keyspace::check_name(name)?;
-        if name == OWN_KEYSPACE {
-            return Err(format!("keyspace {name:?} is reserved for the server"));
-        }
-        let same = |other: &String| other == name;
-        if let Some(index) = self.names.iter().position(same) {
-            return Ok(index);
-        }
-        if let Ok(keyspace) = name.parse() {
-            let found = self.known.iter().position(|known| *known == Some(keyspace));
-            return found.ok_or_else(|| format!("no keyspace has the number {name}"));
-        }
-        if !may_add {
-            return Err(format!("there is no keyspace {name:?}"));
-        }
-        if self.known.iter().filter(|known| known.is_none()).count() >= UNUSED_MAX {
-            return Err(format!(
-                "{UNUSED_MAX} keyspaces were selected that never had a key, which is the limit: write to them, or restart the server"
-            ));
-        }
-        Arc::make_mut(&mut self.names).push(name.to_owned());
-        Arc::make_mut(&mut self.known).push(None);
-        Ok(self.known.len() - 1)
-    }
-
-    /// Swaps the keyspaces of two databases, in memory only.
-    pub(crate) fn exchange(&mut self, a: usize, b: usize) {
-        Arc::make_mut(&mut self.names).swap(a, b);
-        Arc::make_mut(&mut self.known).swap(a, b);
-    }
-
-    /// Swaps the keys of two databases, and records that in the store.
-    pub(crate) fn swap(&mut self, tx: &mut Transaction, a: usize, b: usize) -> Result<()> {
-        self.exchange(a, b);
-        let own = tx.keyspace(OWN_KEYSPACE)?;
-        tx.put(own.key(DATABASES_KEY), self.names[..DATABASES].join("\n"));
-        Ok(())
-    }
-}
 
 /// Makes a test write: stores the current time under a key in the server's reserved keyspace.
 pub(crate) fn write_probe(tx: &mut Transaction, now_ms: u64) -> Result<()> {
@@ -479,38 +369,5 @@ impl ServerState {
     /// How durable a write is when it is acknowledged.
     pub(crate) fn durability(&self) -> Durability {
         if self.parameters.is_synced() { Durability::Sync } else { Durability::Buffered }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::runtime::inline::InlineRuntime;
-    use crate::vfs::sim::SimVfs;
-    use crate::{Options, StoredKey, WriteBatch};
-
-    /// Creates more keyspaces than `UNUSED_MAX`, the limit on never-written keyspaces. The server
-    /// must find all of them, and still accept new keyspaces up to that limit.
-    #[test]
-    fn existing_keyspaces_do_not_count_as_unused() -> Result<()> {
-        let runtime = Arc::new(InlineRuntime::new(1));
-        let db = Options::new().vfs(Arc::new(SimVfs::new())).runtime(runtime).open("sand")?;
-        let mut batch = WriteBatch::new();
-        for number in 2..12_000 {
-            let key = [b"\xff\xff\x01keyspace ", format!("tenant {number}").as_bytes()].concat();
-            batch.put(StoredKey::from_stored(key), number.to_string());
-        }
-        db.write(batch, Durability::Buffered)?;
-        let mut databases = Databases::load(&db)?;
-        let known = databases.named("tenant 11999", false).expect("it is there");
-        assert_eq!(databases.known[known], db.keyspace("tenant 11999").ok());
-        assert_eq!(databases.named("#11999", false), Ok(known));
-        assert!(databases.named("nobody", false).is_err());
-        let new = databases.named("new", true).expect("there is room");
-        assert_eq!(databases.named("new", false), Ok(new));
-        Arc::make_mut(&mut databases.known).extend(vec![None; UNUSED_MAX]);
-        let refused = databases.named("one more", true).expect_err("there is none left");
-        assert!(refused.contains("write to them"), "{refused}");
-        Ok(())
     }
 }

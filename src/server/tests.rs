@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use super::client::Client;
 use super::commands::COMMANDS;
 use super::commit::{CommitGroup, run_group};
+use super::databases::HeldDatabases;
 use super::dispatch::{BlockReason, process_blocking};
 use super::forwarded_session::ForwardedSession;
-use super::state::{ClientInfo, ServerState, UNUSED_MAX};
+use super::state::{ClientInfo, ServerState};
 use crate::runtime::inline::InlineRuntime;
 use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
@@ -37,14 +38,31 @@ fn a_forwarded_client_never_falls_back_to_another_keyspace() {
         let (db, address) = (Arc::new(open(&SimVfs::new())), ([127, 0, 0, 1], 0).into());
         ServerState::new(db, Default::default(), address, PathBuf::from(DIR)).unwrap()
     };
-    let (follower, leader, full_leader) = (new_server(), new_server(), new_server());
-    let mut client = Client::new(ClientInfo::default());
-    client.session.database = follower.databases.write().named("users", true).unwrap();
-    let forwarded = ForwardedSession::capture(&client.session, &follower).unwrap();
-    let database = forwarded.database(&leader).unwrap();
-    assert_eq!(leader.databases.read().names[database], "users");
-    Arc::make_mut(&mut full_leader.databases.write().known).extend(vec![None; UNUSED_MAX]);
-    assert!(forwarded.database(&full_leader).unwrap_err().contains("never had a key"));
+    let (follower, leader) = (new_server(), new_server());
+    let mut session = Client::new(ClientInfo::default()).session;
+    let mut held = HeldDatabases::new();
+    for name in ["users", "orders"] {
+        let mut copy = follower.databases.read().clone();
+        let mut shared = follower.databases.write();
+        session.database = copy.select(&mut shared, name, &mut session.held_databases).unwrap();
+    }
+    let forwarded = ForwardedSession::capture(&session, &follower).unwrap();
+    let database = forwarded.database(&leader, &mut held).unwrap();
+    assert_eq!(leader.databases.read().names[database], "orders");
+    assert!(held.contains_key(&database));
+}
+
+/// The event loop may serve a client before it closes the connections that a reload has marked.
+#[test]
+fn a_client_that_is_marked_for_disconnection_gets_no_further_request() {
+    let (db, address) = (Arc::new(open(&SimVfs::new())), ([127, 0, 0, 1], 0).into());
+    let server = ServerState::new(db, Default::default(), address, PathBuf::from(DIR)).unwrap();
+    let mut client = Client::new(ClientInfo { is_killed: true, ..ClientInfo::default() });
+    let bytes = request(&["GET", "key"]);
+    client.input.space()[..bytes.len()].copy_from_slice(&bytes);
+    client.input.filled(bytes.len());
+    assert_eq!(process_blocking(&mut client, &server, BlockReason::Disk), BlockReason::Input);
+    assert!(client.output.is_empty() && client.session.close_after_reply);
 }
 
 /// The latest acknowledged writes, each identified by its round or counter value. 0 means that none

@@ -66,7 +66,9 @@ fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         let all = ["all", "everything", "default"];
         sections.is_empty() || sections.iter().any(|it| it == name || all.contains(&it.as_str()))
     };
-    if is_wanted("keyspace") {
+    // The number of all keys is hidden from a user who is limited to prefixes, as with `DBSIZE`.
+    let may_count = call.session.user.as_ref().is_none_or(|user| user.prefixes.is_empty());
+    if may_count && is_wanted("keyspace") {
         // Counting keys may need the disk.
         call.data.make_irrevocable()?;
     }
@@ -77,6 +79,9 @@ fn info(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             let between = if text.is_empty() { "" } else { "\r\n" };
             // Writing to a string cannot fail.
             let _ = write!(text, "{between}# {name}\r\n");
+            if *name == "Keyspace" && !may_count {
+                continue;
+            }
             for (field, value) in section(server, call.data) {
                 let _ = write!(text, "{field}:{value}\r\n");
             }

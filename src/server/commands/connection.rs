@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::keys::database;
 use super::*;
-use crate::server::auth::{DEFAULT_USER, OWNER, Role};
+use crate::server::auth::{DEFAULT_USER, OWNER};
 use crate::server::client::ReplyMode;
 use crate::server::state::ClientInfo;
 
@@ -153,16 +153,10 @@ fn select(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 
 fn choose_keyspace(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.text(1);
-    // Only users who can write may add a keyspace name. A read-only user would find nothing in a
-    // new keyspace, and could exhaust the limit on unused keyspaces.
-    let may_add = call.session.user.as_ref().is_none_or(|user| user.role > Role::Read);
-    // Register the name with the server as well as in this transaction, because the session keeps
-    // the database number even if the transaction fails.
-    if call.data.is_writable() && !call.data.is_dry_run {
-        let _ = call.server().databases.write().named(&name, may_add);
-    }
-    call.session.database =
-        call.data.databases.named(&name, may_add).map_err(RequestError::plain)?;
+    let mut shared = call.data.server.databases.write();
+    let selected = call.data.databases.select(&mut shared, &name, &mut call.session.held_databases);
+    drop(shared);
+    call.session.database = selected.map_err(RequestError::plain)?;
     call.reply.ok().finish()
 }
 

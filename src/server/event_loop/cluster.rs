@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::super::state::Databases;
+use super::super::databases::Databases;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
@@ -203,15 +203,16 @@ impl EventLoop {
         let referred = self.connections[index].as_ref().and_then(|connection| {
             let client = connection.client.as_ref()?;
             let forwarded = ForwardedSession::capture(&client.session, &self.state)?;
-            Some(ForwardedClient {
+            let referred = ForwardedClient {
                 socket: connection.socket.as_fd().try_clone_to_owned().ok()?,
                 introduction: serde_json::to_string(&forwarded).ok()?,
                 output: connection.unsent().to_vec(),
                 input: client.input.unread().to_vec(),
-            })
+            };
+            Some((referred, self.state.users.revocation(client.session.user.as_ref())))
         });
-        if let (Some(referred), Some(node)) = (referred, self.state.node.get()) {
-            node.forward_to_leader(referred);
+        if let (Some((referred, revoked)), Some(node)) = (referred, self.state.node.get()) {
+            node.forward_until(referred, revoked);
         }
         self.close(index);
     }

@@ -1,5 +1,6 @@
 //! Accepts and closes client connections.
 
+use super::super::databases::HeldDatabases;
 use super::*;
 
 impl EventLoop {
@@ -36,7 +37,8 @@ impl EventLoop {
             count(&state.stats.rejected, 1);
             return io::Write::write_all(&mut socket, b"-ERR max number of clients reached\r\n");
         }
-        let database = match forwarded.as_ref().map_or(Ok(0), |it| it.database(state)) {
+        let mut held = HeldDatabases::new();
+        let database = match forwarded.as_ref().map_or(Ok(0), |it| it.database(state, &mut held)) {
             Ok(database) => database,
             Err(why) => {
                 return io::Write::write_all(&mut socket, format!("-ERR {why}\r\n").as_bytes());
@@ -59,11 +61,12 @@ impl EventLoop {
         };
         let mut client = Box::new(Client::new(info));
         client.session.user = (is_owner || !state.requires_auth()).then(|| Arc::clone(&OWNER));
+        // List the client before it gets its user, so that a reload of the users file checks it.
+        state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
         if let Some(forwarded) = forwarded {
-            client.session.database = database;
+            (client.session.database, client.session.held_databases) = (database, held);
             forwarded.apply(&mut client.session, state);
         }
-        state.clients.lock().insert(self.last_id, Arc::clone(&client.session.info));
         if index == self.connections.len() {
             self.connections.push(None);
         }

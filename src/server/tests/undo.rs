@@ -50,7 +50,7 @@ impl TestServer {
                         (!client.needs_background_commit, state.db.stats().reads.blocks_read);
                     let group = Arc::new(Mutex::new(vec![(0, client, reason)]));
                     let run = state.db.transact(run_group(state, &group, is_inline)).unwrap();
-                    *state.databases.write() = run.databases;
+                    state.databases.write().merge(&run.databases);
                     let waited = state.db.stats().reads.blocks_read > read;
                     assert!(self.may_block || !waited, "others have waited for the disk");
                     (_, client, reason) = group.lock().pop().unwrap();

@@ -183,6 +183,35 @@ fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
     assert!(server.connect().call(&["AUTH", "alice", &password]).starts_with("-WRONGPASS"));
 }
 
+/// A name is reused only after its keyspace is neither selected nor watched, so the reader and its
+/// watch must both see the writes that come later.
+#[test]
+fn restricted_users_can_select_new_keyspaces_but_not_count_keys() {
+    let home = tempfile::tempdir().expect("a directory");
+    let users = home.path().join("users.txt");
+    let password = user(&users, &["shop", "--role", "read", "--prefix", "shop:"]);
+    let admin = user(&users, &["root", "--role", "admin"]);
+    let path = users.display().to_string();
+    let server = ServerProcess::start(&home.path().join("sand"), &["--users", &path]);
+    let (mut reader, mut root) =
+        (log_in(&server, "shop", &password), log_in(&server, "root", &admin));
+    root.call(&["SET", "other", "1"]);
+    assert!(root.call(&["INFO", "keyspace"]).contains("keys=1"));
+    assert!(!reader.call(&["INFO"]).contains("db0:"));
+    for words in [["KEYSPACE", "watched"], ["WATCH", "shop:1"], ["KEYSPACE", "selected"]] {
+        assert_eq!(reader.call(&words), "+OK\r\n");
+    }
+    for name in ["unused", "first", "second", "selected", "watched"] {
+        assert_eq!(root.call(&["KEYSPACE", name]), "+OK\r\n");
+        if name != "unused" {
+            root.call(&["SET", "shop:1", name]);
+        }
+    }
+    assert_eq!(reader.call(&["GET", "shop:1"]), "$8\r\nselected\r\n");
+    reader.call(&["MULTI"]);
+    assert_eq!(reader.call(&["EXEC"]), "*-1\r\n");
+}
+
 /// The password cannot be removed while any listener is reachable from other machines.
 #[test]
 fn the_password_cannot_be_removed_while_http_is_public() {
