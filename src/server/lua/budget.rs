@@ -11,7 +11,14 @@ use parking_lot::Mutex;
 const STEPS_UNCHECKED_MAX: usize = 1 << 14;
 
 /// The cost of fetching or creating one Lua value, in steps.
-pub(super) const VALUE_STEPS: usize = 64;
+pub(crate) const VALUE_STEPS: usize = 64;
+
+/// Lua 5.1 hashes every byte of a string up to this size, but only a sample of a longer string.
+const FULLY_HASHED_SIZE_MAX: usize = 31;
+
+/// The cost of creating a longer string, in steps. Lua compares the new string with every string
+/// that has the same sample of bytes, and there can be tens of thousands of them.
+const LONG_STRING_STEPS: usize = STEPS_UNCHECKED_MAX / 8;
 
 /// The limits of one interpreter. Once a limit is reached, every check fails until the next
 /// `start`, so `pcall` cannot suppress the error.
@@ -79,6 +86,13 @@ impl ScriptBudget {
         }
         self.steps.store(if steps > STEPS_UNCHECKED_MAX { 0 } else { steps }, Relaxed);
         Ok(())
+    }
+
+    /// Charges the creation of a Lua string of `size` bytes.
+    #[inline]
+    pub(crate) fn spend_on_string(&self, size: usize) -> Result<(), Exhausted> {
+        let steps = if size > FULLY_HASHED_SIZE_MAX { LONG_STRING_STEPS } else { VALUE_STEPS };
+        self.spend(steps + size)
     }
 
     /// Returns an empty buffer that is charged to the memory of the script in `lua`.

@@ -1,5 +1,5 @@
-//! The `cjson` library: JSON encoding, decoding and settings. Settings last as long as the
-//! interpreter. Each `cjson.new()` has its own.
+//! The `cjson` library: JSON encoding, decoding and settings. The interpreter resets the
+//! settings before each script. Each `cjson.new()` has its own settings.
 
 mod decode;
 
@@ -41,6 +41,21 @@ const SETTINGS: [(&str, JsonChoice, usize); 9] = [
 
 type JsonSettings = [usize; SETTINGS.len()];
 
+/// The settings of one `cjson` table, which all its functions share.
+#[derive(Debug)]
+pub(crate) struct SharedJsonSettings(Arc<Mutex<JsonSettings>>);
+
+impl SharedJsonSettings {
+    /// Restores the default settings.
+    pub(crate) fn reset(&self) {
+        *self.0.lock() = default_settings();
+    }
+}
+
+fn default_settings() -> JsonSettings {
+    SETTINGS.map(|(.., default)| default)
+}
+
 /// Lua's original `next` and `string.format`, in case a script reassigns these names.
 #[derive(Clone)]
 struct LuaOriginals {
@@ -48,17 +63,18 @@ struct LuaOriginals {
     format: Function,
 }
 
-pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<()> {
+pub(super) fn install(library: &LuaLibrary<'_>) -> mlua::Result<SharedJsonSettings> {
     let globals = library.lua.globals();
     let format = globals.get::<Table>("string")?.get("format")?;
     fill(library, LuaOriginals { next: globals.get("next")?, format })
 }
 
-fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
+fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<SharedJsonSettings> {
     library.table.set("_NAME", "cjson")?;
     library.table.set("_VERSION", "2.1.0")?;
     library.table.set("null", Value::NULL)?;
-    let shared = Arc::new(Mutex::new(SETTINGS.map(|(.., default)| default)));
+    let shared = Arc::new(Mutex::new(default_settings()));
+    let handle = SharedJsonSettings(Arc::clone(&shared));
     for (name, ..) in &SETTINGS[2..] {
         let shared = shared.clone();
         library.add(name, move |call| configure(call, name, &mut shared.lock()))?;
@@ -79,7 +95,8 @@ fn fill(library: &LuaLibrary<'_>, originals: LuaOriginals) -> mlua::Result<()> {
         let library = LuaLibrary { lua, budget, table: lua.create_table()? };
         fill(&library, originals.clone())?;
         Ok(library.table)
-    })
+    })?;
+    Ok(handle)
 }
 
 fn configure(
@@ -157,7 +174,7 @@ impl JsonEncoder<'_> {
         if depth > depth_max.min(DEPTH_MAX) {
             return Err(format!("Cannot serialise, excessive nesting ({depth})").into());
         }
-        let (count, last) = super::shape_of(self.call, table)?;
+        let (count, last) = super::shape_of(self.call.budget, table)?;
         let last = last.unwrap_or(0);
         let is_sparse = ratio > 0 && last > (count * ratio as u64).max(safe as u64);
         if is_sparse && sparse_as_object == 0 {

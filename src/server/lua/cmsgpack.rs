@@ -43,7 +43,7 @@ fn pack(
     let mut head = Vec::new();
     match (value, number_of(value)) {
         (Value::Table(table), _) if depth < PACKED_DEPTH_MAX => {
-            let (count, last) = super::shape_of(call, table)?;
+            let (count, last) = super::shape_of(call.budget, table)?;
             let is_array = last == Some(count);
             let write = if is_array { encode::write_array_len } else { encode::write_map_len };
             drop(write(&mut head, count as u32));

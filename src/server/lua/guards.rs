@@ -9,7 +9,7 @@ use std::sync::Arc;
 use mlua::{Function, IntoLuaMulti, Lua, MultiValue, Table, Value};
 
 use super::budget::VALUE_STEPS;
-use super::native::guard;
+use super::native::{guard, guard_writer};
 use super::{NativeCall, NativeError, RESULTS_MAX, ScriptBudget};
 
 /// The maximum number of `nil` elements that one `table.insert` or `table.remove` may shift. A
@@ -32,7 +32,8 @@ pub(super) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()>
         call.budget.spend(text.as_bytes().len().saturating_mul(count.max(0) as usize))?;
         Ok((text, count).into_lua_multi(call.lua)?)
     })?;
-    guard(within, (&table, "insert"), 3, |call| {
+    // Only `insert` can modify a read-only view. A view has no elements to remove or sort.
+    guard_writer(within, (&table, "insert"), 3, |call| {
         check_shift(call, call.table(1).and(call.number(2))? as i32)
     })?;
     guard(within, (&table, "remove"), 2, |call| {

@@ -23,8 +23,9 @@ use std::sync::Arc;
 
 use mlua::{IntoLuaMulti, Lua, Table, Value};
 
-pub(crate) use budget::{Exhausted, ScriptBudget};
-pub(crate) use native::{NativeCall, NativeError, native};
+pub(crate) use budget::{Exhausted, ScriptBudget, VALUE_STEPS};
+pub(crate) use cjson::SharedJsonSettings;
+pub(crate) use native::{NativeCall, NativeError, READ_ONLY_FIELD, memory_reporter, native};
 
 /// The maximum number of values that a function returns. Rust code can hold fewer than 8,000 Lua
 /// values at a time.
@@ -32,18 +33,23 @@ const RESULTS_MAX: usize = 7900;
 
 /// Adds `cjson`, `cmsgpack`, `struct` and `bit` to the globals, and replaces the built-in functions
 /// that cannot be interrupted. The globals must still be unmodified.
-pub(crate) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<()> {
+///
+/// Returns the settings of `cjson`, which are the only state of these libraries.
+pub(crate) fn install(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<SharedJsonSettings> {
+    // This step comes first, because `string.gsub` keeps a reference to `pcall`.
+    native::report_caught_memory_errors(lua, budget)?;
     let globals = lua.globals();
     let library = |name: &str| {
         let table = globals.get::<Option<Table>>(name)?.map_or_else(|| lua.create_table(), Ok)?;
         globals.set(name, &table).map(|()| LuaLibrary { lua, budget, table })
     };
     bit::install(&library("bit")?)?;
-    cjson::install(&library("cjson")?)?;
+    let json_settings = cjson::install(&library("cjson")?)?;
     cmsgpack::install(&library("cmsgpack")?)?;
     records::install(&library("struct")?)?;
     strings::install(&library("string")?)?;
-    guards::install(lua, budget)
+    guards::install(lua, budget)?;
+    Ok(json_settings)
 }
 
 /// A table that is being filled with functions.
@@ -64,12 +70,17 @@ impl LuaLibrary<'_> {
 }
 
 /// Returns the number of keys in a table, and the highest key if all keys are positive integers.
-fn shape_of(call: &NativeCall<'_>, table: &Table) -> Result<(u64, Option<u64>), NativeError> {
+pub(crate) fn shape_of(
+    budget: &ScriptBudget,
+    table: &Table,
+) -> Result<(u64, Option<u64>), NativeError> {
     // Check the clock, because a table whose entries were all removed takes as long to traverse as
     // when it was full.
-    call.budget.check()?;
+    budget.check()?;
     let (mut count, mut last) = (0, Some(0));
     table.for_each(|key: Value, _: bool| {
+        // Finding the next key is slow if many keys have the same hash.
+        budget.spend(VALUE_STEPS).map_err(mlua::Error::external)?;
         let index = key.as_u64().filter(|index| *index > 0);
         (count, last) = (count + 1, last.zip(index).map(|(last, index)| index.max(last)));
         Ok(())

@@ -5,16 +5,19 @@
 //! number.
 #![allow(unsafe_code, reason = "only a C function can raise any value in its caller's name")]
 
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::sync::Arc;
 
 use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value, ffi};
 
-use super::budget::{Exhausted, LuaBuffer, ScriptBudget, VALUE_STEPS};
+use super::budget::{Exhausted, LuaBuffer, ScriptBudget};
 
 /// The maximum total size of the arguments to a built-in function that `guard` has wrapped. Without
 /// a limit, a script could pass one long string thousands of times, which takes minutes to read.
 const GUARDED_SIZE_MAX: usize = 32 << 20;
+
+/// A table is a read-only view if its metatable has this field.
+pub(crate) const READ_ONLY_FIELD: &CStr = c"read-only view";
 
 /// An error of a native function.
 #[derive(Debug)]
@@ -94,7 +97,7 @@ impl NativeCall<'_> {
 
     /// Creates a Lua string with these bytes.
     pub(crate) fn text(&self, bytes: &[u8]) -> Result<Value, NativeError> {
-        self.budget.spend(VALUE_STEPS + bytes.len())?;
+        self.budget.spend_on_string(bytes.len())?;
         Ok(Value::String(self.lua.create_string(bytes)?))
     }
 
@@ -149,19 +152,78 @@ pub(super) fn raising(lua: &Lua, inner: &Function, state: Value) -> mlua::Result
 /// Wraps a built-in function. If a script calls the function with at least `count` arguments, the
 /// `guard` closure first checks and rewrites them.
 pub(super) fn guard(
-    (lua, budget): (&Lua, &Arc<ScriptBudget>),
-    (library, name): (&Table, &str),
+    within: (&Lua, &Arc<ScriptBudget>),
+    function: (&Table, &str),
     count: usize,
     guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send + 'static,
 ) -> mlua::Result<()> {
+    install_guard(within, function, count, Box::new(guard), guarded)
+}
+
+/// Like [`guard`], for a function that writes to its first argument without calling metamethods.
+/// The wrapped function rejects a read-only view.
+pub(super) fn guard_writer(
+    within: (&Lua, &Arc<ScriptBudget>),
+    function: (&Table, &str),
+    count: usize,
+    guard: impl Fn(&NativeCall<'_>) -> Result<MultiValue, NativeError> + Send + 'static,
+) -> mlua::Result<()> {
+    install_guard(within, function, count, Box::new(guard), guarded_writer)
+}
+
+fn install_guard(
+    (lua, budget): (&Lua, &Arc<ScriptBudget>),
+    (library, name): (&Table, &str),
+    count: usize,
+    guard: NativeBody,
+    wrapper: ffi::lua_CFunction,
+) -> mlua::Result<()> {
+    let (guard, original) = (reporting(lua, budget, guard)?, built_in(library, name)?);
+    let upvalues = (guard, Value::Nil, original, count, memory_reporter(lua, budget)?);
+    // SAFETY: the stack holds the five upvalues; the closure is left as the result.
+    let wrapped: Function =
+        unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, wrapper, 5))? };
+    library.set(name, wrapped)
+}
+
+/// Returns a built-in function that can run in the stack frame of another C function.
+fn built_in(library: &Table, name: &str) -> mlua::Result<Function> {
     let original: Function = library.get(name)?;
     let info = original.info();
     assert!(info.what == "C" && info.num_upvalues == 0, "{name} is not Lua's own");
-    let upvalues = (reporting(lua, budget, Box::new(guard))?, Value::Nil, original, count);
-    // SAFETY: the stack holds the four upvalues; the closure is left as the result.
-    let guarded: Function =
-        unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, guarded, 4))? };
-    library.set(name, guarded)
+    Ok(original)
+}
+
+/// Creates a Lua function that records in the budget that the script has run out of memory.
+pub(crate) fn memory_reporter(lua: &Lua, budget: &Arc<ScriptBudget>) -> mlua::Result<Function> {
+    let budget = Arc::clone(budget);
+    lua.create_function(move |_, ()| {
+        budget.exhaust(Exhausted::Memory);
+        Ok(())
+    })
+}
+
+/// Replaces `pcall`, `xpcall` and `coroutine.resume` with versions that exhaust the budget when
+/// they catch a failed allocation.
+///
+/// Only the status code identifies that error, because a script can raise the same message. Lua's
+/// own functions discard the status code.
+pub(super) fn report_caught_memory_errors(
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+) -> mlua::Result<()> {
+    let (globals, reporter) = (lua.globals(), memory_reporter(lua, budget)?);
+    let coroutine: Table = globals.get("coroutine")?;
+    let replacements: [(&Table, &str, ffi::lua_CFunction); 3] =
+        [(&globals, "pcall", pcall), (&globals, "xpcall", xpcall), (&coroutine, "resume", resume)];
+    for (library, name, replacement) in replacements {
+        let upvalues = (&reporter, built_in(library, name)?);
+        // SAFETY: the stack holds the two upvalues; the closure is left as the result.
+        let function: Function =
+            unsafe { lua.exec_raw(upvalues, |it| ffi::lua_pushcclosure(it, replacement, 2))? };
+        library.set(name, function)?;
+    }
+    Ok(())
 }
 
 /// Creates a Lua function that returns its errors instead of raising them, in the form that
@@ -222,12 +284,14 @@ unsafe extern "C-unwind" fn return_or_raise(state: *mut ffi::lua_State) -> c_int
 /// Runs the argument check, and then runs the built-in function in the same stack frame. Errors
 /// from the built-in function therefore report the script's line number.
 unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: the upvalues are the ones set by `guard`, and the original function has no upvalues
-    // of its own. A guard returns at most as many values as it received, or three.
+    // SAFETY: the upvalues are the ones set by `install_guard`, and the original function has no
+    // upvalues of its own. A guard returns at most as many values as it received, or three.
     unsafe {
         let strings =
             (1..=ffi::lua_gettop(state)).filter(|it| ffi::lua_type(state, *it) == ffi::LUA_TSTRING);
         if strings.map(|it| ffi::lua_objlen(state, it)).sum::<usize>() > GUARDED_SIZE_MAX {
+            ffi::lua_pushvalue(state, ffi::lua_upvalueindex(5));
+            ffi::lua_call(state, 0, 0);
             ffi::lua_pushstring(state, c"not enough memory".as_ptr());
             ffi::lua_error(state);
         }
@@ -236,5 +300,80 @@ unsafe extern "C-unwind" fn guarded(state: *mut ffi::lua_State) -> c_int {
             ffi::lua_remove(state, 1);
         }
         ffi::lua_tocfunction(state, ffi::lua_upvalueindex(3)).map_or(0, |original| original(state))
+    }
+}
+
+/// Raises an error if the first argument is a read-only view, and otherwise runs [`guarded`].
+unsafe extern "C-unwind" fn guarded_writer(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: the upvalues are the ones that `guarded` expects. `luaL_getmetafield` leaves the
+    // stack unchanged unless it finds the field.
+    unsafe {
+        if ffi::luaL_getmetafield(state, 1, READ_ONLY_FIELD.as_ptr()) != ffi::LUA_TNIL {
+            ffi::lua_pushstring(state, c"Attempt to modify a readonly table".as_ptr());
+            ffi::lua_error(state);
+        }
+        guarded(state)
+    }
+}
+
+unsafe extern "C-unwind" fn pcall(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: Lua leaves room for 20 values above the arguments. An error jumps out of this frame,
+    // which owns nothing.
+    unsafe {
+        ffi::luaL_checkany(state, 1);
+        // Reserve the slot for the first result.
+        ffi::lua_pushnil(state);
+        ffi::lua_insert(state, 1);
+        let status = ffi::lua_pcall(state, ffi::lua_gettop(state) - 2, ffi::LUA_MULTRET, 0);
+        finish_protected_call(state, status)
+    }
+}
+
+unsafe extern "C-unwind" fn xpcall(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: the stack holds the handler and then the function. An error jumps out of this frame,
+    // which owns nothing.
+    unsafe {
+        ffi::luaL_checkany(state, 2);
+        ffi::lua_settop(state, 2);
+        ffi::lua_insert(state, 1);
+        let status = ffi::lua_pcall(state, 0, ffi::LUA_MULTRET, 1);
+        finish_protected_call(state, status)
+    }
+}
+
+/// Replaces the first stack slot with `true` or `false`, and returns the number of results.
+unsafe fn finish_protected_call(state: *mut ffi::lua_State, status: c_int) -> c_int {
+    // SAFETY: the caller has reserved the first slot. Lua keeps a few spare slots above the results
+    // of a call, and its own `pcall` uses one of them in the same way.
+    unsafe {
+        report_if_out_of_memory(state, status);
+        ffi::lua_pushboolean(state, c_int::from(status == ffi::LUA_OK));
+        ffi::lua_replace(state, 1);
+        ffi::lua_gettop(state)
+    }
+}
+
+unsafe extern "C-unwind" fn resume(state: *mut ffi::lua_State) -> c_int {
+    // SAFETY: the second upvalue is Lua's own `resume`. It returns only if the first argument is a
+    // coroutine, and it leaves that argument on the stack.
+    unsafe {
+        let Some(original) = ffi::lua_tocfunction(state, ffi::lua_upvalueindex(2)) else {
+            return 0;
+        };
+        let result_count = original(state);
+        report_if_out_of_memory(state, ffi::lua_status(ffi::lua_tothread(state, 1)));
+        result_count
+    }
+}
+
+/// Calls the first upvalue, a [`memory_reporter`], if `status` means that an allocation failed. If
+/// that call runs out of memory too, the next enclosing protected call reports the error.
+unsafe fn report_if_out_of_memory(state: *mut ffi::lua_State, status: c_int) {
+    if status == ffi::LUA_ERRMEM {
+        // SAFETY: a failed call leaves only its error value, so the stack has room.
+        unsafe {
+            ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
+            ffi::lua_call(state, 0, 0);
+        }
     }
 }

@@ -49,6 +49,22 @@ fn what_takes_long_can_be_stopped() {
     }
 }
 
+/// Each script makes few strings from little input, but each string may have to be compared with
+/// thousands of similar strings.
+#[test]
+fn creating_a_few_long_strings_checks_the_clock() {
+    let prepare = "s = ('a'):rep(40) list = {s, s, s, s, s, s, s, s, s, s}
+        json, packed, text = cjson.encode(list), cmsgpack.pack(list), s:rep(10)";
+    for script in [
+        "cjson.decode(json)",
+        "cmsgpack.unpack(packed)",
+        "struct.unpack(('c40'):rep(10), text)",
+        "for _ in text:gmatch(s) do end",
+    ] {
+        assert_eq!(run(prepare, script, Duration::ZERO).1, Some(Exhausted::Time), "{script}");
+    }
+}
+
 /// Partial results are charged to the memory limit, and those of nested calls add up.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
@@ -60,6 +76,7 @@ fn no_result_grows_beyond_the_limit_of_memory() {
         "struct.pack('sssssssss', s, s, s, s, s, s, s, s, s)",
         "local function f() return (s .. 'b'):gsub('b', f) end f()",
         "cjson.decode('[' .. ('[],'):rep(3e5))",
+        "for i = 1, 7000 do t[i] = s end math.max(unpack(t))",
     ] {
         let exhausted = run(LARGE, script, Duration::from_secs(600)).1;
         assert_eq!(exhausted, Some(Exhausted::Memory), "{script}");
@@ -75,7 +92,6 @@ fn extreme_arguments_get_an_answer_at_once() {
         ("return s:find(('a?'):rep(3e5))", "script:1: pattern too complex"),
         ("return #(''):rep(2^31 - 1)", "0"),
         ("return unpack({}, -2^31, 2^31 - 1)", "script:1: too many results to unpack"),
-        ("for i = 1, 7000 do t[i] = s end math.max(unpack(t))", "not enough memory"),
         ("table.insert({}, -2^31, 1)", "too many holes"),
         (&format!("table.remove({{{powers}}}, 1)"), "too many holes"),
         ("cjson.decode_max_depth(1e9) cjson.decode(('['):rep(1e6))", "too many nested"),

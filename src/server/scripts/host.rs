@@ -9,7 +9,7 @@ use std::ptr::NonNull;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mlua::{Lua, Table, Value};
+use mlua::{IntoLua, Lua, Table, Value};
 
 use super::interpreter::{Interpreter, MEMORY_MAX};
 use super::replies::{ReplyWriter, read_reply};
@@ -27,6 +27,8 @@ use crate::server::resp::reply::Reply;
 const LOGGED_MAX: usize = 10;
 /// The maximum size of a logged line, in bytes.
 const LINE_SIZE_MAX: usize = 1000;
+/// An error message shows at most this many bytes of an unknown command's name.
+const SHOWN_NAME_SIZE_MAX: usize = 128;
 
 /// The request context of a running script.
 struct ScriptHost<'h, 'a, 'd> {
@@ -77,6 +79,19 @@ fn with_host(call: &NativeCall<'_>, work: HostFunction) -> Result<Value, NativeE
 
 type HostFunction = fn(&mut ScriptHost<'_, '_, '_>, &NativeCall<'_>) -> Result<Value, NativeError>;
 
+/// An element of `KEYS` or `ARGV`. Its conversion to a Lua string is charged to the budget.
+struct ScriptArgument<'a> {
+    bytes: &'a [u8],
+    budget: &'a ScriptBudget,
+}
+
+impl IntoLua for ScriptArgument<'_> {
+    fn into_lua(self, lua: &Lua) -> mlua::Result<Value> {
+        self.budget.spend_on_string(self.bytes.len()).map_err(mlua::Error::external)?;
+        lua.create_string(self.bytes).map(Value::String)
+    }
+}
+
 /// Runs a compiled script and writes its reply. A script error becomes an error reply, and the
 /// script's earlier writes are kept.
 pub(super) fn run(
@@ -85,10 +100,12 @@ pub(super) fn run(
     script: &LuaScript,
     key_count: usize,
 ) -> Result<(), RequestError> {
-    let (lua, args) = (&interpreter.lua, call.args);
+    let (lua, budget, args) = (&interpreter.lua, &*interpreter.budget, call.args);
     let size = args.from(3).map(|argument| argument.len() + 1).sum();
     let strings = |from, count| {
-        lua.create_sequence_from(args.from(from).take(count).map(mlua::LuaString::wrap))
+        lua.create_sequence_from(
+            args.from(from).take(count).map(|bytes| ScriptArgument { bytes, budget }),
+        )
     };
     let both = || mlua::Result::Ok((strings(3, key_count)?, strings(3 + key_count, usize::MAX)?));
     let (keys, others) = interpreter.checked(interpreter.with_relaxed_limit(size, both))?;
@@ -157,6 +174,14 @@ fn failure<T>(call: &NativeCall<'_>, text: &str) -> Result<T, NativeError> {
     Err(NativeError::Value(Value::Table(call.lua.create_table_from([("err", text)])?)))
 }
 
+/// Returns Redis's message for an unknown command, followed by the first words of the request.
+fn unknown_command(args: Arguments<'_>, word_count: usize) -> String {
+    let shown =
+        |word: &[u8]| word[..word.len().min(SHOWN_NAME_SIZE_MAX)].escape_ascii().to_string();
+    let words: Vec<String> = args.from(0).take(word_count).map(shown).collect();
+    format!("ERR Unknown Redis command called from script: '{}'", words.join(" "))
+}
+
 impl ScriptHost<'_, '_, '_> {
     /// Converts the arguments of a Lua call such as `redis.call` into a request, and passes it to
     /// `work`.
@@ -195,7 +220,8 @@ impl ScriptHost<'_, '_, '_> {
             let command = match commands::find(args, &mut None) {
                 Ok(command) => command,
                 Err(why) if why.starts_with("unknown") => {
-                    return failure(call, "ERR Unknown Redis command called from script");
+                    let word_count = if why.starts_with("unknown subcommand") { 2 } else { 1 };
+                    return failure(call, &unknown_command(args, word_count));
                 }
                 Err(why) if why.starts_with("wrong number") => {
                     return failure(
@@ -210,8 +236,8 @@ impl ScriptHost<'_, '_, '_> {
                     this.abort(call, RequestError::Error(TRANSACTION_TOO_LARGE.into()))
                 }
                 Ok(()) => {
-                    let read = || read_reply(call.lua, &mut &this.output[..]);
-                    Ok(this.interpreter.with_relaxed_limit(this.output.len(), read)?)
+                    let read = || read_reply(call, &mut &this.output[..]);
+                    this.interpreter.with_relaxed_limit(this.output.len(), read)
                 }
                 // A full disk or a store failure aborts the script, because scripts are not written
                 // to handle such an error half-way.

@@ -9,8 +9,12 @@ use mlua::{Function, HookTriggers, Lua, LuaOptions, RegistryKey, StdLib, Table, 
 
 use super::replies::ReplyFields;
 use super::{LuaScript, ScriptName, host};
+use crate::runtime::inline::SplitMix64;
 use crate::server::dataset::{RequestError, refuse};
-use crate::server::lua::{self, Exhausted, NativeCall, NativeError, ScriptBudget, native};
+use crate::server::lua::{
+    self, Exhausted, NativeCall, NativeError, READ_ONLY_FIELD, ScriptBudget, SharedJsonSettings,
+    memory_reporter, native,
+};
 
 /// The memory limit of an interpreter, in bytes. It also limits how much a script may write or
 /// return.
@@ -41,6 +45,11 @@ pub(super) struct Interpreter {
     /// The sandbox's Lua function that runs a compiled script.
     run: Function,
     compiled: HashMap<ScriptName, RegistryKey>,
+    json_settings: SharedJsonSettings,
+    /// The state of `math.random`.
+    random_state: Arc<AtomicU64>,
+    /// The source of each script's initial `random_state`.
+    seeds: SplitMix64,
 }
 
 impl Interpreter {
@@ -48,10 +57,16 @@ impl Interpreter {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::OS;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
         let budget = Arc::new(ScriptBudget::new(MEMORY_MAX));
-        lua::install(&lua, &budget)?;
-        install_random(&lua, &budget, seed)?;
+        let json_settings = lua::install(&lua, &budget)?;
+        let random_state = Arc::new(AtomicU64::new(0));
+        install_random(&lua, &budget, Arc::clone(&random_state))?;
         lua.globals().raw_set("redis", host::library(&lua, &budget)?)?;
-        let helpers = (native(&lua, &budget, must_stop)?, native(&lua, &budget, script_position)?);
+        let helpers = (
+            native(&lua, &budget, must_stop)?,
+            native(&lua, &budget, script_position)?,
+            memory_reporter(&lua, &budget)?,
+            lua.create_string(READ_ONLY_FIELD.to_bytes())?,
+        );
         let sandbox = lua.load(include_str!("sandbox.lua")).set_name(SANDBOX);
         let (compile, run, digits) = sandbox.call(helpers)?;
         let checked = Arc::clone(&budget);
@@ -60,11 +75,23 @@ impl Interpreter {
             checked.check().map(|()| VmState::Continue).map_err(mlua::Error::external)
         })?;
         let fields = ReplyFields::new(&lua, digits)?;
-        Ok(Interpreter { lua, budget, fields, compile, run, compiled: HashMap::new() })
+        Ok(Interpreter {
+            lua,
+            budget,
+            fields,
+            compile,
+            run,
+            compiled: HashMap::new(),
+            json_settings,
+            random_state,
+            seeds: SplitMix64::new(seed),
+        })
     }
 
-    /// Sets the limits for the next script.
-    pub(super) fn start(&self, time: Duration, is_short: bool) {
+    /// Sets the limits for the next script, and resets all state that the last script could change.
+    pub(super) fn start(&mut self, time: Duration, is_short: bool) {
+        self.json_settings.reset();
+        self.random_state.store(self.seeds.next_u64(), Ordering::Relaxed);
         self.budget.start(time);
         let limited =
             self.lua.set_memory_limit(if is_short { 2 * IDLE_MEMORY_MAX } else { MEMORY_MAX });
@@ -139,12 +166,9 @@ impl Interpreter {
 /// Returns whether the script must stop after it has caught an error. That error is the first Lua
 /// argument.
 fn must_stop(call: &NativeCall<'_>) -> Result<bool, NativeError> {
-    let lacks_memory = match call.get(1) {
-        Value::String(text) => text == NO_MEMORY,
-        Value::Error(error) => error.to_string().contains(NO_MEMORY),
-        _ => false,
-    };
-    if lacks_memory {
+    // When an allocation fails inside `mlua`, the error arrives as a userdata value. The function
+    // that caught the error has already reported any other failed allocation.
+    if matches!(call.get(1), Value::Error(error) if error.to_string().contains(NO_MEMORY)) {
         call.budget.exhaust(Exhausted::Memory);
     }
     Ok(call.budget.check().is_err())
@@ -161,8 +185,11 @@ fn script_position(call: &NativeCall<'_>) -> Result<Option<String>, NativeError>
 
 /// Replaces the C library's random number generator, which all users would share, with Redis's
 /// `rand48`.
-fn install_random(lua: &Lua, budget: &Arc<ScriptBudget>, seed: u64) -> mlua::Result<()> {
-    let state = Arc::new(AtomicU64::new(seed));
+fn install_random(
+    lua: &Lua,
+    budget: &Arc<ScriptBudget>,
+    state: Arc<AtomicU64>,
+) -> mlua::Result<()> {
     let seeded = Arc::clone(&state);
     let seed = move |call: &NativeCall<'_>| {
         seeded.store(u64::from(call.number(1)? as i64 as u32) << 16 | 0x330e, Ordering::Relaxed);

@@ -1,9 +1,9 @@
 //! Converts replies to Lua values, and Lua values to replies.
 
-use mlua::{Function, IntoLua, Lua, LuaString, Table, Value};
+use mlua::{Function, Lua, LuaString, Table, Value};
 
 use super::interpreter::{Interpreter, MEMORY_MAX};
-use crate::server::lua::{Exhausted, NativeError};
+use crate::server::lua::{Exhausted, NativeCall, NativeError, VALUE_STEPS, shape_of};
 use crate::server::number::parse_integer;
 use crate::server::resp::reply::Reply;
 
@@ -37,7 +37,9 @@ impl ReplyFields {
 }
 
 /// Parses the first RESP reply in `rest` into a Lua value, and advances `rest`.
-pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
+pub(super) fn read_reply(call: &NativeCall<'_>, rest: &mut &[u8]) -> Result<Value, NativeError> {
+    call.budget.spend(VALUE_STEPS)?;
+    let lua = call.lua;
     let end = rest
         .iter()
         .position(|byte| *byte == b'\r')
@@ -45,37 +47,38 @@ pub(super) fn read_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     let (kind, line) = (rest[0], &rest[1..end]);
     *rest = &rest[end + 2..];
     let number = parse_integer(line).unwrap_or_default();
-    let within = |field: &str, value| lua.create_table_from([(field, value)]).map(Value::Table);
+    let within = |field: &str, value: Value| -> Result<Value, NativeError> {
+        Ok(Value::Table(lua.create_table_from([(field, value)])?))
+    };
     let Ok(count) = usize::try_from(if matches!(kind, b'+' | b'-' | b':') { 0 } else { number })
     else {
         return Ok(Value::Boolean(false));
     };
     match kind {
         b':' => Ok(Value::Number(number as f64)),
-        b'+' => within("ok", Value::String(lua.create_string(line)?)),
-        b'-' => within("err", Value::String(lua.create_string(line)?)),
+        b'+' => within("ok", call.text(line)?),
+        b'-' => within("err", call.text(line)?),
         b'$' | b'=' => {
             let bytes = &rest[..count];
             *rest = &rest[count + 2..];
             if kind == b'$' {
-                return lua.create_string(bytes).map(Value::String);
+                return call.text(bytes);
             }
-            let parts = [("format", &bytes[..3]), ("string", &bytes[4..])];
-            let parts = parts.map(|(field, part)| (field, mlua::BString::from(part)));
+            let parts = [("format", call.text(&bytes[..3])?), ("string", call.text(&bytes[4..])?)];
             within("verbatim_string", Value::Table(lua.create_table_from(parts)?))
         }
         b'*' | b'%' | b'~' => {
             let table = lua.create_table()?;
             for index in 1..=count {
-                let first = read_reply(lua, rest)?;
+                let first = read_reply(call, rest)?;
                 match kind {
                     b'*' => table.raw_set(index, first)?,
-                    b'%' => table.raw_set(first, read_reply(lua, rest)?)?,
+                    b'%' => table.raw_set(first, read_reply(call, rest)?)?,
                     _ => table.raw_set(first, true)?,
                 }
             }
             match kind {
-                b'*' => table.into_lua(lua),
+                b'*' => Ok(Value::Table(table)),
                 _ => within(if kind == b'%' { "map" } else { "set" }, Value::Table(table)),
             }
         }
@@ -97,7 +100,7 @@ impl ReplyWriter<'_, '_> {
     pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<(), NativeError> {
         // Charge for every value, because even a small table can produce a huge reply: it may
         // contain another table many times, or contain itself.
-        self.interpreter.budget.spend(64)?;
+        self.interpreter.budget.spend(VALUE_STEPS)?;
         match value {
             Value::Table(_) if depth > DEPTH_MAX => self.reply.error("ERR reached lua stack limit"),
             Value::Table(table) => return self.table(table, depth + 1),
@@ -157,8 +160,7 @@ impl ReplyWriter<'_, '_> {
     }
 
     fn pairs(&mut self, table: &Table, is_map: bool, depth: usize) -> Result<(), NativeError> {
-        let count = table.pairs::<Value, Value>().count();
-        self.interpreter.budget.spend(count)?;
+        let count = shape_of(&self.interpreter.budget, table)?.0 as usize;
         let _ = if is_map { self.reply.map(count) } else { self.reply.set(count) };
         for pair in table.pairs() {
             let (key, value) = pair?;

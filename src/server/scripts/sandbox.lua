@@ -1,5 +1,5 @@
 -- What scripts see of Lua. This code keeps the original globals; scripts get read-only views of a choice of them.
-local is_over, place = ...
+local is_over, place, report_no_memory, READ_ONLY_FIELD = ...
 local type, error, pcall, xpcall = type, error, pcall, xpcall
 
 local globals = { os = { clock = os.clock }, KEYS = false, ARGV = false }
@@ -55,13 +55,19 @@ globals.coroutine = {
   end,
 }
 
+-- A script cannot fake this message, because every syntax error begins with a position.
+local function loaded(chunk, ...)
+  if (...) == "not enough memory" then report_no_memory() end
+  return checked(chunk, ...)
+end
+
 -- Text only: bytecode can do anything. It is read in pieces, between which the hook runs, since compiling may take long.
 local function compile(text, name)
   if type(text) == "number" then text = tostring(text) end
   if type(text) ~= "string" then error("bad argument #1 to 'loadstring' (string expected, got " .. type(text) .. ")", 2) end
   if text:byte() == 27 then return nil, "attempt to load a binary chunk" end
   local read = 0
-  return checked(load(function()
+  return loaded(load(function()
     read = read + 256
     return text:sub(read - 255, read)
   end, name or text))
@@ -80,6 +86,8 @@ end
 
 -- How the collector works is not for one script to change for the next.
 function globals.collectgarbage(what, size)
+  -- Lua ignores everything after a zero byte in the option.
+  if type(what) == "string" then what = what:match("^%Z*") end
   if what == "stop" or what == "setpause" or what == "setstepmul" then return 0 end
   return (collectgarbage(what, size))
 end
@@ -89,7 +97,9 @@ local function refuse() error(READ_ONLY, 2) end
 local behind = {}
 
 local function view(real, metatable)
-  local seen = setmetatable({}, { __index = real, __newindex = refuse, __metatable = metatable or false })
+  local seen = setmetatable({}, {
+    __index = real, __newindex = refuse, __metatable = metatable or false, [READ_ONLY_FIELD] = true,
+  })
   behind[seen] = real
   return seen
 end

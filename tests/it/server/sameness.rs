@@ -467,7 +467,8 @@ fn compare_with(
             let difference = pair.difference(&words);
             history.push((client, words));
             if let Some((words, ours, theirs)) = difference.filter(|_| !have_parted) {
-                let is_script = is_later && words[0].starts_with(b"EVAL");
+                let may_differ = is_later || scripts::names_unknown_command(&ours);
+                let is_script = may_differ && words[0].starts_with(b"EVAL");
                 if is_script && scripts::without_names(&ours) == scripts::without_names(&theirs) {
                     compared += 1;
                     continue;

@@ -38,6 +38,7 @@ const GREEDY: &[&str] = &[
     "pcall(function() local s = 'x' while true do s = s .. s end end) return 1",
     "xpcall(function() local s = 'x' while true do s = s .. s end end, tostring) return 1",
     "pcall(coroutine.wrap(function() local s = 'x' while true do s = s .. s end end)) return 1",
+    "pcall(string.gsub, 'a', 'a', function() local s = 'x' while true do s = s .. s end end) return 1",
     "pcall(string.rep, ('x'):rep(1000), 1e6) return 1",
     "local t = {('x'):rep(1e5)} for i = 1, 40 do t = {t, t} end return t",
     "local t = {} for i = 1, 1000 do t[i] = t[1] or ('x'):rep(1e6) end redis.pcall('del', unpack(t)) return 1",
@@ -181,7 +182,7 @@ fn a_script_has_the_permissions_of_its_user() {
     let loaded = shop.call(&["SCRIPT", "LOAD", "return redis[1] or 0"]);
     let name = loaded.lines().nth(1).expect("a name");
     assert_eq!(reader.call(&["SCRIPT", "EXISTS", name]), "*1\r\n:0\r\n");
-    eval(&mut reader, "table.insert(redis, 7)");
+    assert!(eval(&mut reader, "table.insert(redis, 7)").contains("readonly"));
     assert_eq!(reader.call(&["SCRIPT", "FLUSH"]), "+OK\r\n");
     assert_eq!(shop.call(&["EVALSHA", name, "0"]), ":0\r\n");
     root.call(&["CONFIG", "SET", "lua-time-limit", "3600000"]);
@@ -239,6 +240,89 @@ fn a_script_stays_in_its_sandbox() {
     let waits = "redis.call('set', 'brief', 1, 'px', 1) local began = os.clock()
         repeat until os.clock() > began + 0.01 return redis.call('pttl', 'brief')";
     assert_eq!(eval(&mut client, waits), ":1\r\n");
+}
+
+/// The scripts of one client run in the same interpreter, and each script looks for a change that
+/// the script before it tried to make.
+#[test]
+fn no_state_survives_a_script() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let views = "local views = {_G, getmetatable(_G), getmetatable(''), getmetatable('').__index,
+        bit, cjson, cmsgpack, coroutine, math, os, redis, string, struct, table}";
+    for write in ["table.insert, it, 1", "table.insert, it, 1, 1", "rawset, it, 1, 1"] {
+        let script = format!(
+            "{views} for _, it in ipairs(views) do
+                assert(select(2, pcall({write})) == 'Attempt to modify a readonly table')
+                table.remove(it) table.sort(it) assert(not pcall(setmetatable, it, {{}}))
+            end return #views"
+        );
+        assert_eq!(eval(&mut client, &script), ":14\r\n", "{write}");
+    }
+    let are_empty = format!("{views} for _, it in ipairs(views) do assert(not next(it)) end");
+    let seeded = "local first = math.random() math.randomseed(7) assert(first ~= math.random())";
+    let changes = "cjson.encode_number_precision(2) cjson.decode_max_depth(1) math.randomseed(7)";
+    let defaults = "assert(cjson.encode(cjson.decode('[[1.125]]')) == '[[1.125]]')";
+    // Lua's own `setpause` returns the previous value, which is not 0.
+    let collector = "assert(collectgarbage('setpause\\0', 1000) == 0)";
+    for script in [&*are_empty, changes, seeded, changes, defaults, collector] {
+        assert_eq!(eval(&mut client, script), "$-1\r\n", "{script}");
+    }
+}
+
+#[test]
+fn a_script_may_raise_and_catch_the_message_of_a_memory_error() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let fail = "local function fail() error('not enough memory', 0) end";
+    for catch in [
+        "pcall(error, 'not enough memory')",
+        "xpcall(fail, tostring)",
+        "coroutine.resume(coroutine.create(fail))",
+        "pcall(string.gsub, 'a', 'a', fail)",
+        "load(fail)",
+    ] {
+        let said = eval(&mut client, &format!("{fail} return (select(2, {catch}))"));
+        assert_eq!(said, "$17\r\nnot enough memory\r\n", "{catch}");
+    }
+    let said = eval(&mut client, &format!("{fail} redis.call('set', 'kept', 1) fail()"));
+    assert!(said.starts_with("-ERR not enough memory script: "), "{said}");
+    assert_eq!(client.call(&["GET", "kept"]), "$1\r\n1\r\n");
+}
+
+#[test]
+fn the_error_for_an_unknown_command_names_it() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    for (words, name) in [("'lpush', 'list', 1", "lpush"), ("'config', 'no', 1", "config no")] {
+        assert_eq!(
+            eval(&mut client, &format!("return redis.pcall({words})")),
+            format!("-ERR Unknown Redis command called from script: '{name}'\r\n")
+        );
+    }
+}
+
+/// Lua gives all these strings the same hash, so creating them takes 200 million comparisons. The
+/// scripts themselves run only a few instructions.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_time_limit_covers_converting_arguments_and_replies() {
+    let (_home, server) = served(&[]);
+    let mut client = server.connect();
+    let padding = "x".repeat(250);
+    let similar: Vec<String> = (0..20_000).map(|number| format!("{number:06}{padding}")).collect();
+    let mut fill = vec!["MSET"];
+    fill.extend(similar.iter().flat_map(|key| [key.as_str(), "1"]));
+    assert_eq!(client.call(&fill), "+OK\r\n");
+    client.call(&["CONFIG", "SET", "lua-time-limit", "20"]);
+    for key_count in ["0", "20000"] {
+        let mut words = vec!["EVAL", "return 1", key_count];
+        words.extend(similar.iter().map(String::as_str));
+        let said = client.call(&words);
+        assert!(said.contains("ran for more than 20 ms"), "{key_count}: {said}");
+    }
+    let said = eval(&mut client, "return #redis.call('keys', '*')");
+    assert!(said.contains("ran for more than 20 ms"), "{said}");
 }
 
 /// A client that embeds its data in the text of its scripts cannot fill the memory, and does not

@@ -68,10 +68,20 @@ impl CommandGenerator {
     }
 }
 
-/// Strips the parts of a reply that differ in Valkey: the script's hash in errors, the product
-/// name, and the string lengths that depend on them.
+/// Whether a reply names an unknown command that a script called. Redis omits the name.
+pub(super) fn names_unknown_command(reply: &[u8]) -> bool {
+    String::from_utf8_lossy(reply).contains("called from script: '")
+}
+
+/// Strips the name of an unknown command, and the parts of a reply that differ in Valkey: the
+/// script's hash in errors, the product name, and the string lengths that depend on them.
 pub(super) fn without_names(reply: &[u8]) -> String {
     let mut text = reply.escape_ascii().to_string().replace("Lua redis lib command", "Command");
+    while let Some((before, rest)) = text.split_once("called from script: \\'")
+        && let Some((_, after)) = rest.split_once("\\'")
+    {
+        text = format!("{before}called from script{after}");
+    }
     for name in [" Redis", " Valkey", " redis lib"] {
         text = text.replace(name, "");
     }
