@@ -166,8 +166,8 @@ impl PracticeStore {
         Ok(PracticeStore { process, ledger: Ledger::of(beginning), earlier })
     }
 
-    /// Handles a request and returns the response body, or `None` if the requested key does not
-    /// exist.
+    /// Handles a request and returns the response body, or `None` if the requested key or file does
+    /// not exist.
     pub(super) fn handle_request(
         &mut self,
         method: &str,
@@ -188,7 +188,7 @@ impl PracticeStore {
             return Ok(Some(trace_line(&Key::stored(&key), None, &trace, Some(value?.as_deref()))));
         }
         if let Some(name) = path.strip_prefix("/v1/files/") {
-            return self.process.files.explain(name, param("part"), param("at")).map(Some);
+            return self.process.files.explain(name, param("part"), param("at"));
         }
         match (method, key_in(path, KEYS), path) {
             ("GET", Some(key), _) => {

@@ -51,7 +51,7 @@ impl ShownFiles {
     }
 
     /// Describes a `part` of an SSTable, or the WAL record that contains the offset `at`, with one
-    /// line of JSON per field. There are no fields if the file no longer exists. The part
+    /// line of JSON per field. Returns `None` if the file does not exist. The part
     /// `entries` has one line for each of the SSTable's first entries instead.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl ShownFiles {
         name: &str,
         part: Option<&str>,
         at: Option<&str>,
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Option<Vec<u8>>> {
         let lines = match (filename::parse(name), part, at) {
             (FileName::Table(_), Some("entries"), None) => self.open(name).and_then(first_entries),
             (FileName::Table(_), Some(part), None) => {
@@ -84,10 +84,8 @@ impl ShownFiles {
             }
         };
         match lines {
-            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
-                Ok(summary_line(0))
-            }
-            lines => lines,
+            Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
+            lines => lines.map(Some),
         }
     }
 }

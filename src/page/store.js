@@ -5,9 +5,9 @@ import {addressOf, partsOf, percentEncoded} from './words.js';
 /** A page without a server has its store nearby, in a worker. */
 const {fetch, EventSource} = globalThis.nearby ?? globalThis;
 
-async function ask(address, options) {
+async function ask(address, options, mayBeMissing = false) {
   const answer = await fetch(address, options);
-  if (answer.ok) return answer;
+  if (answer.ok || mayBeMissing && answer.status === 404) return answer;
   const why = await answer.json().catch(() => ({}));
   throw new Error(why.error ?? `the server answered ${answer.status}`);
 }
@@ -75,6 +75,7 @@ export const emptyFilm = async () => (await ask('/page/film.html')).text();
 
 /** The decoded regions of a part of a file, or the entries for `part=entries`; none if the file is gone. */
 export async function regions(name, query) {
-  const lines = await objectsIn(await ask(`/v1/files/${name}?${query}`, {signal: reading.signal}));
+  const answer = await ask(`/v1/files/${name}?${query}`, {signal: reading.signal}, true);
+  const lines = answer.ok ? await objectsIn(answer) : [];
   return lines.filter((it) => it.t !== 'summary');
 }

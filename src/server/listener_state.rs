@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::UnixStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::timeout;
+use tokio::sync::{Semaphore, watch};
 
+use super::body_memory::BodyMemory;
 use super::reopening::StateSlot;
 use super::state::sockets_max;
 use super::tls::TlsConfig;
@@ -21,22 +21,9 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// to the event loop, and three for other uses.
 const FDS_PER_CLIENT: usize = 6;
 
-/// Size classes for values and request bodies, as (maximum size, divisor). Each class has its own
-/// share of memory: the memory limit divided by the divisor. Large values that wait for slow
-/// clients therefore cannot use up the memory for small values.
-pub(super) const SHARES: [(usize, usize); 3] = [(64 << 10, 8), (4 << 20, 4), (usize::MAX, 2)];
-
 /// The maximum number of clients on the HTTP and TLS listeners.
 pub(super) fn connections_max() -> u64 {
     (sockets_max() / FDS_PER_CLIENT as u64).max(1)
-}
-
-/// The memory for one size class of values and bodies. One permit is one KiB.
-#[derive(Debug)]
-struct MemoryShare {
-    size_max: usize,
-    permits: Arc<Semaphore>,
-    all: u32,
 }
 
 /// The state shared by all connections of the HTTP and TLS listeners.
@@ -51,9 +38,14 @@ pub(super) struct ListenerState {
     /// Limits how many clients wait for a connection slot. Further clients wait in the listen
     /// backlog, where they take no file descriptors.
     pub(super) slot_waiters: Arc<Semaphore>,
-    memory: [MemoryShare; 3],
+    pub(super) memory: Arc<BodyMemory>,
     /// Counts the long-polling clients: each holds a reference.
     pub(super) waiting: Arc<()>,
+    /// Counts the HTTP requests whose response has not begun: each holds a reference.
+    pub(super) requests: Arc<()>,
+    /// An HTTP write holds a permit from just before the event loop can run it until its reply has
+    /// arrived. A stopping server closes the semaphore, and waits for these writes.
+    pub(super) writes: Semaphore,
 }
 
 impl ListenerState {
@@ -64,10 +56,6 @@ impl ListenerState {
     ) -> ListenerState {
         let (is_stopping, _) = watch::channel(false);
         let memory_max = server.with(|server| server.memory_max).unwrap_or_default();
-        let share = |(size_max, part): (usize, usize)| {
-            let all = u32::try_from(memory_max / 1024 / part).unwrap_or(u32::MAX).clamp(1, 1 << 28);
-            MemoryShare { size_max, permits: Arc::new(Semaphore::new(all as usize)), all }
-        };
         let slots = usize::try_from(connections_max()).unwrap_or(usize::MAX);
         ListenerState {
             server,
@@ -76,17 +64,21 @@ impl ListenerState {
             is_stopping,
             slots: Arc::new(Semaphore::new(slots.min(Semaphore::MAX_PERMITS))),
             slot_waiters: Arc::new(Semaphore::new((slots / 2).clamp(1, 64))),
-            memory: SHARES.map(share),
+            memory: Arc::new(BodyMemory::new(memory_max)),
             waiting: Arc::default(),
+            requests: Arc::default(),
+            writes: Semaphore::new(Semaphore::MAX_PERMITS),
         }
     }
 
-    /// Waits for a permit to hold `size` bytes in memory. Returns `None` if slow clients keep the
-    /// memory for a minute.
-    pub(super) async fn acquire_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
-        let share = self.memory.iter().find(|share| size <= share.size_max)?;
-        let size = u32::try_from(size / 1024).unwrap_or(u32::MAX).clamp(1, share.all);
-        timeout(IDLE_TIMEOUT, Arc::clone(&share.permits).acquire_many_owned(size)).await.ok()?.ok()
+    /// Whether an HTTP request is waiting for its response to begin.
+    pub(super) fn has_requests(&self) -> bool {
+        Arc::strong_count(&self.requests) > 1
+    }
+
+    /// Whether an HTTP write is waiting for its reply from the event loop.
+    pub(super) fn has_writes(&self) -> bool {
+        self.writes.available_permits() < Semaphore::MAX_PERMITS
     }
 
     /// Opens a connection to the event loop on behalf of the client at `address`.

@@ -20,6 +20,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 
+use super::body_memory::MemoryAccount;
+use super::client_socket::{ClientHandle, ClientSocket};
 use super::http::HttpClient;
 use super::listener_state::{IDLE_TIMEOUT, ListenerState};
 use super::reopening::StateSlot;
@@ -83,6 +85,10 @@ impl Listeners {
         Ok(Listeners { state, runtime })
     }
 
+    pub(super) fn state(&self) -> &ListenerState {
+        &self.state
+    }
+
     /// Accepts no more clients, and sends pending replies.
     pub(super) fn close(self) {
         self.state.is_stopping.send_replace(true);
@@ -104,7 +110,7 @@ async fn accept(state: Arc<ListenerState>, listener: TcpListener, protocol: List
                 let waits = Arc::clone(&state.slot_waiters).acquire_owned().await;
                 (waits, listener.accept().await)
             } => accepted,
-            _ = end.changed() => return,
+            _ = end.wait_for(|is_stopping| *is_stopping) => return,
         };
         let Ok((socket, address)) = accepted else {
             tokio::time::sleep(RETRY).await;
@@ -132,13 +138,15 @@ async fn handle_connection(
     has_slot: bool,
 ) {
     let _here = state.is_stopping.subscribe();
+    let socket = ClientSocket::new(socket, MemoryAccount::new(&state.memory));
+    let handle = socket.handle();
     match &state.keys {
-        None => serve(state, socket, peer, has_slot).await,
+        None => serve(state, socket, handle, peer, has_slot).await,
         Some(keys) => {
             // If the TLS handshake fails or times out, just close the connection.
             if let Ok(Ok(socket)) = timeout(HANDSHAKE_TIMEOUT, keys.acceptor().accept(socket)).await
             {
-                serve(state, socket, peer, has_slot).await;
+                serve(state, socket, handle, peer, has_slot).await;
             }
         }
     }
@@ -164,6 +172,7 @@ async fn reject(mut socket: impl AsyncRead + AsyncWrite + Unpin, protocol: Liste
 async fn serve(
     state: &Arc<ListenerState>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    handle: Arc<ClientHandle>,
     (address, protocol): (SocketAddr, ListenerProtocol),
     has_slot: bool,
 ) {
@@ -185,7 +194,7 @@ async fn serve(
         }
         return;
     }
-    let client = HttpClient::new(state, address);
+    let client = HttpClient::new(state, address, handle);
     let service = service_fn(|request| client.handle(request));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -200,7 +209,7 @@ async fn serve(
     tokio::select! {
         // Ignore an error: it affects only this connection.
         _ = connection.as_mut() => return,
-        _ = end.changed() => connection.as_mut().graceful_shutdown(),
+        _ = end.wait_for(|is_stopping| *is_stopping) => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
 }

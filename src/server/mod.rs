@@ -8,8 +8,10 @@
 
 mod auth;
 mod batch;
+mod body_memory;
 mod checkpoint;
 mod client;
+mod client_socket;
 mod commands;
 mod commit;
 mod connection;
@@ -293,7 +295,7 @@ impl Server {
     /// # Errors
     /// The error that made the server stop by itself. Otherwise as [`Db::close`].
     pub fn run(self) -> Result<()> {
-        let (state, ended) = self.event_loop.run();
+        let (state, ended) = self.event_loop.run(self.listeners.as_ref().map(Listeners::state));
         self.listeners.into_iter().for_each(Listeners::close);
         if state.is_some() {
             // The store is still locked, so the socket cannot belong to another process.

@@ -174,8 +174,9 @@ pub(crate) struct ServerState {
     pub(crate) save_failure: Mutex<Option<String>>,
     /// Whether the disk is so full that only reads and deletes are accepted.
     pub(crate) is_disk_full: AtomicBool,
-    /// How many times databases were swapped. After a swap, a client's database number may refer to
-    /// another keyspace.
+    /// How many times databases were swapped or the leader changed. Each of these events makes the
+    /// sessions of HTTP clients obsolete: a database number may refer to another keyspace, and a
+    /// connection to the former leader will be closed.
     pub(crate) swaps: AtomicU64,
     /// Commands in the last second.
     pub(crate) ops_per_sec: AtomicU64,

@@ -23,6 +23,7 @@ mod rotation;
 mod sameness;
 mod scripts;
 mod service;
+mod slow_clients;
 pub(crate) mod web_ui;
 
 use std::io::{BufRead, BufReader, Write};

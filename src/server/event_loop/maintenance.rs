@@ -14,6 +14,10 @@ const STALL_MS_MAX: u64 = 60_000;
 /// other clients are waiting for memory.
 const SILENCE_MS_MAX: u64 = 3000;
 
+/// A client that does not read a large reply for this long is disconnected, if other clients are
+/// waiting for memory. The limit leaves an HTTP request time to wait for the memory for its body.
+const BLOCKING_STALL_MS_MAX: u64 = 10_000;
+
 impl EventLoop {
     /// Disconnects the clients that use the most memory, until the total is within the memory
     /// limit. If a single client accounts for most of the memory, it stays connected, and only the
@@ -156,7 +160,11 @@ impl EventLoop {
                 && !client.session.no_evict;
             let is_silent = connection.block_reason == BlockReason::Input
                 && active_ms + SILENCE_MS_MAX < now_ms;
-            let is_stalled = since_ms.is_some_and(|since_ms| since_ms + STALL_MS_MAX < now_ms)
+            let reply_blocks_others = client.session.claim.held() > 0
+                && !self.memory_waiters.is_empty()
+                && !client.session.no_evict;
+            let stall_ms = if reply_blocks_others { BLOCKING_STALL_MS_MAX } else { STALL_MS_MAX };
+            let is_stalled = since_ms.is_some_and(|since_ms| since_ms + stall_ms < now_ms)
                 || blocks_others && is_silent;
             if is_idle || is_stalled {
                 count(&self.state.stats.stalled, u64::from(is_stalled));

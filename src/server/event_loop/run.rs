@@ -6,13 +6,25 @@ use std::sync::atomic::Ordering;
 
 use mio::Events;
 
+use super::super::listener_state::ListenerState;
 use super::super::reopening::reopen;
 use super::*;
 
 /// How long the server goes on sending replies when it stops.
 const SHUTDOWN_GRACE_MS: u64 = 5000;
 
-/// The part of the shutdown grace period in which scripts may still run.
+/// How long HTTP requests that have begun may continue when the server stops. After this time, a
+/// write whose body is still arriving is refused.
+const HTTP_REQUESTS_MS: u64 = 2000;
+
+/// How long a stopping leader waits for its last commit, and then for the other servers to
+/// disconnect their forwarded clients.
+const HAND_OVER_MS: u64 = 1000;
+
+/// The poll timeout while the server stops.
+const STOP_POLL_MS: u64 = 10;
+
+/// How long scripts may still run when the server stops.
 const SCRIPTS_MS: u64 = 1000;
 
 /// The poll timeout while the store needs to be reopened.
@@ -22,13 +34,16 @@ impl EventLoop {
     /// Serves until the server is stopped, then answers the requests already accepted. Returns the
     /// server's state (`None` if it was lost in a failed reopen) and the error that stopped the
     /// loop, if any.
-    pub(crate) fn run(mut self) -> (Option<Arc<ServerState>>, Result<()>) {
+    pub(in crate::server) fn run(
+        mut self,
+        listeners: Option<&ListenerState>,
+    ) -> (Option<Arc<ServerState>>, Result<()>) {
         let mut events = Events::with_capacity(1024);
         self.state.service_manager.ready();
         let ended = loop {
             let options = match self.serve_clients(&mut events) {
                 Ok(Some(options)) => options,
-                Ok(None) => break self.drain(&mut events),
+                Ok(None) => break self.drain(&mut events, listeners),
                 Err(error) => break Err(error),
             };
             let slot = self.state_slot.clone();
@@ -75,10 +90,23 @@ impl EventLoop {
     }
 
     /// Stops accepting connections, and sends the remaining replies.
-    fn drain(&mut self, events: &mut Events) -> Result<()> {
+    fn drain(&mut self, events: &mut Events, listeners: Option<&ListenerState>) -> Result<()> {
         self.state.service_manager.stopping();
-        self.state.node.get().into_iter().for_each(Replica::hand_over);
         (self.listener, self.local_listener) = (None, None);
+        let stopped_ms = self.state.ticks_ms();
+        // An HTTP request can consist of several commands, so the loop must still read requests.
+        if let Some(listeners) = listeners {
+            listeners.is_stopping.send_replace(true);
+            self.serve_while(events, stopped_ms, HTTP_REQUESTS_MS, |_| listeners.has_requests())?;
+            listeners.writes.close();
+            // In a cluster, a write may wait for a leader before it is answered.
+            let leaderless = self.state.node.get().map(Replica::leaderless_max).unwrap_or_default();
+            let limit_ms = SHUTDOWN_GRACE_MS + leaderless.as_millis() as u64;
+            self.serve_while(events, stopped_ms, limit_ms, |_| listeners.has_writes())?;
+        }
+        if self.state.node.get().is_some() {
+            self.hand_over(events, stopped_ms)?;
+        }
         let began_ms = self.state.ticks_ms();
         (0..self.connections.len()).for_each(|connection| self.schedule(connection));
         let is_busy = |this: &EventLoop| {
@@ -93,13 +121,49 @@ impl EventLoop {
         while is_busy(self) && self.state.ticks_ms() < began_ms + SHUTDOWN_GRACE_MS {
             self.run_once(events, 50)?;
             self.is_closing = true;
-            if self.state.ticks_ms() > began_ms + SCRIPTS_MS {
+            if self.state.ticks_ms() > stopped_ms + SCRIPTS_MS {
                 self.state.scripts.close();
             }
         }
         self.state.is_drained.store(true, Ordering::Release);
         self.state.log.tick();
         self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Transfers leadership, and answers the clients that other servers have forwarded here.
+    fn hand_over(&mut self, events: &mut Events, stopped_ms: u64) -> Result<()> {
+        // A commit that is in progress when the leader changes has an unknown outcome. Polling
+        // without serving lets that commit finish before the next begins.
+        let until_ms = self.state.ticks_ms() + HAND_OVER_MS;
+        while self.is_committing && self.state.ticks_ms() < until_ms {
+            self.poll_events(events, STOP_POLL_MS)?;
+        }
+        self.state.node.get().into_iter().for_each(Replica::hand_over);
+        // If a forwarded client's connection closed with a request unread, the client could not
+        // tell whether that request ran.
+        self.serve_while(events, stopped_ms, HAND_OVER_MS, |this| {
+            let mut connections = this.connections.iter().flatten();
+            connections.any(|it| it.client.as_ref().is_none_or(|it| it.session.is_forwarded))
+        })
+    }
+
+    /// Serves clients while `is_busy` holds, for at most `limit_ms`. The shutdown began at
+    /// `stopped_ms`.
+    fn serve_while(
+        &mut self,
+        events: &mut Events,
+        stopped_ms: u64,
+        limit_ms: u64,
+        is_busy: impl Fn(&EventLoop) -> bool,
+    ) -> Result<()> {
+        let until_ms = self.state.ticks_ms() + limit_ms;
+        while is_busy(self) && self.state.ticks_ms() < until_ms {
+            self.run_once(events, STOP_POLL_MS)?;
+            if self.state.ticks_ms() > stopped_ms + SCRIPTS_MS {
+                self.state.scripts.close();
+            }
+        }
+        Ok(())
     }
 
     /// Whether the store refuses all writes until it is opened again.

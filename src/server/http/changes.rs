@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::channel::Sender;
+use http_body_util::channel::{SendError, Sender};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, StatusCode};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -16,6 +16,8 @@ use super::keys::HeldValue;
 use super::response::{HttpError, HttpResponse, streamed};
 use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
+use crate::server::body_memory::MemoryPermit;
+use crate::server::client_socket::ClientHandle;
 use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::text::changes::ChangeLines;
 use crate::text::{fields, json};
@@ -31,8 +33,12 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// detect a dead peer.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
+/// The heartbeat interval once the client has closed its sending side. Only a failed write shows
+/// that the client has disconnected.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Encoded lines of the change feed, and the permit for the memory that they use.
-type HeldLines = (Vec<u8>, Option<OwnedSemaphorePermit>);
+type HeldLines = (Vec<u8>, Option<MemoryPermit>);
 
 impl HttpClient<'_> {
     /// `GET /v1/changes`
@@ -50,7 +56,8 @@ impl HttpClient<'_> {
             self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
         });
         let feed = feed.unwrap_or(Err(Error::Closed))?;
-        let mut consumer = ChangeConsumer { state: Arc::clone(self.state), conn, feed, follows };
+        let (state, peer) = (Arc::clone(self.state), Arc::clone(&self.peer));
+        let mut consumer = ChangeConsumer { state, peer, conn, feed, follows };
         // Read before sending the status, because the position may no longer be available.
         let first = consumer.read().await?;
         let (mut out, response) = streamed("application/x-ndjson");
@@ -70,6 +77,7 @@ impl HttpClient<'_> {
 
 struct ChangeConsumer {
     state: Arc<ListenerState>,
+    peer: Arc<ClientHandle>,
     conn: AsyncRespClient,
     feed: ChangeLines,
     follows: bool,
@@ -85,9 +93,8 @@ impl ChangeConsumer {
     ) -> Option<Result<(), Error>> {
         let mut lines = first;
         loop {
-            let chunk = Bytes::from_owner(HeldValue { value: lines.0, _held: lines.1 });
             // A slow client must not hold on to a store that the server needs to reopen.
-            let mut sent = std::pin::pin!(out.send_data(chunk));
+            let mut sent = std::pin::pin!(send_lines(lines, out));
             while timeout(SYNC_INTERVAL, &mut sent).await.ok().transpose().ok()?.is_none() {
                 (!self.feed.changes.is_closed()).then_some(())?;
             }
@@ -107,6 +114,7 @@ impl ChangeConsumer {
                     Ok(_) => tokio::select! {
                         () = next => {}
                         () = sleep(HEARTBEAT_INTERVAL) => self.feed.last_emitted = None,
+                        () = probe_due(&self.peer) => self.feed.last_emitted = None,
                         _ = self.conn.read_header() => return None,
                     },
                 }
@@ -135,18 +143,37 @@ impl ChangeConsumer {
                 if held.is_none() && lines.len() > 2 * LINES_SIZE {
                     // This chunk is large, but no memory has been reserved for it. It was read from
                     // SSTables, so its size was not known in advance.
-                    held = Some(
-                        self.state.acquire_memory(lines.len()).await.ok_or(Error::NotInMemory)?,
-                    );
+                    let permit = self.peer.memory.acquire_for_feed(lines.len()).await;
+                    held = Some(permit.ok_or(Error::NotInMemory)?);
                 }
                 return Ok((lines, held));
             }
             // Reserve memory for three copies: the WAL record, the decoded batch and its lines.
             drop(held.take());
-            held = Some(self.state.acquire_memory(3 * needed).await.ok_or(Error::NotInMemory)?);
+            let permit = self.peer.memory.acquire_for_feed(3 * needed).await;
+            held = Some(permit.ok_or(Error::NotInMemory)?);
             feed.changes.batch_size_max = needed;
         }
     }
+}
+
+/// Sends a chunk. If the chunk has reserved memory, also waits until it is consumed, so that a
+/// paused consumer holds the memory of only one chunk.
+async fn send_lines(
+    (value, permit): HeldLines,
+    out: &mut Sender<Bytes, io::Error>,
+) -> Result<(), SendError> {
+    let Some(permit) = permit else { return out.send_data(value.into()).await };
+    let (held, taken) = oneshot::channel::<()>();
+    out.send_data(Bytes::from_owner(HeldValue { value, _held: (permit, held) })).await?;
+    let _ = timeout(IDLE_TIMEOUT, taken).await;
+    Ok(())
+}
+
+/// Waits until it is time to test with a heartbeat whether the client has disconnected.
+async fn probe_due(peer: &ClientHandle) {
+    peer.read_closed().await;
+    sleep(PROBE_INTERVAL).await;
 }
 
 /// Sends the last chunk and waits until it is consumed. If the sender were dropped earlier, the

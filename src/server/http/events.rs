@@ -18,6 +18,7 @@ use super::{HttpClient, LoopSession, check_reply, query_of};
 use crate::Result;
 use crate::live::{FeedItem, ObserverState, ShownFiles};
 use crate::runtime::Runtime;
+use crate::server::client_socket::ClientHandle;
 use crate::server::reopening::StateSlot;
 use crate::server::state::ServerState;
 
@@ -27,6 +28,10 @@ const TICK: Duration = Duration::from_millis(250);
 /// The number of ticks without output after which a heartbeat is sent, so that both ends detect a
 /// dead peer.
 const SILENT_TICKS: u32 = 60;
+
+/// Replaces [`SILENT_TICKS`] once the client has closed its sending side. Only a failed write shows
+/// that the client has disconnected.
+const PROBE_TICKS: u32 = 2;
 
 impl HttpClient<'_> {
     /// `GET /v1/events`
@@ -38,10 +43,10 @@ impl HttpClient<'_> {
         let mut session = self.take_session(request.headers(), None).await?;
         check_reply(session.conn.call(&["EVENTS"]).await?)?;
         let (out, mut response) = streamed("text/event-stream");
-        let server = self.state.server.clone();
+        let (server, peer) = (self.state.server.clone(), Arc::clone(&self.peer));
         tokio::spawn(async move {
             // Ignore the error: the stream has ended, so there is no client to report it to.
-            let _ = watch(&server, session, out).await;
+            let _ = watch(&server, &peer, session, out).await;
         });
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         Ok(response)
@@ -51,6 +56,7 @@ impl HttpClient<'_> {
 /// Sends events until the client disconnects or loses its permissions, or the server stops.
 async fn watch(
     server: &StateSlot,
+    peer: &ClientHandle,
     mut session: LoopSession,
     mut out: Sender<Bytes, io::Error>,
 ) -> io::Result<()> {
@@ -95,7 +101,7 @@ async fn watch(
             },
         };
         silent = if lines.is_empty() { silent + 1 } else { 0 };
-        if silent == SILENT_TICKS {
+        if silent == SILENT_TICKS || silent >= PROBE_TICKS && peer.is_read_closed() {
             silent = 0;
             out.send_data(":\n\n".into()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         }

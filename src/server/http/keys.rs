@@ -7,8 +7,7 @@ use hyper::header::{
 };
 use hyper::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::response::{HttpError, HttpResponse, empty, object, text};
@@ -17,8 +16,10 @@ use super::{
     query_of,
 };
 use crate::server::batch::QueuedBatch;
+use crate::server::body_memory::{MemoryPermit, SHARES};
+use crate::server::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
 use crate::server::dataset::STRING_SIZE_MAX;
-use crate::server::listener_state::{IDLE_TIMEOUT, SHARES};
+use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::server::resp::client::{RespHeader, write_bulk, write_request};
 use crate::text::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
@@ -27,6 +28,13 @@ use crate::text::{ByteString, fields};
 
 /// The maximum size of a batch, and of any request body that has no `Content-Length`.
 const BODY_SIZE_MAX: usize = 32 << 20;
+
+/// An upload counts as paused until this many more bytes have arrived. Otherwise a client could
+/// keep its memory by sending a byte now and then.
+const PROGRESS_SIZE: usize = 16 << 10;
+
+/// The request that runs a queued transaction.
+const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 
 /// The header with a value's expiry time, in milliseconds since 1970.
 const EXPIRES_MS: HeaderName = HeaderName::from_static("beach-expires-ms");
@@ -70,9 +78,25 @@ fn with_etag(mut response: HttpResponse, tag: &str) -> HttpResponse {
     response
 }
 
+/// Sends the last bytes of a write, and returns its reply. A stopping server either waits for the
+/// reply or refuses the write here, so that the client always learns the outcome.
+async fn finish_write(
+    state: &ListenerState,
+    conn: &mut AsyncRespClient,
+    last: &[u8],
+) -> Result<RespValue, HttpError> {
+    let Ok(_permit) = state.writes.try_acquire() else {
+        let what = "nothing was written: the server is stopping";
+        return Err(HttpError::unavailable(what.to_owned()));
+    };
+    // If sending fails, the request is incomplete and cannot run.
+    conn.send(last).await?;
+    conn.read_reply().await.map_err(HttpError::outcome_unknown)
+}
+
 /// Runs the queued transaction.
-async fn execute(conn: &mut AsyncRespClient) -> Result<(), HttpError> {
-    match check_reply(conn.call(&["EXEC"]).await.map_err(HttpError::outcome_unknown)?)? {
+async fn execute(state: &ListenerState, conn: &mut AsyncRespClient) -> Result<(), HttpError> {
+    match check_reply(finish_write(state, conn, EXEC).await?)? {
         // Another client has just changed a key that the conditions depend on.
         RespValue::List(None) => Err(precondition_failed()),
         RespValue::List(Some(answers)) => {
@@ -104,7 +128,11 @@ fn parse_batch(body: &[u8], keyspace: &str) -> Result<(PendingBatch, Conditions)
 }
 
 /// Runs a batch as one transaction.
-async fn commit(conn: &mut AsyncRespClient, batch: &PendingBatch) -> Result<BatchEnd, HttpError> {
+async fn commit(
+    state: &ListenerState,
+    conn: &mut AsyncRespClient,
+    batch: &PendingBatch,
+) -> Result<BatchEnd, HttpError> {
     let mut queued = match QueuedBatch::new(batch) {
         Ok(queued) => queued,
         Err(refused) => return Ok(refused),
@@ -116,7 +144,7 @@ async fn commit(conn: &mut AsyncRespClient, batch: &PendingBatch) -> Result<Batc
             check_reply(conn.read_reply().await?)?;
         }
     }
-    Ok(queued.end(conn.call(&["EXEC"]).await.map_err(HttpError::outcome_unknown)?)?)
+    Ok(queued.end(finish_write(state, conn, EXEC).await?)?)
 }
 
 impl HttpClient<'_> {
@@ -155,7 +183,7 @@ impl HttpClient<'_> {
         let (body, _held) = self.collect_body(request).await?;
         let (batch, conditions) = parse_batch(&body, &String::from_utf8_lossy(keyspace))?;
         drop(body);
-        let (count, end) = (batch.count(), commit(&mut session.conn, &batch).await?);
+        let (count, end) = (batch.count(), commit(self.state, &mut session.conn, &batch).await?);
         self.keep_session(session).await;
         match end {
             BatchEnd::Written(results) => {
@@ -206,11 +234,8 @@ impl HttpClient<'_> {
         conn.send(&requests).await?;
         let value = match conn.read_header().await? {
             RespHeader::Bytes(size) => {
-                let held = self
-                    .state
-                    .acquire_memory(size)
-                    .await
-                    .ok_or_else(HttpError::memory_exhausted)?;
+                let held =
+                    self.peer.memory.acquire(size).await.ok_or_else(HttpError::memory_exhausted)?;
                 Some(HeldValue { value: conn.read_bulk(size).await?, _held: held })
             }
             RespHeader::Whole(answer) => check_reply(answer).map(|_| None)?,
@@ -267,16 +292,20 @@ impl HttpClient<'_> {
         }
         let tag = if request.method() == Method::PUT {
             Some(self.put(conn, request, (key, query), has_conditions, must_exist).await?.1)
+        } else if has_conditions {
+            check_reply(conn.call(&[b"DEL", key]).await?)?;
+            None
         } else {
-            let deleted =
-                check_reply(conn.call(&[b"DEL", key]).await.map_err(HttpError::outcome_unknown)?)?;
+            let mut command = Vec::new();
+            write_request(&mut command, &[b"DEL", key]);
+            let deleted = check_reply(finish_write(self.state, conn, &command).await?)?;
             if must_exist && deleted == RespValue::Number(0) {
                 return Err(precondition_failed());
             }
             None
         };
         if has_conditions {
-            execute(conn).await?;
+            execute(self.state, conn).await?;
         }
         let is_new = is_new && tag.is_some();
         let response = empty(if is_new { StatusCode::CREATED } else { StatusCode::NO_CONTENT });
@@ -335,9 +364,13 @@ impl HttpClient<'_> {
         if must_exist {
             write_bulk(&mut end, b"XX");
         }
-        conn.send(&end).await?;
-        let lost = if is_queued { HttpError::from } else { HttpError::outcome_unknown };
-        match check_reply(conn.read_reply().await.map_err(lost)?)? {
+        let answer = if is_queued {
+            conn.send(&end).await?;
+            conn.read_reply().await?
+        } else {
+            finish_write(self.state, conn, &end).await?
+        };
+        match check_reply(answer)? {
             RespValue::Bytes(None) => Err(precondition_failed()),
             answer => Ok((answer, etag_of(hash.digest128()))),
         }
@@ -349,13 +382,21 @@ impl HttpClient<'_> {
     async fn collect_body(
         &self,
         request: &mut Request<Incoming>,
-    ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), HttpError> {
+    ) -> Result<(Vec<u8>, Option<MemoryPermit>), HttpError> {
         if request.body().size_hint().lower() > BODY_SIZE_MAX as u64 {
             return Err(too_large(BODY_SIZE_MAX));
         }
         let announced = request.body().size_hint().exact().map(|size| size as usize);
         let (mut all, mut held, mut room) = (Vec::new(), None, 0);
-        while let Some(chunk) = next_chunk(request.body_mut()).await? {
+        // The body's size, and the time, when the upload last made progress.
+        let mut progress = (0, Instant::now());
+        loop {
+            let chunk = tokio::select! {
+                biased;
+                chunk = next_chunk(request.body_mut()) => chunk?,
+                error = self.paused_too_long(progress.1) => return Err(error),
+            };
+            let Some(chunk) = chunk else { return Ok((all, held)) };
             all.extend_from_slice(&chunk);
             if all.len() > BODY_SIZE_MAX {
                 return Err(too_large(BODY_SIZE_MAX));
@@ -372,14 +413,25 @@ impl HttpClient<'_> {
                     None => BODY_SIZE_MAX,
                 };
                 held = Some(
-                    self.state
-                        .acquire_memory(room)
-                        .await
-                        .ok_or_else(HttpError::memory_exhausted)?,
+                    self.peer.memory.acquire(room).await.ok_or_else(HttpError::memory_exhausted)?,
                 );
+                // The time spent waiting for memory is not the client's pause.
+                progress.1 = Instant::now();
+            }
+            if all.len() >= progress.0 + PROGRESS_SIZE {
+                progress = (all.len(), Instant::now());
             }
         }
-        Ok((all, held))
+    }
+
+    /// Waits until an upload that paused at `since` must release its memory to another client.
+    async fn paused_too_long(&self, since: Instant) -> HttpError {
+        sleep_until(since + PAUSE_MAX).await;
+        while !self.peer.memory.blocks_others() {
+            sleep(RECHECK_INTERVAL).await;
+        }
+        let what = "the request body arrived too slowly while other clients waited for memory";
+        HttpError::unavailable(format!("nothing was written: {what}"))
     }
 }
 

@@ -24,6 +24,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::client_socket::ClientHandle;
 use super::listener_state::ListenerState;
 use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
@@ -48,7 +49,7 @@ struct LoopSession {
     authorization: Option<HeaderValue>,
     /// `None` until a request needs a keyspace.
     keyspace: Option<Vec<u8>>,
-    /// The server's count of database swaps when this session was opened.
+    /// The server's count of database swaps and leader changes when this session was opened.
     swaps: Option<u64>,
 }
 
@@ -57,6 +58,7 @@ struct LoopSession {
 pub(super) struct HttpClient<'a> {
     state: &'a Arc<ListenerState>,
     address: SocketAddr,
+    peer: Arc<ClientHandle>,
     session: Mutex<Option<LoopSession>>,
 }
 
@@ -76,10 +78,11 @@ fn query_of(request: &Request<Incoming>, known: &[&str]) -> Result<Query, HttpEr
         if known.contains(&name) {
             return Ok((name.to_owned(), decoded(&value.replace('+', " "))));
         }
-        let known = known.join(", ");
-        Err(HttpError::bad_request(format!(
-            "unknown parameter {name:?}; valid parameters: {known}"
-        )))
+        let valid = match known {
+            [] => "this path takes no parameters".to_owned(),
+            _ => format!("valid parameters: {}", known.join(", ")),
+        };
+        Err(HttpError::bad_request(format!("unknown parameter {name:?}; {valid}")))
     };
     pairs.map(read).collect()
 }
@@ -101,8 +104,12 @@ fn keyspace_in(query: &Query) -> &[u8] {
 }
 
 impl<'a> HttpClient<'a> {
-    pub(super) fn new(state: &'a Arc<ListenerState>, address: SocketAddr) -> HttpClient<'a> {
-        HttpClient { state, address, session: Mutex::default() }
+    pub(super) fn new(
+        state: &'a Arc<ListenerState>,
+        address: SocketAddr,
+        peer: Arc<ClientHandle>,
+    ) -> HttpClient<'a> {
+        HttpClient { state, address, peer, session: Mutex::default() }
     }
 
     /// Answers a request.
@@ -110,6 +117,7 @@ impl<'a> HttpClient<'a> {
         &self,
         mut request: Request<Incoming>,
     ) -> Result<HttpResponse, Infallible> {
+        let _in_progress = Arc::clone(&self.state.requests);
         let error = match self.route(&mut request).await {
             Ok(response) => return Ok(response),
             Err(error) => error,
@@ -346,7 +354,7 @@ pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Str
 impl From<io::Error> for HttpError {
     fn from(error: io::Error) -> HttpError {
         HttpError::unavailable(format!(
-            "the server is stopping, or has given up waiting for this client: {error}"
+            "the server is stopping, its leader has changed, or it has given up waiting for this client: {error}"
         ))
     }
 }

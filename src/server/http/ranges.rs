@@ -14,14 +14,15 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::keys::HeldValue;
-use super::response::{HttpError, HttpResponse, object, streamed};
+use super::response::{HttpError, HttpResponse, object, streamed, text};
 use super::{
     AsyncRespClient, HttpClient, LoopSession, Query, RespValue, duration_in, find, keyspace_in,
     query_of,
 };
 use crate::format::range_tombstone;
+use crate::server::client_socket::{ClientHandle, RECHECK_INTERVAL};
 use crate::server::dataset::PAIR_SIZE;
-use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
+use crate::server::listener_state::IDLE_TIMEOUT;
 use crate::server::resp::client::{RespHeader, write_request};
 use crate::text::json::line;
 use crate::text::{ByteString, fields};
@@ -77,7 +78,7 @@ impl HttpClient<'_> {
         words.extend(is_set("count").then_some(&b"COUNT"[..]));
         let mut command = Vec::new();
         write_request(&mut command, &words);
-        // Limit the wait, because a disconnected client is not detected during it.
+        // Limit the wait, because a client may vanish without closing its connection.
         let until =
             duration_in(&query, "wait")?.map(|wait| Instant::now() + wait.min(IDLE_TIMEOUT));
         let mut has_retried = false;
@@ -93,32 +94,50 @@ impl HttpClient<'_> {
                 RespHeader::Whole(answer) => return Err(answer.into()),
                 RespHeader::Bytes(_) => return Err(HttpError::from(RespValue::List(None))),
             };
+            if count > 0 && !is_count {
+                break (Some(session), count);
+            }
+            self.keep_session(session).await;
             if let Some(until) = until.filter(|_| count == 0 && limit != Some(b"0"))
                 && self.wait_for_key(keyspace_in(&query), (from, &to), until).await
             {
                 if std::mem::replace(&mut has_retried, true) {
                     sleep(RETRY_DELAY).await;
                 }
-                self.keep_session(session).await;
             } else if is_count {
-                self.keep_session(session).await;
                 let end = fields!("summary", records: count, complete: true);
                 return Ok(object(StatusCode::OK, &end));
             } else {
-                break (session, count);
+                break (None, 0);
             }
         };
         let pairs = if has_values { count / 2 } else { count };
         let limit = limit.and_then(|it| str::from_utf8(it).ok()?.parse().ok()).unwrap_or(0);
+        let peer = Arc::clone(&self.peer);
+        let lines = RangeLines { peer, pairs, has_values, is_reversed, limit, query };
+        let Some(session) = session else {
+            return Ok(text(StatusCode::OK, "application/x-ndjson", lines.summary(Vec::new(), 0)));
+        };
         let (out, response) = streamed("application/x-ndjson");
-        let state = Arc::clone(self.state);
-        let lines = RangeLines { state, pairs, has_values, is_reversed, limit, query };
         tokio::spawn(lines.write(session, out));
         Ok(response)
     }
 
+    /// Waits until the client has closed its sending side and all connection slots are taken. Such
+    /// a client has probably left. But it may still expect a response, so its long poll continues
+    /// while there are slots for other clients.
+    async fn must_give_way(&self) {
+        self.peer.read_closed().await;
+        // The session counts towards `maxclients`. A new session is opened if a key arrives.
+        *self.session.lock().await = None;
+        while self.state.slots.available_permits() > 0 {
+            sleep(RECHECK_INTERVAL).await;
+        }
+    }
+
     /// Waits until this server's store has a key in the range, or until reading the store fails.
-    /// Returns `false` on timeout or shutdown. The event loop is not involved.
+    /// Returns `false` on timeout or shutdown, or if the connection slot is needed. The event loop
+    /// is not involved.
     async fn wait_for_key(
         &self,
         keyspace: &[u8],
@@ -137,6 +156,7 @@ impl HttpClient<'_> {
         };
         let (waiting, mut end) =
             (Arc::clone(&self.state.waiting), self.state.is_stopping.subscribe());
+        let mut must_give_way = std::pin::pin!(self.must_give_way());
         while Instant::now() < until {
             // Subscribe before checking, so that no write is missed in between.
             let checked = self.state.server.with(|it| (it.db.next_write(), has_none(&it.db)));
@@ -144,6 +164,7 @@ impl HttpClient<'_> {
             tokio::select! {
                 () = next => {}
                 () = sleep_until(until) => break,
+                () = &mut must_give_way => break,
                 _ = end.wait_for(|is_ending| *is_ending) => break,
             }
             if let pause_ms @ 1.. = Arc::strong_count(&waiting) / CHECKS_PER_MS {
@@ -156,7 +177,7 @@ impl HttpClient<'_> {
 
 /// A page of a range that is being streamed.
 struct RangeLines {
-    state: Arc<ListenerState>,
+    peer: Arc<ClientHandle>,
     pairs: usize,
     has_values: bool,
     is_reversed: bool,
@@ -187,8 +208,9 @@ impl RangeLines {
                 let value_size = next_size(conn).await?;
                 if value_size > LINES_SIZE {
                     held = Some(
-                        self.state
-                            .acquire_memory(value_size)
+                        self.peer
+                            .memory
+                            .acquire(value_size)
                             .await
                             .ok_or(io::ErrorKind::TimedOut)?,
                     );
@@ -205,11 +227,7 @@ impl RangeLines {
                 out.send_data(Bytes::from_owner(chunk)).await.map_err(gone)?;
             }
         }
-        let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
-        let follows = find(&self.query, "wait").is_some();
-        let next = (has_more || follows).then(|| self.next_url(last));
-        let end = fields!("summary", records: self.pairs, next: next, complete: true);
-        lines.extend(line(&end));
+        lines.extend(self.summary(last, size));
         // The channel can lose its last chunk if the sender is dropped before the chunk is
         // consumed.
         let (held, taken) = oneshot::channel::<()>();
@@ -217,6 +235,14 @@ impl RangeLines {
         out.send_data(Bytes::from_owner(chunk)).await.map_err(gone)?;
         let _ = timeout(IDLE_TIMEOUT, taken).await;
         Ok(())
+    }
+
+    /// Returns the last line of a page that has `size` bytes and ends with the key `last`.
+    fn summary(&self, last: Vec<u8>, size: usize) -> Vec<u8> {
+        let has_more = self.pairs > 0 && (self.pairs == self.limit || size >= PAGE_SIZE);
+        let follows = find(&self.query, "wait").is_some();
+        let next = (has_more || follows).then(|| self.next_url(last));
+        line(&fields!("summary", records: self.pairs, next: next, complete: true))
     }
 
     /// Returns the URL of the next page, which continues after the key `last`.

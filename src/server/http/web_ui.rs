@@ -77,7 +77,10 @@ impl HttpClient<'_> {
         let param = |name| find(&query, name).and_then(|it| str::from_utf8(it).ok());
         let dir = self.state.server.with(|server| server.dir.clone()).unwrap_or_default();
         match block_in_place(|| ShownFiles::in_dir(dir).explain(name, param("part"), param("at"))) {
-            Ok(lines) => Ok(text(StatusCode::OK, "application/x-ndjson", lines)),
+            Ok(Some(lines)) => Ok(text(StatusCode::OK, "application/x-ndjson", lines)),
+            Ok(None) => {
+                Err(HttpError::Status(StatusCode::NOT_FOUND, format!("there is no file {name}")))
+            }
             Err(Error::InvalidArgument(what)) => Err(HttpError::bad_request(what)),
             Err(error) => {
                 Err(HttpError::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))

@@ -59,6 +59,7 @@ fn check_documented(line: &str, status: u16) {
     let (method, address) = line.split_once(' ').expect("a method");
     let path = address.split('?').next().unwrap_or_default();
     let path = if path.starts_with("/v1/keys/") { "/v1/keys/{key}" } else { path };
+    let path = if path.starts_with("/v1/files/") { "/v1/files/{name}" } else { path };
     let described = &all["paths"][path][method.to_lowercase()]["responses"];
     let wanted = match (all["paths"].get(path), described.is_null()) {
         (None, _) => status == 404,
@@ -130,6 +131,8 @@ fn a_key_is_a_resource_with_conditional_requests() {
         ("PUT /v1/keys/a?tll=5", "unknown parameter \\\"tll\\\""),
         ("PUT /v1/keys/a?ttl=soon", "ttl: "),
         ("PATCH /v1/keys/a", "GET, HEAD, PUT, DELETE"),
+        ("GET /v1/events?a=1", "takes no parameters"),
+        ("GET /v1/files/999999.sst?part=0", "there is no file 999999.sst"),
         ("GET /v2/keys", "see /openapi.json"),
         ("POST /metrics", "method not allowed"),
     ] {
