@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::shared::NodeShared;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
-/// How long a client waits for a leader.
+/// How long a client waits for a leader. A longer election timeout than the default extends it.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(10);
 
 /// How long a former leader may still send pending replies.
@@ -59,18 +59,29 @@ async fn proxy(node: &NodeShared, client: ForwardedClient) -> io::Result<()> {
     // hangs.
     let replaced = async {
         let _ = leaders.wait_for(|now| now.as_ref().is_none_or(|(now, _)| *now != leader_id)).await;
-        sleep(DRAIN_TIMEOUT).await;
+        sleep(node.transport.timing.scaled(DRAIN_TIMEOUT)).await;
+    };
+    // Without a majority, no other server replaces a leader that hangs.
+    let silent = async {
+        let outage = node.transport.timing.outage();
+        loop {
+            sleep(outage).await;
+            if !node.observations.lock().has_leader_contact(outage) {
+                break;
+            }
+        }
     };
     tokio::select! {
         copied = copy_bidirectional(&mut socket, &mut leader) => copied.map(drop),
         () = replaced => Ok(()),
+        () = silent => Ok(()),
         () = node.transport.partitioned() => Ok(()),
     }
 }
 
 async fn find_leader(node: &NodeShared, session: &str) -> Result<(u64, PeerConnection), String> {
     let began = Instant::now();
-    while began.elapsed() < LEADERLESS_MAX {
+    while began.elapsed() < node.transport.timing.scaled(LEADERLESS_MAX) {
         if let Some((number, peer)) = node.leader() {
             let purpose = ConnectionPurpose::Client(session.to_owned());
             match node.connect_to(number, &peer, purpose).await {

@@ -1,5 +1,4 @@
-//! Cluster membership: adding, promoting and removing servers, leadership transfer, and replication
-//! progress.
+//! Cluster membership: adding, promoting and removing servers, and leadership transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,68 +9,29 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{ChangeMembers, Instant, RaftMetrics};
-use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
+use super::health::Observations;
 use super::shared::{ClusterEvent, NodeShared, RaftHandle};
 use super::state_machine::StoreSnapshot;
+use super::timing::Timing;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
 /// How often to check which learners have caught up, and whether the Raft log needs to be purged.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A server that is at most this many entries behind has caught up.
-const CAUGHT_UP: u64 = 100;
+pub(super) const CAUGHT_UP: u64 = 100;
 
-/// A server that has responded within this time is considered reachable.
-const REACHABLE_WITHIN: Duration = Duration::from_secs(1);
+/// The reason why a removed server stops.
+pub(super) const REMOVED: &str = "this server was removed from the cluster; to add the machine again, join with a new store; to use this store alone, see: beach cluster recover --help";
 
 /// How long to wait for a membership change.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 
 /// How long another server may take to become the leader.
 const HANDOVER_MAX: Duration = Duration::from_millis(500);
-
-/// The state of a cluster, as seen by one server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterStatus {
-    /// The cluster's id.
-    pub cluster: String,
-    /// The server's own number.
-    pub node: u64,
-    /// The current Raft term.
-    pub term: u64,
-    /// The leader's number.
-    pub leader: Option<u64>,
-    /// The index of the last entry in the server's Raft log.
-    pub last: u64,
-    /// The index of the last committed entry.
-    pub committed: u64,
-    /// The index of the last applied entry.
-    pub applied: u64,
-    /// All servers.
-    pub members: Vec<MemberStatus>,
-    /// A node number that has never been used in this cluster.
-    pub free_number: u64,
-}
-
-/// The state of one member of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberStatus {
-    /// The member's node number.
-    pub node: u64,
-    /// The address on which the member listens for its peers.
-    pub address: String,
-    /// Whether the member is a voter in the committed membership. If not, it is a learner that is
-    /// catching up.
-    pub votes: bool,
-    /// The index of the last entry known to be replicated to the member. Only the leader reports
-    /// this.
-    pub last: Option<u64>,
-    /// Milliseconds since the member last responded. Only the leader reports this.
-    pub silent_ms: Option<u64>,
-}
 
 /// A change to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,22 +44,23 @@ pub enum MemberChange {
     Transfer(u64),
 }
 
-type Metrics = RaftMetrics<RaftTypes>;
+pub(super) type Metrics = RaftMetrics<RaftTypes>;
 
-fn index(at: Option<&LogIdOf<RaftTypes>>) -> u64 {
+pub(super) fn index(at: Option<&LogIdOf<RaftTypes>>) -> u64 {
     at.map_or(0, |at| at.index)
 }
 
 /// Returns the time since a server last responded.
-fn since_last_contact(metrics: &Metrics, node: u64) -> Option<Duration> {
+pub(super) fn since_last_contact(metrics: &Metrics, node: u64) -> Option<Duration> {
     metrics.heartbeat.as_ref()?.get(&node)?.as_ref().map(|contact| contact.elapsed())
 }
 
 /// The best voter to hand leadership to, if one is reachable.
-fn transfer_target(metrics: &Metrics) -> Option<u64> {
+fn transfer_target(metrics: &Metrics, observations: &Observations, timing: Timing) -> Option<u64> {
     let others = metrics.membership_config.voter_ids().filter(|it| *it != metrics.id);
     let reachable = others.filter(|it| {
-        since_last_contact(metrics, *it).is_some_and(|silence| silence < REACHABLE_WITHIN)
+        since_last_contact(metrics, *it).is_some_and(|silence| silence < timing.reachable())
+            && !observations.is_unreachable(metrics, *it)
     });
     let matched = |node: &u64| metrics.replication.as_ref().and_then(|all| all.get(node).copied());
     reachable.max_by_key(|node| matched(node).flatten())
@@ -118,44 +79,8 @@ impl NodeShared {
     }
 
     /// Returns the committed membership that this server has applied.
-    fn applied_members(&self) -> io::Result<Members> {
+    pub(super) fn applied_members(&self) -> io::Result<Members> {
         StoreSnapshot(self.db.snapshot()).members()
-    }
-
-    pub(super) fn status(&self) -> Option<ClusterStatus> {
-        let metrics = self.metrics()?;
-        // Use the applied membership, not the latest in the log: until a change is committed, the
-        // previous voters may still be needed.
-        let applied = self.applied_members().ok()?;
-        let matched = |node: &u64| metrics.replication.as_ref()?.get(node)?.as_ref();
-        let silence =
-            |node: u64| since_last_contact(&metrics, node).filter(|_| node != self.me.node);
-        let is_gone = |it: &u64| silence(*it).is_some_and(|silence| silence >= REACHABLE_WITHIN);
-        let voters = || metrics.membership_config.voter_ids();
-        // A leader that cannot reach a majority is not reported as leader, even if it has not
-        // stepped down yet.
-        let has_lost_quorum = |leader: &u64| {
-            *leader == self.me.node && 2 * voters().filter(is_gone).count() >= voters().count()
-        };
-        let numbers = metrics.membership_config.nodes().map(|(node, _)| node);
-        let member = |(node, peer): (&u64, &ClusterNode)| MemberStatus {
-            node: *node,
-            address: peer.address.clone(),
-            votes: applied.is_voter(*node),
-            last: matched(node).map(|matched| matched.index),
-            silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
-        };
-        Some(ClusterStatus {
-            cluster: self.me.cluster.clone(),
-            node: self.me.node,
-            term: metrics.current_term,
-            leader: metrics.current_leader.filter(|leader| !has_lost_quorum(leader)),
-            last: metrics.last_log_index.unwrap_or(0),
-            committed: index(metrics.local_committed.as_ref()),
-            applied: index(metrics.last_applied.as_ref()),
-            free_number: numbers.chain(&applied.former).max()? + 1,
-            members: metrics.membership_config.nodes().map(member).collect(),
-        })
     }
 
     /// Adds a server to the cluster. The server may repeat the request if it missed the reply or
@@ -209,10 +134,10 @@ impl NodeShared {
             return Err(format!("no server has the number {node}"));
         }
         let mut voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
-        let one = BTreeSet::from([node]);
+        let (one, timing) = (BTreeSet::from([node]), self.transport.timing);
         let is_reachable = |it: &&u64| {
             **it == metrics.id
-                || since_last_contact(&metrics, **it).is_some_and(|it| it < REACHABLE_WITHIN)
+                || since_last_contact(&metrics, **it).is_some_and(|it| it < timing.reachable())
         };
         let changes = match change {
             MemberChange::Promote(_) if !is_reachable(&&node) => {
@@ -238,19 +163,37 @@ impl NodeShared {
             MemberChange::Transfer(_) if !voters.contains(&node) => {
                 return Err(format!("node {node} is not a voter yet"));
             }
-            MemberChange::Transfer(_) => return transfer_leadership_to(raft, node).await,
+            MemberChange::Transfer(_) => {
+                // A failed transfer deposes the leader, so check that the target responds now.
+                if !is_reachable(&&node) || !self.accepts_connections(node, &members[&node]).await {
+                    return Err(format!("node {node} cannot be reached"));
+                }
+                return transfer_leadership_to(raft, node, timing).await;
+            }
         };
-        let changed = timeout(CHANGE_MAX, raft.change_membership(changes.0, changes.1)).await;
+        let changed =
+            timeout(timing.scaled(CHANGE_MAX), raft.change_membership(changes.0, changes.1)).await;
         let late = "the membership change timed out and may still take effect: a majority of the servers does not respond";
         changed.map_err(|_| late)?.map(drop).map_err(error_text)
+    }
+
+    /// Whether a member is this server, or accepts a new connection promptly.
+    async fn accepts_connections(&self, node: u64, peer: &ClusterNode) -> bool {
+        if node == self.me.node {
+            return true;
+        }
+        let connect = self.connect_to(node, peer, ConnectionPurpose::Raft);
+        matches!(timeout(self.transport.timing.reachable(), connect).await, Ok(Ok(Ok(_))))
     }
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub(super) async fn transfer_leadership(&self) {
         let (Ok(raft), Some(metrics)) = (self.raft(), self.metrics()) else { return };
-        if let Some(heir) = transfer_target(&metrics).filter(|_| self.term() > 0) {
+        let timing = self.transport.timing;
+        let target = transfer_target(&metrics, &self.observations.lock(), timing);
+        if let Some(heir) = target.filter(|_| self.term() > 0) {
             // If the transfer fails, the other servers notice that this leader is gone.
-            let _ = transfer_leadership_to(raft, heir).await;
+            let _ = transfer_leadership_to(raft, heir, timing).await;
         }
     }
 
@@ -258,6 +201,7 @@ impl NodeShared {
     /// announces this server's address if it has changed.
     pub(super) async fn maintain_membership(self: Arc<Self>, log_size: u64) {
         let Ok(raft) = self.raft() else { return };
+        let change_max = self.transport.timing.scaled(CHANGE_MAX);
         loop {
             sleep(MAINTENANCE_INTERVAL).await;
             let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) else {
@@ -265,16 +209,14 @@ impl NodeShared {
             };
             let last = metrics.last_log_index.unwrap_or(0);
             if self.applied_members().is_ok_and(|it| it.former.contains(&self.me.node)) {
-                let why =
-                    "this server was removed from the cluster; see: beach cluster recover --help";
-                return (self.on_event)(ClusterEvent::Ended(why.to_owned()));
+                return (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
             }
             let own_node = self.changed_address();
             if self.term() > 0 {
                 if let Some(own_node) = own_node {
                     let nodes = BTreeMap::from([(self.me.node, own_node)]);
                     let change = raft.change_membership(ChangeMembers::SetNodes(nodes), true);
-                    let _ = timeout(CHANGE_MAX, change).await;
+                    let _ = timeout(change_max, change).await;
                 }
                 let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
                 let mut others = metrics.replication.iter().flatten();
@@ -287,7 +229,7 @@ impl NodeShared {
                     // An earlier change left a joint configuration, which needs a majority of both
                     // voter sets. An empty change completes it.
                     let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-                    let _ = timeout(CHANGE_MAX, raft.change_membership(nothing, false)).await;
+                    let _ = timeout(change_max, raft.change_membership(nothing, false)).await;
                 } else if let Some((node, _)) = ready {
                     let _ = self.change(MemberChange::Promote(*node)).await;
                 }
@@ -366,7 +308,11 @@ impl Drop for LogPin<'_> {
     }
 }
 
-async fn transfer_leadership_to(raft: &RaftHandle, target: u64) -> Result<(), String> {
+async fn transfer_leadership_to(
+    raft: &RaftHandle,
+    target: u64,
+    timing: Timing,
+) -> Result<(), String> {
     raft.trigger().transfer_leader(target).await.map_err(error_text)?;
     let mut changes = raft.server_metrics();
     let done = async {
@@ -376,7 +322,7 @@ async fn transfer_leadership_to(raft: &RaftHandle, target: u64) -> Result<(), St
             }
         }
     };
-    timeout(HANDOVER_MAX, done).await.map_err(|_| {
+    timeout(timing.scaled(HANDOVER_MAX), done).await.map_err(|_| {
         format!("the leadership transfer timed out: node {target} has not become the leader")
     })
 }

@@ -13,6 +13,7 @@
 mod bootstrap;
 mod entry;
 mod forward;
+mod health;
 mod log;
 mod members;
 mod node;
@@ -21,19 +22,25 @@ mod rpc_server;
 mod shared;
 #[cfg(test)]
 mod simulation;
+mod snapshot_receiver;
 mod state_machine;
+mod status;
 #[cfg(test)]
 mod tests;
+mod timing;
 mod transport;
 
 pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub use log::{RaftLog, is_raft_log};
-pub use members::{ClusterStatus, MemberChange, MemberStatus};
+pub use members::MemberChange;
 pub use node::{CommitFailure, Replica};
 pub use shared::{ClusterEvent, ClusterEventSink};
 pub use state_machine::{StateMachine, StoreSnapshot, last_proposal};
+pub(crate) use status::CUT_OFF;
+pub use status::{ClusterStatus, MemberHealth, MemberStatus};
+pub(crate) use timing::{ELECTION_TIMEOUT, check_election_timeout};
 pub use transport::{PeerKeys, PeerTls};
 
 /// Wraps an error for openraft. An error from the Raft log or the store stops Raft, and with it the

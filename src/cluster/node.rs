@@ -21,20 +21,20 @@ use tokio::time::timeout;
 
 use super::bootstrap::{NodeOptions, incoming_dir, open_raft_log};
 use super::entry::{Proposal, ProposalEnd, RaftTypes};
-use super::members::{ClusterStatus, MemberChange};
+use super::health::Observations;
+use super::members::MemberChange;
 use super::rpc_client::Peers;
 use super::rpc_server::accept_peers;
 use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
 use super::state_machine::StateMachine;
+use super::status::ClusterStatus;
+use super::timing::{Timing, check_election_timeout};
 use super::transport::PeerTransport;
-use super::{forward, io_error};
+use super::{forward, invalid_argument, io_error};
 use crate::runtime::Runtime as _;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Error, Result};
-
-/// Election timeout in milliseconds, minimum and maximum.
-const ELECTION_MS: (u64, u64) = (500, 1000);
 
 /// How long to wait for a commit.
 const COMMIT_MAX: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ pub struct Replica {
 }
 
 impl NodeShared {
-    /// Tracks the leader while Raft runs.
+    /// Tracks the server to which requests go, while Raft runs.
     async fn track_leader(self: Arc<Self>) {
         let Ok(raft) = self.raft() else { return };
         let mut changes = raft.server_metrics();
@@ -81,18 +81,6 @@ impl NodeShared {
             };
             let previous_term = self.term.swap(term, Ordering::AcqRel);
             if previous_term != term || *self.leader.borrow() != leader {
-                match &leader {
-                    Some((number, _)) if term > 0 => {
-                        tracing::info!(term, number, "this server is now the leader")
-                    }
-                    // Log nothing yet: this server was elected, but acts as leader only after it
-                    // has applied the entries that earlier leaders committed.
-                    Some((number, _)) if *number == self.me.node => {}
-                    Some((number, _)) => {
-                        tracing::info!(leader = number, "this server is now a follower")
-                    }
-                    None => tracing::info!("the cluster has no leader"),
-                }
                 self.leader.send_replace(leader);
                 (self.on_event)(ClusterEvent::Leader);
             }
@@ -111,9 +99,9 @@ impl NodeShared {
         self.term.store(0, Ordering::Release);
         self.leader.send_replace(None);
         let why = raft.metrics().borrow_watched().running_state.clone();
-        (self.on_event)(ClusterEvent::Ended(
-            why.err().map_or_else(String::new, |why| why.to_string()),
-        ));
+        let why = why.err().map(|why| why.to_string());
+        let why = why.unwrap_or_else(|| "Raft stopped unexpectedly".to_owned());
+        (self.on_event)(ClusterEvent::Ended(why));
     }
 }
 
@@ -133,6 +121,9 @@ impl Replica {
         on_event: ClusterEventSink,
     ) -> Result<Replica> {
         let io = |error| Error::io("join", "the cluster", error);
+        let election =
+            check_election_timeout(options.election_timeout).map_err(invalid_argument)?;
+        let timing = Timing { election };
         let mut threads = Builder::new_multi_thread();
         // Use few threads, because waking another thread takes longer than most of Raft's tasks.
         threads.worker_threads(processors().div_ceil(4)).thread_name("beach raft").enable_all();
@@ -144,7 +135,7 @@ impl Replica {
             .name
             .as_ref()
             .map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()));
-        let transport = Arc::new(PeerTransport::new(options.tls.clone(), requires_auth));
+        let transport = Arc::new(PeerTransport::new(options.tls.clone(), requires_auth, timing));
         let (log, me) = open_raft_log(&db, dir, options, (&address, &transport), &runtime)?;
         let shared = Arc::new(NodeShared {
             me,
@@ -153,17 +144,20 @@ impl Replica {
             address,
             transport,
             log,
-            last_rejection: Mutex::default(),
+            last_problems: Mutex::default(),
             raft: OnceLock::new(),
             term: AtomicU64::new(0),
             leader: watch::Sender::default(),
             log_pins: Mutex::default(),
+            observations: Mutex::new(Observations::new(timing)),
+            proposals_failed: AtomicU64::new(0),
             on_event,
         });
         let raft = runtime.block_on(start_raft(&shared)).map_err(io)?;
         let _ = shared.raft.set(raft);
         runtime.spawn(accept_peers(Arc::clone(&shared), listener));
         runtime.spawn(Arc::clone(&shared).track_leader());
+        runtime.spawn(Arc::clone(&shared).monitor_health());
         runtime.spawn(Arc::clone(&shared).maintain_membership(options.log_size));
         let clock = ThreadRuntime::default();
         Ok(Replica { shared, runtime: Some(runtime), clock, behind_ms: AtomicU64::new(0) })
@@ -180,6 +174,21 @@ impl Replica {
     #[must_use]
     pub fn follows(&self) -> bool {
         self.shared.leader().is_some_and(|(number, _)| number != self.shared.me.node)
+    }
+
+    /// Whether this server is in contact with a leader that reaches a majority.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.shared.working_leader().is_some()
+    }
+
+    /// Whether this server has had no leader for longer than a failover takes.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.shared.observations.lock().is_cut_off()
+    }
+
+    /// Returns how long a client waits for a leader.
+    pub(crate) fn leaderless_max(&self) -> Duration {
+        self.shared.transport.timing.scaled(forward::LEADERLESS_MAX)
     }
 
     /// Returns the time for a leader's reads and writes, in milliseconds since 1970. It never
@@ -214,7 +223,13 @@ impl Replica {
                 return Err(not_written("Raft has not started yet on this server"));
             };
             match proposal {
-                Some(proposal) => commit(&shared, raft, term, proposal).await.map(Some),
+                Some(proposal) => {
+                    let end = commit(&shared, raft, term, proposal).await;
+                    if end.is_err() {
+                        shared.proposals_failed.fetch_add(1, Ordering::Relaxed);
+                    }
+                    end.map(Some)
+                }
                 None => confirm_read(raft, term).await.map(|()| None),
             }
         };
@@ -299,7 +314,8 @@ async fn commit(
     term: u64,
     proposal: Proposal,
 ) -> std::result::Result<u64, CommitFailure> {
-    match timeout(COMMIT_MAX, propose(raft, shared.me.node, term, proposal)).await {
+    let commit_max = shared.transport.timing.scaled(COMMIT_MAX);
+    match timeout(commit_max, propose(raft, shared.me.node, term, proposal)).await {
         Ok(end) => end,
         Err(_) => {
             // If this server's own disk is the bottleneck, another server is a better leader.
@@ -349,7 +365,7 @@ pub(super) async fn confirm_read(
 }
 
 async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
-    let config = raft_config(&shared.me.cluster)?;
+    let config = raft_config(&shared.me.cluster, shared.transport.timing)?;
     let peers = Peers { node: Arc::clone(shared) };
     let log = shared.log.clone();
     let machine = StateMachine::recover(Arc::clone(&shared.db), &log)?;
@@ -361,12 +377,13 @@ async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
     Ok(raft)
 }
 
-pub(super) fn raft_config(cluster: &str) -> io::Result<Arc<Config>> {
+pub(super) fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Config>> {
+    let election_ms = timing.election.as_millis() as u64;
     let config = Config {
         cluster_name: cluster.to_owned(),
-        heartbeat_interval: 100,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
+        heartbeat_interval: timing.heartbeat().as_millis() as u64,
+        election_timeout_min: election_ms,
+        election_timeout_max: 2 * election_ms,
         // `NodeShared::maintain_membership` purges the log, based on its size.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

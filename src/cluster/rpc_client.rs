@@ -189,7 +189,8 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
         let entries = write_entries(&std::mem::take(&mut rpc.entries));
         let entries = entries.map_err(|error| Unreachable::new(&error))?;
-        self.call(&PeerRequest::Append(rpc), &entries, APPEND_MAX).await
+        let limit = self.node.transport.timing.scaled(APPEND_MAX);
+        self.call(&PeerRequest::Append(rpc), &entries, limit).await
     }
 
     async fn vote(
@@ -219,6 +220,9 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = self.send_snapshot(vote, snapshot) => {
+                if let Err(why) = &sent && self.node.is_new_problem(self.number, &why.to_string()) {
+                    tracing::warn!(%why, node = self.number, "could not send a snapshot");
+                }
                 sent.map_err(|error| Unreachable::new(&error).into())
             }
         }

@@ -1,5 +1,6 @@
 //! State shared by the tasks of a node: its identity, the current leader, and connections to peers.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 use tokio::task::block_in_place;
 
 use super::entry::{ClusterNode, NodeIdentity, RaftTypes};
+use super::health::Observations;
 use super::io_error;
 use super::log::RaftLog;
 use super::state_machine::{StateMachine, StoreSnapshot};
@@ -48,9 +50,8 @@ pub(super) struct NodeShared {
     pub(super) address: String,
     pub(super) transport: Arc<PeerTransport>,
     pub(super) log: RaftLog,
-    /// The reason for the last rejection by a peer, kept so that a repeated reason is logged only
-    /// once.
-    pub(super) last_rejection: Mutex<String>,
+    /// The last logged problem with each peer, kept so that a repeated problem is logged only once.
+    pub(super) last_problems: Mutex<BTreeMap<u64, String>>,
     pub(super) raft: OnceLock<RaftHandle>,
     /// The term in which this server is the leader and has applied all earlier committed entries; 0
     /// otherwise.
@@ -59,6 +60,9 @@ pub(super) struct NodeShared {
     /// The indexes from which the Raft log must be kept for other servers: see
     /// [`NodeShared::pin_log_from`].
     pub(super) log_pins: Mutex<Vec<u64>>,
+    pub(super) observations: Mutex<Observations>,
+    /// How many proposals have failed or timed out.
+    pub(super) proposals_failed: AtomicU64,
     pub(super) on_event: ClusterEventSink,
 }
 
@@ -108,12 +112,16 @@ impl NodeShared {
             _ => None,
         };
         if let Some(why) = rejection
-            && *self.last_rejection.lock() != why
+            && self.is_new_problem(number, &why)
         {
             tracing::warn!(%why, address = peer.address, "refused by another server");
-            *self.last_rejection.lock() = why;
         }
         Ok(connected?.map(|(connection, _)| connection))
+    }
+
+    /// Records a problem with a peer, and returns whether it differs from the previous problem.
+    pub(super) fn is_new_problem(&self, number: u64, why: &str) -> bool {
+        self.last_problems.lock().insert(number, why.to_owned()).is_none_or(|last| last != why)
     }
 
     /// Returns the index of the last committed entry that a peer has acknowledged. Uncommitted

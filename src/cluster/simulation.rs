@@ -29,6 +29,7 @@ use super::node::{CommitFailure, confirm_read, propose, raft_config};
 use super::shared::RaftHandle;
 use super::state_machine::{StateMachine, StoreSnapshot, last_proposal};
 use super::tests::TestEnv;
+use super::timing::{ELECTION_TIMEOUT, Timing};
 use super::{RaftLog, io_error};
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{ClientAction, KeyAction, is_linearizable};
@@ -230,7 +231,8 @@ async fn boot(world: &Arc<World>, number: u64, disk: SimVfs, is_new: bool) -> io
     }
     let machine = StateMachine::recover(Arc::clone(&db), &log)?;
     let network = SimNetwork { world: Arc::clone(world), me: (number, incarnation) };
-    let raft = Raft::new(number, raft_config("simulated")?, network, log, machine).await;
+    let config = raft_config("simulated", Timing { election: ELECTION_TIMEOUT })?;
+    let raft = Raft::new(number, config, network, log, machine).await;
     let raft = raft.map_err(io_error)?;
     world.nodes.lock().insert(number, SimNode { incarnation, disk, db, raft });
     Ok(())

@@ -21,6 +21,7 @@ use tokio_util::either::Either;
 
 use super::entry::{ClusterNode, RaftTypes, decode_entry, encode_entry};
 use super::io_error;
+use super::timing::Timing;
 use crate::VALUE_SIZE_MAX;
 use crate::format::coding::{ByteReader, put_sized};
 use crate::runtime::sockets::keep_alive;
@@ -76,7 +77,7 @@ pub(super) enum PeerRejection {
     Elsewhere(Option<String>),
 }
 
-/// Raft RPC requests. The replies are openraft's own types.
+/// Raft RPC requests. The replies are openraft's own types, except for `Report`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum PeerRequest {
     /// The entries follow as bytes.
@@ -89,6 +90,8 @@ pub(super) enum PeerRequest {
     Snapshot(VoteOf<RaftTypes>, SnapshotMetaOf<RaftTypes>),
     /// A chunk of a snapshot's key-value pairs, encoded as a batch. An empty batch marks the end.
     Pairs,
+    /// A health probe. Older servers close the connection when they receive it.
+    Report,
 }
 
 /// Mutual TLS between the servers. The keys can be renewed at any time.
@@ -127,13 +130,14 @@ impl fmt::Debug for PeerTls {
 pub(super) struct PeerTransport {
     tls: Option<PeerTls>,
     requires_auth: bool,
+    pub(super) timing: Timing,
     /// Simulates a network partition: while this is true, traffic stops without an error.
     pub(super) is_partitioned: watch::Sender<bool>,
 }
 
 impl PeerTransport {
-    pub(super) fn new(tls: Option<PeerTls>, requires_auth: bool) -> PeerTransport {
-        PeerTransport { tls, requires_auth, is_partitioned: watch::Sender::new(false) }
+    pub(super) fn new(tls: Option<PeerTls>, requires_auth: bool, timing: Timing) -> PeerTransport {
+        PeerTransport { tls, requires_auth, timing, is_partitioned: watch::Sender::new(false) }
     }
 
     /// Builds this server's handshake.
@@ -250,7 +254,8 @@ impl PeerConnection {
             Ok(answer.map(|cluster| (connection, cluster)))
         };
         // The timeout is needed because the kernel accepts connections even for a stopped process.
-        timeout(CONNECT_MAX, connect).await.unwrap_or_else(|late| Err(io_error(late)))
+        let limit = transport.timing.scaled(CONNECT_MAX);
+        timeout(limit, connect).await.unwrap_or_else(|late| Err(io_error(late)))
     }
 
     /// Sends a message, with bytes after it.

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
 use super::state::ServerState;
-use crate::cluster::{ClusterStatus, Replica};
+use crate::cluster::{ClusterStatus, MemberHealth, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 
@@ -216,7 +216,15 @@ fn cluster_metrics(out: &mut PrometheusText, status: &ClusterStatus) {
     let leads = f64::from(u8::from(status.leader == Some(status.node)));
     out.metric("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
     let is_led = f64::from(u8::from(status.leader.is_some()));
-    out.metric("beachdb_raft_has_leader", "Whether this server knows a leader.", is_led);
+    let help = "Whether this server is in contact with a leader that reaches a majority.";
+    out.metric("beachdb_raft_has_leader", help, is_led);
+    let help = "How often this server has seen a different server become the leader.";
+    out.metric("beachdb_raft_leader_changes_total", help, status.leader_changes as f64);
+    let help = "Proposals of this server that failed or timed out.";
+    out.metric("beachdb_raft_proposals_failed_total", help, status.proposals_failed as f64);
+    let unhealthy = status.members.iter().filter(|it| it.health != MemberHealth::Healthy).count();
+    let help = "Members that are unreachable or behind; 0 unless this server is the leader.";
+    out.metric("beachdb_raft_members_unhealthy", help, leads * unhealthy as f64);
     out.metric("beachdb_raft_term", "Current term.", status.term as f64);
     let entries = [
         ("last", status.last as f64),

@@ -20,6 +20,8 @@ pub(super) fn changes(
     let mut feed = store::read(args, out, |db| ChangeLines::since(&db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
+    #[cfg(feature = "server")]
+    let mut monitor = super::staleness::FeedMonitor::default();
     loop {
         let (change, mut lines) = (feed.changes.next().transpose()?, Vec::new());
         match &change {
@@ -33,10 +35,12 @@ pub(super) fn changes(
         }
         out.bytes(&lines)?;
         if change.is_none() {
+            out.flush_stdout()?;
+            #[cfg(feature = "server")]
+            monitor.check(args.store.dir()?, out)?;
             if !follow {
                 break;
             }
-            out.flush_stdout()?;
             out.pause(POLL_INTERVAL * if has_synced { 5 } else { 1 })?;
             has_synced = false;
         }

@@ -1,6 +1,7 @@
 //! `cluster`: shows and changes the members of a cluster, and recovers a store when a majority is lost.
 
 mod demo;
+pub(crate) mod progress;
 
 use std::io;
 use std::sync::Arc;
@@ -25,8 +26,13 @@ pub(crate) struct ClusterArgs {
 pub(crate) enum ClusterVerb {
     /// Run three servers with a web UI where you can kill, pause and disconnect them
     Demo(DemoServerArgs),
-    /// Show the members, the leader and each member's progress; exit with 1 if there is no leader
-    Status,
+    /// Show the members, the leader and each member's health; exit with 1 if there is no leader
+    Status {
+        /// Ask the leader, and exit with 1 unless every member is reachable and has caught up; use
+        /// this between the steps of a rolling restart
+        #[arg(long)]
+        caught_up: bool,
+    },
     /// Print the command that starts a new server and joins it to the cluster
     Add,
     /// Make a server a voter now, without waiting for it to catch up and be promoted automatically
@@ -51,7 +57,7 @@ pub(crate) enum ClusterVerb {
     ///
     /// Use this when a majority of the servers is permanently lost. Data that was stored only on
     /// those servers cannot be recovered. Afterwards, start a new cluster from this store with
-    /// --bootstrap, and let the other servers join it with new stores.
+    /// --node and --bootstrap, and let the other servers join it with new stores.
     Recover,
 }
 
@@ -59,7 +65,7 @@ pub(crate) enum ClusterVerb {
 pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> CliResult {
     match options.verb {
         ClusterVerb::Demo(ref options) => demo::demo(options, out),
-        ClusterVerb::Status => status(args, out),
+        ClusterVerb::Status { caught_up } => status(args, caught_up, out),
         ClusterVerb::Add => add(args, out),
         ClusterVerb::Promote { node } => change(args, "PROMOTE", node, out),
         ClusterVerb::Remove { node } => change(args, "REMOVE", node, out),
@@ -97,7 +103,8 @@ fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
 fn add(args: &Args, out: &mut Output) -> CliResult {
     let ClusterStatus { node: queried_node, free_number: node, members, .. } = fetch_status(args)?;
     let join = members.into_iter().find(|it| it.node == queried_node).map(|it| it.address);
-    let join = join.unwrap_or_default();
+    let not_ready = "this server has not caught up yet; give the store of another member";
+    let join = join.ok_or_else(|| CommandError::Usage(not_ready.to_owned()))?;
     out.line(format_args!(
         "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
     ))?;
@@ -105,9 +112,17 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
     out.end(Status::Done, fields!(node, join))
 }
 
-fn status(args: &Args, out: &mut Output) -> CliResult {
-    let status = fetch_status(args)?;
-    let mut rows = TextTable::new("node\taddress\trole\tlast entry\tlast heard");
+fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
+    let local = fetch_status(args)?;
+    let (is_good, status) = if !needs_caught_up {
+        (local.leader.is_some(), local)
+    } else if let Some(status) = progress::from_leader(args.store.dir()?, &local) {
+        (status.is_caught_up(), status)
+    } else {
+        out.hint("no leader responds, so the members' progress is unknown");
+        (false, local)
+    };
+    let mut rows = TextTable::new("node\taddress\trole\thealth\tversion\tlast entry\tlast heard");
     for it in &status.members {
         let role = match (status.leader == Some(it.node), it.votes) {
             (true, _) => "leads",
@@ -118,8 +133,11 @@ fn status(args: &Args, out: &mut Output) -> CliResult {
         let last = it.last.or(is_asked.then_some(status.last));
         let last = last.map_or_else(|| "-".to_owned(), |last| last.to_string());
         let heard = it.silent_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms ago"));
-        rows.row(format_args!("{}\t{}\t{role}\t{last}\t{heard}", it.node, it.address));
-        out.report(fields!("member", node: it.node, address: &it.address, role, last: it.last, silent_ms: it.silent_ms))?;
+        let (health, version) =
+            (<&str>::from(it.health), it.version.as_deref().unwrap_or("unknown"));
+        let (node, address) = (it.node, &it.address);
+        rows.row(format_args!("{node}\t{address}\t{role}\t{health}\t{version}\t{last}\t{heard}"));
+        out.report(fields!("member", node, address, role, health, version: &it.version, last: it.last, silent_ms: it.silent_ms))?;
     }
     out.table(&rows)?;
     let ClusterStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
@@ -127,7 +145,7 @@ fn status(args: &Args, out: &mut Output) -> CliResult {
     out.line(format_args!(
         "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"
     ))?;
-    let done = if leader.is_some() { Status::Done } else { Status::Negative };
+    let done = if is_good { Status::Done } else { Status::Negative };
     out.end(done, fields!(cluster, node, term, leader, last, committed, applied))
 }
 
@@ -141,7 +159,7 @@ fn recover(args: &Args, out: &mut Output) -> CliResult {
     let db = store::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
-        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with --bootstrap",
+        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with: beach serve --node 1 --peer-listen ADDRESS --bootstrap",
         plural(entries, "entry")
     ));
     out.end(Status::Done, fields!(entries))

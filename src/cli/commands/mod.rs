@@ -41,6 +41,8 @@ mod repair;
 mod rewind;
 #[cfg(feature = "server")]
 pub(crate) mod serve;
+#[cfg(feature = "server")]
+mod staleness;
 mod store;
 mod store_kind;
 #[cfg(unix)]

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -18,7 +19,7 @@ use crate::cli::{
 };
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
-use crate::text::parse_size;
+use crate::text::{parse_duration, parse_size};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options, Recovery};
@@ -100,6 +101,11 @@ pub(crate) struct ServeArgs {
         requires = "tls_cert"
     )]
     pub peer_ca: Option<PathBuf>,
+    /// The cluster's election timeout, from 100ms to 60s; raise it on all servers if the network is
+    /// slow [default: 500ms]
+    #[arg(long, env = "BEACH_ELECTION_TIMEOUT", value_name = "TIME", requires = "peer_listen")]
+    #[arg(value_parser = |text: &str| parse_duration(text).and_then(cluster::check_election_timeout))]
+    pub election_timeout: Option<Duration>,
     /// Write the server log to standard error, one line for each event
     #[arg(long, env = "BEACH_LOG", value_name = "FORMAT")]
     pub log: Option<LogFormat>,
@@ -354,7 +360,9 @@ fn node_options(
         None => NodeStart::Again,
     };
     let (tls, name) = (tls.transpose()?.map(PeerTls::new), name.clone());
-    Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(*listen, start) })
+    let election_timeout = serve_args.election_timeout.unwrap_or(cluster::ELECTION_TIMEOUT);
+    let defaults = NodeOptions::new(*listen, start);
+    Ok(NodeOptions { number: serve_args.node, name, tls, election_timeout, ..defaults })
 }
 
 /// Checks whether a server could start with these options, even while another one runs. Changes nothing.

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use super::ranges::count_keys;
 use super::*;
 use crate::backup::{BackupDir, CheckOptions};
-use crate::cluster::Replica;
+use crate::cluster::{CUT_OFF, Replica};
 use crate::runtime::usage;
 use crate::server::{checkpoint, metrics};
 
@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     OPERATION.command(DANGEROUS, ("info", "[section ...]"), info, "Returns information and statistics about the server"),
     OPERATION.command(DANGEROUS, ("metrics", ""), |call| call.reply.bulk(metrics::render(call.data.server)).finish(), "Returns all metrics in the Prometheus text format"),
     OPERATION.command(READ | FAST | LOCAL, ("events", ""), |call| { call.session.is_observer = true; call.reply.ok().finish() }, "Returns OK if this client has permission to read /v1/events"),
-    OPERATION.command(READ | SLOW | LOCAL | NO_SCRIPT | NO_MULTI, ("changes", ""), |call| { call.session.is_observer = true; call.data.server.db.sync()?; call.reply.ok().finish() }, "Fsyncs the WAL, so that buffered writes appear in the change feed. It does not return the changes"),
+    OPERATION.command(READ | SLOW | LOCAL | NO_SCRIPT | NO_MULTI, ("changes", ""), sync_changes, "Fsyncs the WAL, so that buffered writes appear in the change feed. It does not return the changes"),
     OPERATION.command(WRITE | GROWS | NO_AUTH, ("ready", ""), ready, "Checks that writes succeed, for health checks. It makes a test write unless a write succeeded within the last second"),
     OPERATION.command(FAST, ("time", ""), time, "Returns the time in seconds and microseconds"),
     OPERATION.command(ADMIN | FAST | DANGEROUS, ("lastsave", ""), last_save, "Returns when the last checkpoint was made, in seconds since 1970"),
@@ -272,6 +272,15 @@ fn save(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.ok().finish()
 }
 
+fn sync_changes(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    call.session.is_observer = true;
+    call.server().db.sync()?;
+    if call.server().node.get().is_some_and(Replica::is_cut_off) {
+        return Err(RequestError::Error(format!("CLUSTERDOWN {CUT_OFF}").into()));
+    }
+    call.reply.ok().finish()
+}
+
 /// How long a successful write is accepted as proof that the store is writable.
 const READY_MS: u64 = 1000;
 
@@ -310,6 +319,9 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     }
     if !dir.is_absolute() {
         return refuse("ERR the directory must be an absolute path");
+    }
+    if let Some(why) = server.node.get().and_then(|node| node.status()?.staleness()) {
+        tracing::warn!(why, "the backup may lack recent writes of the cluster");
     }
     let made = BackupDir::open(dir, &server.dir)
         .and_then(|backups| backups.make(&server.db, Some(&CheckOptions::default())))?;

@@ -12,8 +12,7 @@ use super::super::databases::Databases;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
-    CommitFailure, ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR, Proposal, Replica,
-    last_proposal,
+    CommitFailure, ForwardedClient, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
 };
 
 /// The error for clients that have read from a former leader.
@@ -48,7 +47,8 @@ impl EventLoop {
 
     /// Refuses requests that have waited too long for a leader.
     pub(super) fn time_out_leaderless(&mut self, now_ms: u64) {
-        let timeout_ms = LEADERLESS_MAX.as_millis() as u64;
+        let Some(node) = self.state.node.get() else { return };
+        let timeout_ms = node.leaderless_max().as_millis() as u64;
         for index in 0..self.connections.len() {
             let Some(connection) = &mut self.connections[index] else { continue };
             let waits = connection.block_reason == BlockReason::Leader;
@@ -66,6 +66,8 @@ impl EventLoop {
 
     /// Lets clients that wait for a leader try again.
     pub(super) fn wake_leaderless(&mut self) {
+        // HTTP clients must stop using their sessions with the former leader, which will be closed.
+        self.state.swaps.fetch_add(1, Ordering::AcqRel);
         for index in 0..self.connections.len() {
             if self.connections[index]
                 .as_ref()
@@ -200,6 +202,14 @@ impl EventLoop {
     /// Forwards a client to the leader. If the client has local state that cannot move, or was
     /// itself forwarded by another server, its connection is closed instead.
     pub(super) fn forward_to_leader(&mut self, index: usize) {
+        // During a shutdown, an error reply tells a forwarded client that its request did not run.
+        if self.state.is_stopping.load(Ordering::Acquire)
+            && let Some(client) = self.connections[index].as_mut().and_then(|it| it.client.as_mut())
+            && client.session.is_forwarded
+        {
+            reject_next(client, &self.state, LEADER_CHANGED);
+            return self.flush_and_reschedule(index, BlockReason::Yield);
+        }
         let referred = self.connections[index].as_ref().and_then(|connection| {
             let client = connection.client.as_ref()?;
             let forwarded = ForwardedSession::capture(&client.session, &self.state)?;

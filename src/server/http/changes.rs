@@ -16,6 +16,7 @@ use super::keys::HeldValue;
 use super::response::{HttpError, HttpResponse, streamed};
 use super::{AsyncRespClient, HttpClient, check_reply, find, query_of};
 use crate::Error;
+use crate::cluster::{CUT_OFF, Replica};
 use crate::server::body_memory::MemoryPermit;
 use crate::server::client_socket::ClientHandle;
 use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
@@ -36,6 +37,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// The heartbeat interval once the client has closed its sending side. Only a failed write shows
 /// that the client has disconnected.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often an idle consumer checks whether this server is cut off from its cluster.
+const CUT_OFF_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Encoded lines of the change feed, and the permit for the memory that they use.
 type HeldLines = (Vec<u8>, Option<MemoryPermit>);
@@ -106,13 +110,19 @@ impl ChangeConsumer {
                 match self.read().await {
                     Err(error) => return Some(Err(error)),
                     Ok(lines) if !lines.0.is_empty() => break lines,
+                    Ok(_) if is_cut_off(&self.state) => {
+                        let why = io::Error::other(CUT_OFF);
+                        return Some(Err(Error::io("follow", "the cluster", why)));
+                    }
                     Ok(_) if !self.follows => return Some(Ok(())),
                     Ok(_) if self.feed.changes.awaits_sync => {
                         sleep(SYNC_INTERVAL).await;
-                        check_reply(self.conn.call(&["CHANGES"]).await.ok()?).ok()?;
+                        let reply = check_reply(self.conn.call(&["CHANGES"]).await.ok()?);
+                        (reply.is_ok() || is_cut_off(&self.state)).then_some(())?;
                     }
                     Ok(_) => tokio::select! {
                         () = next => {}
+                        () = wait_until_cut_off(&self.state) => {}
                         () = sleep(HEARTBEAT_INTERVAL) => self.feed.last_emitted = None,
                         () = probe_due(&self.peer) => self.feed.last_emitted = None,
                         _ = self.conn.read_header() => return None,
@@ -174,6 +184,20 @@ async fn send_lines(
 async fn probe_due(peer: &ClientHandle) {
     peer.read_closed().await;
     sleep(PROBE_INTERVAL).await;
+}
+
+/// Whether this server is a cluster member that has had no leader for some time.
+fn is_cut_off(state: &ListenerState) -> bool {
+    state.server.with(|it| it.node.get().is_some_and(Replica::is_cut_off)).unwrap_or(false)
+}
+
+async fn wait_until_cut_off(state: &ListenerState) {
+    loop {
+        sleep(CUT_OFF_INTERVAL).await;
+        if is_cut_off(state) {
+            return;
+        }
+    }
 }
 
 /// Sends the last chunk and waits until it is consumed. If the sender were dropped earlier, the

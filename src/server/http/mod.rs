@@ -28,6 +28,7 @@ use super::client_socket::ClientHandle;
 use super::listener_state::ListenerState;
 use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
+use crate::cluster::{NO_LEADER_ERROR, Replica};
 use crate::text::encode::decode_base64;
 use crate::text::{fields, parse_duration};
 use response::{HttpError, HttpResponse, object, text};
@@ -198,6 +199,10 @@ impl<'a> HttpClient<'a> {
 
     /// `/health/ready`: whether a write succeeds.
     async fn ready(&self) -> Result<HttpResponse, HttpError> {
+        let has_leader = self.state.server.with(|it| it.node.get().map(Replica::has_leader));
+        if has_leader.flatten() == Some(false) {
+            return Err(HttpError::unavailable(NO_LEADER_ERROR.to_owned()));
+        }
         match self.probe("READY").await {
             Ok(RespValue::Refusal(why)) => Err(HttpError::unavailable(why)),
             Ok(_) => Ok(object(StatusCode::OK, &fields!("ready", ready: true))),

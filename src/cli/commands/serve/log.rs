@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use tracing::Level;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
@@ -80,9 +80,10 @@ impl LogFormat {
         let writer = lines.clone();
         let log = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_target(false);
         let log = log.with_ansi(false).log_internal_errors(false);
-        // The cluster logs its own events, so only errors are needed from openraft.
+        // openraft logs routine events, such as a shutdown, as errors. The cluster logs its own
+        // events, and the server logs any error that stops Raft.
         let targets =
-            Targets::new().with_default(Level::INFO).with_target("openraft", Level::ERROR);
+            Targets::new().with_default(Level::INFO).with_target("openraft", LevelFilter::OFF);
         // Ignore the error if this process already has a `tracing` subscriber, which then stays in
         // use.
         let _ = match self {

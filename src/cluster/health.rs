@@ -1,0 +1,302 @@
+//! Failure detection: tracks which peers respond and whether the cluster has a working leader, and
+//! logs each change.
+//!
+//! Raft's own state is not enough. A follower names its last leader until another is elected, a
+//! leader keeps its role without a majority, and a removed server never receives the commit of its
+//! removal. Every server therefore probes its peers. The results are only reported, and never
+//! affect what Raft commits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::io_error;
+use super::members::{Metrics, REMOVED, since_last_contact};
+use super::shared::{ClusterEvent, NodeShared};
+use super::status::{MemberHealth, VERSION};
+use super::timing::Timing;
+use super::transport::{ConnectionPurpose, PeerConnection, PeerRequest};
+
+/// How often a server looks for changes to log.
+const MONITOR_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The reply to a health probe.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct PeerReport {
+    pub(super) version: String,
+    /// The servers whose removal the sender has applied.
+    removed: BTreeSet<u64>,
+    /// Whether the sender has the role of leader, but cannot reach a majority.
+    has_lost_quorum: bool,
+    /// The health of each member. Only the leader reports it.
+    pub(super) health: BTreeMap<u64, MemberHealth>,
+}
+
+/// The results of probing one peer.
+#[derive(Debug)]
+struct PeerState {
+    /// When the peer last answered a probe, or when probing began.
+    answered_at: Instant,
+    /// When a probe last failed.
+    failed_at: Option<Instant>,
+    /// The peer's latest report. It is `None` if the peer's version sends no reports.
+    report: Option<PeerReport>,
+    /// Whether the server log last described the peer as unreachable.
+    is_logged_unreachable: bool,
+}
+
+/// One server's observations of its peers and its leader.
+#[derive(Debug)]
+pub(super) struct Observations {
+    timing: Timing,
+    peers: BTreeMap<u64, PeerState>,
+    /// When the last heartbeat or entries arrived from a leader.
+    leader_heard_at: Option<Instant>,
+    /// The most recent working leader.
+    last_leader: Option<u64>,
+    /// When the server lost its leader, or started. It is `None` while there is a working leader.
+    leaderless_since: Option<Instant>,
+    /// How many times a different server has become the leader.
+    pub(super) leader_changes: u64,
+}
+
+impl Observations {
+    pub(super) fn new(timing: Timing) -> Observations {
+        Observations {
+            timing,
+            peers: BTreeMap::new(),
+            leader_heard_at: None,
+            last_leader: None,
+            leaderless_since: Some(Instant::now()),
+            leader_changes: 0,
+        }
+    }
+
+    /// Records that a heartbeat or entries have arrived from a leader.
+    pub(super) fn record_leader_contact(&mut self) {
+        self.leader_heard_at = Some(Instant::now());
+    }
+
+    /// Whether a leader has contacted this server within `limit`.
+    pub(super) fn has_leader_contact(&self, limit: Duration) -> bool {
+        self.leader_heard_at.is_some_and(|at| at.elapsed() < limit)
+    }
+
+    /// Whether the server has had no leader for longer than a failover takes.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.leaderless_since.is_some_and(|since| since.elapsed() >= self.timing.outage())
+    }
+
+    pub(super) fn report_of(&self, node: u64) -> Option<&PeerReport> {
+        self.peers.get(&node)?.report.as_ref()
+    }
+
+    /// Returns the time since a peer last responded to Raft. Uses the probes instead if this server
+    /// is not the leader, or if the peer has not responded in this term.
+    pub(super) fn silence(&self, metrics: &Metrics, node: u64) -> Option<Duration> {
+        let peer = self.peers.get(&node).map(|peer| peer.answered_at.elapsed());
+        since_last_contact(metrics, node).or(peer).filter(|_| node != metrics.id)
+    }
+
+    fn is_silent(&self, metrics: &Metrics, node: u64) -> bool {
+        self.silence(metrics, node).is_some_and(|silence| silence >= self.timing.failure())
+    }
+
+    /// Whether a peer has been silent for too long, or has failed a probe since its last response.
+    pub(super) fn is_unreachable(&self, metrics: &Metrics, node: u64) -> bool {
+        let failed_at = self.peers.get(&node).and_then(|peer| peer.failed_at);
+        let times = failed_at.zip(self.silence(metrics, node));
+        times.is_some_and(|(at, silence)| at.elapsed() < silence) || self.is_silent(metrics, node)
+    }
+
+    fn has_lost_quorum(&self, metrics: &Metrics) -> bool {
+        let voters = || metrics.membership_config.voter_ids();
+        let silent = voters().filter(|node| self.is_silent(metrics, *node)).count();
+        metrics.state.is_leader() && 2 * silent >= voters().count()
+    }
+
+    /// Returns Raft's leader, unless that leader is silent or cannot reach a majority.
+    fn working_leader(&self, metrics: &Metrics) -> Option<u64> {
+        let leader = metrics.current_leader?;
+        let works = if leader == metrics.id {
+            metrics.state.is_leader() && !self.has_lost_quorum(metrics)
+        } else {
+            self.has_leader_contact(self.timing.failure())
+                && !self.report_of(leader).is_some_and(|report| report.has_lost_quorum)
+        };
+        works.then_some(leader)
+    }
+
+    /// Returns the working leader. Logs and counts a change since the previous call.
+    fn update_leader(&mut self, metrics: &Metrics) -> Option<u64> {
+        let Some(leader) = self.working_leader(metrics) else {
+            if self.leaderless_since.is_none() {
+                self.leaderless_since = Some(Instant::now());
+                tracing::warn!(last_leader = self.last_leader, "the cluster has no leader");
+            }
+            return None;
+        };
+        let is_new = self.last_leader.replace(leader) != Some(leader);
+        self.leader_changes += u64::from(is_new);
+        if self.leaderless_since.take().is_some() || is_new {
+            let term = metrics.current_term;
+            if leader == metrics.id {
+                tracing::info!(term, number = leader, "this server is now the leader");
+            } else {
+                tracing::info!(term, leader, "this server is now a follower");
+            }
+        }
+        Some(leader)
+    }
+
+    /// Logs the peers that have failed or returned since the previous call.
+    fn log_reachability(&mut self, metrics: &Metrics) {
+        for (&node, member) in metrics.membership_config.nodes() {
+            let is_unreachable = self.is_unreachable(metrics, node);
+            let Some(peer) = self.peers.get_mut(&node) else { continue };
+            let address = member.address.as_str();
+            match (peer.is_logged_unreachable, is_unreachable) {
+                (false, true) => tracing::warn!(node, address, "a member is unreachable"),
+                (true, false) => tracing::info!(node, address, "a member is reachable again"),
+                _ => {}
+            }
+            peer.is_logged_unreachable = is_unreachable;
+        }
+    }
+}
+
+impl NodeShared {
+    /// Returns the leader, if this server is in contact with a leader that reaches a majority.
+    pub(super) fn working_leader(&self) -> Option<u64> {
+        // Read the metrics under the lock, so that concurrent callers log changes in order.
+        let mut observations = self.observations.lock();
+        observations.update_leader(&self.metrics()?)
+    }
+
+    /// Builds the reply to a health probe.
+    pub(super) fn report(&self) -> io::Result<PeerReport> {
+        let metrics = self.metrics().ok_or_else(|| io_error("Raft has not started yet"))?;
+        let has_lost_quorum = self.observations.lock().has_lost_quorum(&metrics);
+        let status = if metrics.state.is_leader() { self.status() } else { None };
+        let members = status.into_iter().flat_map(|status| status.members);
+        Ok(PeerReport {
+            version: VERSION.to_owned(),
+            removed: self.applied_members()?.former,
+            has_lost_quorum,
+            health: members.map(|member| (member.node, member.health)).collect(),
+        })
+    }
+
+    /// Runs a probe for each peer, and logs changes of the members and the leader, while Raft runs.
+    pub(super) async fn monitor_health(self: Arc<Self>) {
+        let Ok(raft) = self.raft() else { return };
+        let mut changes = raft.server_metrics();
+        let (mut probes, mut members) = (BTreeMap::new(), BTreeMap::new());
+        while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
+            members = log_membership(&members, &metrics);
+            self.update_probes(&mut probes, &metrics);
+            self.observations.lock().log_reachability(&metrics);
+            self.working_leader();
+            if let Ok(Err(_)) = timeout(MONITOR_INTERVAL, changes.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Starts probing new peers, and stops probing removed peers.
+    fn update_probes(
+        self: &Arc<Self>,
+        probes: &mut BTreeMap<u64, JoinHandle<()>>,
+        metrics: &Metrics,
+    ) {
+        let nodes = metrics.membership_config.nodes().map(|(node, _)| *node);
+        let peers: BTreeSet<u64> = nodes.filter(|node| *node != self.me.node).collect();
+        let mut observations = self.observations.lock();
+        observations.peers.retain(|node, _| peers.contains(node));
+        probes.extract_if(.., |node, _| !peers.contains(node)).for_each(|(_, task)| task.abort());
+        for node in peers {
+            probes.entry(node).or_insert_with(|| {
+                let state = PeerState {
+                    answered_at: Instant::now(),
+                    failed_at: None,
+                    report: None,
+                    is_logged_unreachable: false,
+                };
+                observations.peers.insert(node, state);
+                tokio::spawn(Arc::clone(self).probe_repeatedly(node))
+            });
+        }
+    }
+
+    /// Probes a peer at intervals. Stops this server if the peer reports that it was removed.
+    async fn probe_repeatedly(self: Arc<Self>, node: u64) {
+        let (timing, mut connection) = (self.transport.timing, None);
+        loop {
+            let answer = timeout(timing.failure(), self.probe(node, &mut connection)).await;
+            if let Ok(Ok(Some(report))) = &answer
+                && report.removed.contains(&self.me.node)
+            {
+                return (self.on_event)(ClusterEvent::Ended(REMOVED.to_owned()));
+            }
+            if let Some(peer) = self.observations.lock().peers.get_mut(&node) {
+                match answer {
+                    Ok(Ok(report)) => (peer.answered_at, peer.report) = (Instant::now(), report),
+                    _ => peer.failed_at = Some(Instant::now()),
+                }
+            }
+            sleep(timing.probe()).await;
+        }
+    }
+
+    /// Asks a peer for its report. Returns `None` for an older server, which accepts the connection
+    /// but closes it at the unknown request.
+    async fn probe(
+        &self,
+        node: u64,
+        cached: &mut Option<PeerConnection>,
+    ) -> io::Result<Option<PeerReport>> {
+        if let Some(connection) = cached.take()
+            && let Ok((connection, report)) = request_report(connection).await
+        {
+            *cached = Some(connection);
+            return Ok(Some(report));
+        }
+        let peer = self.members().remove(&node).ok_or_else(|| io_error("the peer was removed"))?;
+        let connected = self.connect_to(node, &peer, ConnectionPurpose::Raft).await?;
+        let connection = connected.map_err(|_| io_error("the peer rejected the connection"))?;
+        let (connection, report) = request_report(connection).await.ok().unzip();
+        *cached = connection;
+        Ok(report)
+    }
+}
+
+async fn request_report(
+    mut connection: PeerConnection,
+) -> io::Result<(PeerConnection, PeerReport)> {
+    connection.send(&PeerRequest::Report, &[]).await?;
+    let (report, _) = connection.receive::<Result<PeerReport, String>>().await?;
+    Ok((connection, report.map_err(io_error)?))
+}
+
+/// Logs how the committed membership differs from `before`, and returns the members' addresses.
+fn log_membership(before: &BTreeMap<u64, String>, metrics: &Metrics) -> BTreeMap<u64, String> {
+    let nodes = metrics.committed_membership_config.nodes();
+    let now: BTreeMap<u64, String> = nodes.map(|(node, it)| (*node, it.address.clone())).collect();
+    // The members that a server finds when it starts have not just joined.
+    if !before.is_empty() {
+        for (node, address) in now.iter().filter(|(node, _)| !before.contains_key(*node)) {
+            tracing::info!(node = *node, %address, "a member joined the cluster");
+        }
+    }
+    for (node, address) in before.iter().filter(|(node, _)| !now.contains_key(*node)) {
+        tracing::info!(node = *node, %address, "a member was removed from the cluster");
+    }
+    now
+}

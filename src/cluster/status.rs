@@ -1,0 +1,171 @@
+//! The status that a server reports about its cluster.
+
+use std::sync::atomic::Ordering;
+
+use serde::{Deserialize, Serialize};
+
+use super::entry::ClusterNode;
+use super::members::{CAUGHT_UP, index};
+use super::shared::NodeShared;
+
+/// This server's version.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The reason why a server that is cut off refuses to serve its change feed.
+pub(crate) const CUT_OFF: &str = "this server is not in contact with a leader, so its change feed may lack recent writes; see: beach cluster status";
+
+/// The state of a cluster, as seen by one server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterStatus {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The server's own number.
+    pub node: u64,
+    /// The current Raft term.
+    pub term: u64,
+    /// The leader's number. It is `None` if the leader is silent or cannot reach a majority.
+    pub leader: Option<u64>,
+    /// The index of the last entry in the server's Raft log.
+    pub last: u64,
+    /// The index of the last committed entry.
+    pub committed: u64,
+    /// The index of the last applied entry.
+    pub applied: u64,
+    /// All servers.
+    pub members: Vec<MemberStatus>,
+    /// A node number that has never been used in this cluster.
+    pub free_number: u64,
+    /// Whether the server has had no leader for longer than a failover takes.
+    #[serde(default)]
+    pub is_cut_off: bool,
+    /// How many times the server has seen a different server become the leader since it started.
+    #[serde(default)]
+    pub leader_changes: u64,
+    /// How many of the server's proposals have failed or timed out since it started.
+    #[serde(default)]
+    pub proposals_failed: u64,
+    /// The server's election timeout in milliseconds. Older servers do not report it.
+    pub election_timeout_ms: Option<u64>,
+}
+
+/// The state of one member of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberStatus {
+    /// The member's node number.
+    pub node: u64,
+    /// The address on which the member listens for its peers.
+    pub address: String,
+    /// Whether the member is a voter in the committed membership. If not, it is a learner that is
+    /// catching up.
+    pub votes: bool,
+    /// The index of the last entry known to be replicated to the member. Only the leader reports
+    /// this.
+    pub last: Option<u64>,
+    /// Milliseconds since the member last responded. Only the leader reports this.
+    pub silent_ms: Option<u64>,
+    /// The member's version of BeachDB. It is `None` if the member has not answered yet, or is too
+    /// old to report its version.
+    pub version: Option<String>,
+    /// Whether the member is reachable and has caught up.
+    #[serde(default)]
+    pub health: MemberHealth,
+}
+
+/// The health of a member.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+#[non_exhaustive]
+pub enum MemberHealth {
+    /// The member responds, votes and has caught up.
+    Healthy,
+    /// The member responds, but lacks many entries or does not vote yet.
+    Behind,
+    /// The member does not respond.
+    Unreachable,
+    /// No leader has reported the member's progress.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl ClusterStatus {
+    /// Whether the cluster has a leader, and every member is reachable and has caught up.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        let is_healthy = |member: &MemberStatus| member.health == MemberHealth::Healthy;
+        self.leader.is_some() && !self.members.is_empty() && self.members.iter().all(is_healthy)
+    }
+
+    /// Returns the reason why the server's store may lack recent writes.
+    pub(crate) fn staleness(&self) -> Option<&'static str> {
+        let own = self.members.iter().find(|member| member.node == self.node);
+        if self.leader.is_none() {
+            Some("its server is not in contact with a leader")
+        } else if own.is_none_or(|own| !own.votes || own.health == MemberHealth::Behind) {
+            Some("its server has not caught up with the leader")
+        } else {
+            None
+        }
+    }
+}
+
+impl NodeShared {
+    pub(super) fn status(&self) -> Option<ClusterStatus> {
+        let leader = self.working_leader();
+        let metrics = self.metrics()?;
+        // Use the applied membership, not the latest in the log: until a change is committed, the
+        // previous voters may still be needed.
+        let applied = self.applied_members().ok()?;
+        let observations = self.observations.lock();
+        let (is_leader, last) = (metrics.state.is_leader(), metrics.last_log_index.unwrap_or(0));
+        let matched = |node: u64| Some(metrics.replication.as_ref()?.get(&node)?.as_ref()?.index);
+        let health = |node: u64| {
+            let is_near = matched(node).is_some_and(|matched| matched + CAUGHT_UP >= last);
+            if observations.is_unreachable(&metrics, node) {
+                MemberHealth::Unreachable
+            } else if leader != Some(self.me.node) {
+                let report = leader.and_then(|leader| observations.report_of(leader));
+                report.and_then(|report| report.health.get(&node).copied()).unwrap_or_default()
+            } else if node == self.me.node || (is_near && applied.is_voter(node)) {
+                MemberHealth::Healthy
+            } else {
+                MemberHealth::Behind
+            }
+        };
+        let version = |node: u64| match node == self.me.node {
+            true => Some(VERSION.to_owned()),
+            false => observations.report_of(node).map(|report| report.version.clone()),
+        };
+        let silence = |node: u64| observations.silence(&metrics, node).filter(|_| is_leader);
+        let member = |(node, peer): (&u64, &ClusterNode)| MemberStatus {
+            node: *node,
+            address: peer.address.clone(),
+            votes: applied.is_voter(*node),
+            last: matched(*node),
+            silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
+            version: version(*node),
+            health: health(*node),
+        };
+        let members: Vec<MemberStatus> = metrics.membership_config.nodes().map(member).collect();
+        let numbers = members.iter().map(|it| it.node).chain(applied.former.iter().copied());
+        let free_number = numbers.fold(self.me.node, u64::max).saturating_add(1);
+        Some(ClusterStatus {
+            cluster: self.me.cluster.clone(),
+            node: self.me.node,
+            term: metrics.current_term,
+            leader,
+            last,
+            committed: index(metrics.local_committed.as_ref()),
+            applied: index(metrics.last_applied.as_ref()),
+            members,
+            free_number,
+            is_cut_off: observations.is_cut_off(),
+            leader_changes: observations.leader_changes,
+            proposals_failed: self.proposals_failed.load(Ordering::Relaxed),
+            election_timeout_ms: Some(self.transport.timing.election.as_millis() as u64),
+        })
+    }
+}
