@@ -1,29 +1,24 @@
 //! Incoming connections from peers. After a handshake, a peer sends Raft RPCs or forwards a client.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream, UnixStream};
-use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
-use super::entry::RaftTypes;
 use super::io_error;
 use super::shared::{ClusterEvent, NodeShared};
-use super::state_machine::StoreSnapshot;
+use super::snapshot_receiver::SnapshotReceiver;
 use super::transport::{
     ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerRequest, PeerStream,
     read_entries,
 };
-use crate::backup::remove;
-use crate::{Attributes, Clock, Options, StoredKey, WriteBatch};
 
 /// How long a new connection may take to send its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,11 +26,53 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait when there are no file descriptors for another connection.
 const RETRY: Duration = Duration::from_millis(100);
 
+/// The minimum time between two log lines about rejected connections. A rejected server retries
+/// many times a second.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The state that all incoming connections share.
+#[derive(Debug, Default)]
+struct Incoming {
+    snapshots: SnapshotReceiver,
+    rejections: Mutex<RejectionLog>,
+}
+
+impl Incoming {
+    fn log_rejection(&self, why: &str, from: SocketAddr) {
+        let suppressed = self.rejections.lock().record(Instant::now());
+        if let Some(suppressed) = suppressed {
+            tracing::warn!(%why, %from, suppressed, "rejected a connection from another server");
+        }
+    }
+}
+
+/// Limits the rate of log lines about rejected connections.
+#[derive(Debug, Default)]
+struct RejectionLog {
+    last_logged: Option<Instant>,
+    suppressed: u64,
+}
+
+impl RejectionLog {
+    /// Counts a rejection. If it should be logged, returns the number of rejections that were
+    /// suppressed since the previous line.
+    fn record(&mut self, now: Instant) -> Option<u64> {
+        if self.last_logged.is_some_and(|last| now < last + REJECTION_LOG_INTERVAL) {
+            self.suppressed += 1;
+            return None;
+        }
+        self.last_logged = Some(now);
+        Some(std::mem::take(&mut self.suppressed))
+    }
+}
+
 pub(super) async fn accept_peers(node: Arc<NodeShared>, listener: TcpListener) {
+    let incoming = Arc::new(Incoming::default());
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                drop(tokio::spawn(serve_connection(Arc::clone(&node), stream, from)))
+                let (node, incoming) = (Arc::clone(&node), Arc::clone(&incoming));
+                tokio::spawn(serve_connection(node, incoming, stream, from));
             }
             Err(_) => sleep(RETRY).await,
         }
@@ -43,16 +80,26 @@ pub(super) async fn accept_peers(node: Arc<NodeShared>, listener: TcpListener) {
 }
 
 /// Serves one incoming connection. An error closes only this connection, and the peer reconnects.
-async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: SocketAddr) {
+async fn serve_connection(
+    node: Arc<NodeShared>,
+    incoming: Arc<Incoming>,
+    stream: TcpStream,
+    from: SocketAddr,
+) {
     let accepting = async {
-        let accepted = PeerConnection::accept(stream, &node.transport).await;
-        let log_rejection = |why: &io::Error| tracing::warn!(%why, %from, "rejected a connection from another server");
-        let mut connection = accepted.inspect_err(log_rejection)?;
+        let mut connection = PeerConnection::accept(stream, &node.transport).await?;
         let (handshake, _) = connection.receive_handshake::<Handshake>().await?;
         Ok::<_, io::Error>((connection, handshake))
     };
-    let Ok(Ok((mut connection, handshake))) = timeout(HANDSHAKE_TIMEOUT, accepting).await else {
-        return;
+    let limit = node.transport.timing.scaled(HANDSHAKE_TIMEOUT);
+    let (mut connection, handshake) = match timeout(limit, accepting).await {
+        Ok(Ok(accepted)) => accepted,
+        // The peer's certificate or its first message is invalid.
+        Ok(Err(why)) if why.kind() == ErrorKind::InvalidData => {
+            return incoming.log_rejection(&why.to_string(), from);
+        }
+        // The peer has disconnected or is silent, as with a load balancer's check of the port.
+        _ => return,
     };
     let rejection = match node.check_handshake(&handshake) {
         Err(why) => Some(PeerRejection::Refused(why)),
@@ -65,13 +112,16 @@ async fn serve_connection(node: Arc<NodeShared>, stream: TcpStream, from: Socket
             _ => None,
         },
     };
+    if let Some(PeerRejection::Refused(why)) = &rejection {
+        incoming.log_rejection(why, from);
+    }
     let answer = rejection.map_or(Ok(&node.me.cluster), Err);
     if connection.send(&answer, &[]).await.is_err() || answer.is_err() {
         return;
     }
     match handshake.errand {
         ConnectionPurpose::Join(_) => {}
-        ConnectionPurpose::Raft => drop(serve_rpcs(&node, connection).await),
+        ConnectionPurpose::Raft => drop(serve_rpcs(&node, &incoming.snapshots, connection).await),
         ConnectionPurpose::Client(session) => {
             // If this fails, the client sees its connection close.
             let _ = accept_forwarded_client(&node, connection.into_stream(), session).await;
@@ -101,11 +151,16 @@ async fn accept_forwarded_client(
 }
 
 /// Serves another server's requests until it disconnects.
-async fn serve_rpcs(node: &NodeShared, mut connection: PeerConnection) -> io::Result<()> {
+async fn serve_rpcs(
+    node: &NodeShared,
+    snapshots: &SnapshotReceiver,
+    mut connection: PeerConnection,
+) -> io::Result<()> {
     loop {
         let (request, bytes) = connection.receive().await?;
         match request {
             PeerRequest::Append(mut request) => {
+                node.observations.lock().record_leader_contact();
                 let index = request.prev_log_id.map_or(0, |before| before.index + 1);
                 request.entries = read_entries(index, &bytes)?;
                 node.check_history(&request)?;
@@ -122,8 +177,11 @@ async fn serve_rpcs(node: &NodeShared, mut connection: PeerConnection) -> io::Re
                 reply(&mut connection, node.raft()?.handle_transfer_leader(request).await).await?
             }
             PeerRequest::Snapshot(vote, meta) => {
-                connection = receive_snapshot(node, connection, vote, meta).await?
+                let answer;
+                (connection, answer) = snapshots.receive(node, connection, vote, meta).await?;
+                reply(&mut connection, answer).await?;
             }
+            PeerRequest::Report => reply(&mut connection, node.report()).await?,
             PeerRequest::Pairs => {
                 return Err(io_error("received snapshot data outside a snapshot transfer"));
             }
@@ -136,53 +194,6 @@ async fn reply<T: Serialize>(
     answer: Result<T, impl std::fmt::Display>,
 ) -> io::Result<()> {
     connection.send(&answer.map_err(|error| error.to_string()), &[]).await
-}
-
-/// Receives and installs a snapshot. It is staged in a separate store, so that a partial transfer
-/// changes nothing.
-async fn receive_snapshot(
-    node: &NodeShared,
-    mut connection: PeerConnection,
-    vote: VoteOf<RaftTypes>,
-    meta: SnapshotMetaOf<RaftTypes>,
-) -> io::Result<PeerConnection> {
-    let dir = node.incoming_dir.clone();
-    let staging_dir = dir.clone();
-    let handle = Handle::current();
-    let receive = move || {
-        remove(&staging_dir).map_err(io_error)?;
-        let options = Options::new().create(true).clock(Clock::Written);
-        let options = options.permissions_of(staging_dir.parent().unwrap_or(&staging_dir));
-        let db = options.open(&staging_dir).map_err(io_error)?;
-        let mut incoming = db.ingest_writer().map_err(io_error)?.allow_system_keyspace();
-        loop {
-            let (request, bytes) = handle.block_on(connection.receive::<PeerRequest>())?;
-            if !matches!(request, PeerRequest::Pairs) {
-                return Err(io_error("received another request before the end of the snapshot"));
-            }
-            let pairs = WriteBatch::from_bytes(&bytes).map_err(io_error)?;
-            if pairs.is_empty() {
-                break;
-            }
-            for pair in pairs.ops() {
-                let (attributes, value) = Attributes::of(pair.kind(), pair.value());
-                let key = StoredKey::from_stored(pair.key());
-                incoming.put_with(key, value, attributes).map_err(io_error)?;
-            }
-        }
-        incoming.commit().map_err(io_error)?;
-        Ok::<_, io::Error>((db, connection))
-    };
-    let (db, mut connection) = spawn_blocking(receive).await.map_err(io_error)??;
-    let snapshot = SnapshotOf::<RaftTypes, _> { meta, snapshot: StoreSnapshot(db.snapshot()) };
-    let answer = node.raft()?.install_full_snapshot(vote, snapshot).await;
-    reply(&mut connection, answer).await?;
-    let clear = move || {
-        drop(db);
-        remove(&dir)
-    };
-    spawn_blocking(clear).await.map_err(io_error)?.map_err(io_error)?;
-    Ok(connection)
 }
 
 impl NodeShared {
@@ -200,5 +211,17 @@ impl NodeShared {
             }
             _ => self.check_acknowledged(handshake.acknowledged),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_rejections_are_logged_once_per_interval_with_their_count() {
+        let (mut log, start) = (RejectionLog::default(), Instant::now());
+        let logged = [0, 1, 9, 10, 11, 60].map(|it| log.record(start + Duration::from_secs(it)));
+        assert_eq!(logged, [Some(0), None, None, Some(2), None, Some(1)]);
     }
 }
