@@ -5,6 +5,8 @@
 //! - the clients' history of each key is linearizable;
 //! - transfers between accounts never change the total;
 //! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
+//! - metrics, status, readiness and change feed report an outage of the majority, and its end;
+//! - a server that needs a snapshot catches up, and a removed server exits;
 //! - all servers hold the same data at the end.
 #![allow(
     clippy::disallowed_methods,
@@ -13,6 +15,8 @@
 
 mod clients;
 mod network;
+mod reports;
+mod scenarios;
 mod servers;
 
 use std::collections::BTreeMap;
@@ -64,6 +68,17 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// rounds; the histories of earlier rounds are checked and dropped.
 const OPEN_ROUNDS: u64 = 40;
 
+/// Every cycle of this many faults includes one server that needs a snapshot, and one outage of the
+/// majority. The other faults are random.
+const FAULT_CYCLE: u64 = 16;
+/// The position in each cycle of the server that needs a snapshot.
+const LAG_POSITION: u64 = 1;
+/// The position in each cycle of the outage.
+const OUTAGE_POSITION: u64 = 2;
+
+/// A run of at least this many seconds does not end before its first outage, even on a slow machine.
+const COMPLETE_RUN_SECS: u64 = 10;
+
 /// The error of a cluster test: a guarantee was violated, or a server failed.
 type ClusterTestError = Box<dyn std::error::Error>;
 
@@ -78,6 +93,10 @@ struct InjectedFaults {
     full_disks: u64,
     /// Servers that lost their disk, and were replaced by new servers.
     replaced: u64,
+    /// Outages of the majority, during which the servers' reports were checked.
+    outages: u64,
+    /// Servers that were kept down until they needed a snapshot to catch up.
+    snapshots: u64,
     /// The longest time until the cluster had a leader again, once all servers were back.
     healed_ms: u64,
 }
@@ -103,9 +122,14 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let mut progress = out.count_bar("seconds", Some(args.duration));
     let mut inject_and_check = || -> Result<(), ClusterTestError> {
         let mut rng = SeededRng::new(seed, 0);
-        while began.elapsed().as_secs() < args.duration && shutdown.check().is_ok() {
-            progress.set(began.elapsed().as_secs());
-            inject_fault((&cluster, networks.as_mut()), &mut rng, &mut faults, &workload)?;
+        for index in 0..u64::MAX {
+            let is_required = args.duration >= COMPLETE_RUN_SECS && index <= OUTAGE_POSITION;
+            let is_over = began.elapsed().as_secs() >= args.duration && !is_required;
+            if is_over || shutdown.check().is_err() {
+                break;
+            }
+            progress.set(began.elapsed().as_secs().min(args.duration));
+            inject_fault(index, (&cluster, networks.as_mut()), &mut rng, &mut faults, &workload)?;
             workload.take_violation().map_or(Ok(()), Err)?;
             check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
         }
@@ -154,12 +178,47 @@ fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResu
         counted(faults.full_disks, "full disk"),
         counted(faults.replaced, "server replacement"),
     ))?;
+    out.line(format_args!(
+        "checked the servers' reports in {} of the majority; {} had to catch up from a snapshot",
+        counted(faults.outages, "outage"),
+        counted(faults.snapshots, "lagging server"),
+    ))?;
     let healed_ms = HumanCount(faults.healed_ms);
     out.line(format_args!("the longest wait for a leader after a fault was {healed_ms} ms"))
 }
 
-/// Injects one random fault, heals it, and lets the cluster run undisturbed for a while.
+/// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.
 fn inject_fault(
+    index: u64,
+    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
+    rng: &mut SeededRng,
+    faults: &mut InjectedFaults,
+    workload: &ClientWorkload,
+) -> Result<(), ClusterTestError> {
+    match index % FAULT_CYCLE {
+        LAG_POSITION if cluster.count() >= 3 => {
+            faults.snapshots += 1;
+            scenarios::lag_behind_raft_log(cluster, workload, rng)?;
+        }
+        OUTAGE_POSITION if cluster.count() >= 2 => {
+            faults.outages += 1;
+            scenarios::lose_majority(cluster, workload, rng)?;
+        }
+        _ => inject_random_fault((cluster, networks), rng, faults, workload)?,
+    }
+    let began = waiting::now();
+    workload.wait_for_leader()?;
+    faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
+    // After a random fault, the next fault may begin while the cluster is still recovering.
+    if matches!(index % FAULT_CYCLE, LAG_POSITION | OUTAGE_POSITION) {
+        reports::expect_health(cluster)?;
+    }
+    sleep_random_ms(1500, rng);
+    Ok(())
+}
+
+/// Injects one random fault, and heals it.
+fn inject_random_fault(
     (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
     rng: &mut SeededRng,
     faults: &mut InjectedFaults,
@@ -212,19 +271,11 @@ fn inject_fault(
             let _ = cluster.shut_down(victim);
             cluster.restart(victim)?;
         }
+        // A smaller cluster has no majority that could remove a dead server.
+        7 if count < 3 => {}
         7 => {
             faults.replaced += 1;
-            cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
-            let lost = cluster.node(victim).to_string();
-            cluster.kill(victim);
-            workload.retry_until_ok(&["RAFT", "REMOVE", &lost])?;
-            cluster.replace(victim, count + faults.replaced)?;
-            if rng.below(2) == 0 {
-                // Kill the new server while it is receiving the snapshot.
-                sleep_random_ms(200, rng);
-                cluster.kill(victim);
-                cluster.restart(victim)?;
-            }
+            scenarios::replace_server(cluster, workload, rng, (victim, count + faults.replaced))?;
         }
         _ => {
             faults.cuts += 1;
@@ -243,10 +294,6 @@ fn inject_fault(
             networks.heal()?;
         }
     }
-    let began = waiting::now();
-    workload.wait_for_leader()?;
-    faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
-    sleep_random_ms(1500, rng);
     Ok(())
 }
 

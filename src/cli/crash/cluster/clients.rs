@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::reports::wait_until;
 use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT};
 use crate::cli::local_cluster::RequestOutcome::{self, Refused, Replied, Unknown};
 use crate::cli::waiting;
@@ -202,7 +203,7 @@ impl ClientWorkload {
     }
 
     /// Sends a request to random servers, until one of them answers it.
-    fn retry_until_reply<W: AsRef<[u8]>>(
+    pub(super) fn retry_until_reply<W: AsRef<[u8]>>(
         &self,
         words: &[W],
     ) -> Result<RespValue, ClusterTestError> {
@@ -225,18 +226,18 @@ impl ClientWorkload {
         }
     }
 
-    /// Repeats a request until it succeeds.
-    pub(super) fn retry_until_ok(&self, words: &[&str]) -> Result<(), ClusterTestError> {
-        let began = waiting::now();
-        loop {
-            match self.retry_until_reply(words)? {
-                RespValue::Word(_) => return Ok(()),
-                other if began.elapsed() > RECOVERY_TIMEOUT => {
-                    return Err(format!("unexpected reply to {words:?}: {other:?}").into());
-                }
-                _ => waiting::pause(Duration::from_millis(50)),
+    /// Removes a member from the cluster.
+    pub(super) fn remove_member(&self, node: u64) -> Result<(), ClusterTestError> {
+        let (node, mut reply) = (node.to_string(), None);
+        let removed = wait_until(&format!("the removal of server {node}"), || {
+            reply = self.retry_until_reply(&["RAFT", "REMOVE", &node]).ok();
+            match &reply {
+                // An earlier attempt has succeeded, but its reply was lost.
+                Some(RespValue::Refusal(why)) => why.contains("no server has the number"),
+                other => matches!(other, Some(RespValue::Word(_))),
             }
-        }
+        });
+        Ok(removed.map_err(|why| format!("{why}; the last reply was {reply:?}"))?)
     }
 
     /// Sends a command to one server, if it is up.

@@ -14,6 +14,7 @@ use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::local_cluster::{LocalCluster, free_addresses};
 use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, waiting};
 use crate::cluster::{NodeOptions, NodeStart};
+use crate::format::filename::CLUSTER_LOG;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
 use crate::server::{Server, ServerOptions};
@@ -60,6 +61,26 @@ fn fault_file(dir: &Path) -> PathBuf {
     dir.with_extension("disk")
 }
 
+/// The path of the file next to a store to which its server writes its HTTP address.
+fn http_file(dir: &Path) -> PathBuf {
+    dir.with_extension("http")
+}
+
+/// Returns the HTTP address of a running server. The port changes with each start.
+pub(super) fn http_address(dir: &Path) -> Option<SocketAddr> {
+    std::fs::read_to_string(http_file(dir)).ok()?.parse().ok()
+}
+
+/// Returns the index of the last entry that a server has purged from its Raft log. Returns `None`
+/// if there is no such entry, or if the server changed the files while they were being read.
+pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
+    let purged = waiting::retry_while_moved(|| {
+        let log = Db::open_read_only(dir.join(CLUSTER_LOG))?;
+        Ok(log.get("purged")?.map(|it| it.to_vec()))
+    });
+    serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
+}
+
 /// Makes a server's disk slow or full from now on, or heals it.
 pub(super) fn set_disk_fault(dir: &Path, fault: Option<DiskFault>) -> io::Result<()> {
     std::fs::write(fault_file(dir), fault.map(|it| format!("{it:?}")).unwrap_or_default())
@@ -101,9 +122,13 @@ pub(crate) fn run_member(args: &MemberArgs) -> CliResult {
         log_options: store_options.clone(),
         ..NodeOptions::new(args.peer_listen, start)
     };
-    let options = ServerOptions { cluster: Some(cluster), ..ServerOptions::new(args.listen) };
+    let http = Some(SocketAddr::new(args.listen.ip(), 0));
+    let options = ServerOptions { cluster: Some(cluster), http, ..ServerOptions::new(args.listen) };
     let db = store_options.clock(Clock::Written).open(&args.dir)?;
     let server = Server::bind(db, &args.dir, &options)?;
+    let http = server.http_address().map(|it| it.to_string()).unwrap_or_default();
+    let file = http_file(&args.dir);
+    std::fs::write(&file, http).map_err(CommandError::file("write", &file))?;
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
     let _shutdown = ShutdownGuard::begin();
@@ -112,6 +137,10 @@ pub(crate) fn run_member(args: &MemberArgs) -> CliResult {
         // The test filled the disk on purpose and will restart this server. Print no error message,
         // because it would look like a test failure.
         Err(_) if was_full.load(Ordering::Acquire) => Ok(Status::Failure),
+        // The test also removes running servers on purpose.
+        Err(error) if error.to_string().contains("was removed from the cluster") => {
+            Ok(Status::Failure)
+        }
         stopped => Ok(stopped.map(|()| Status::Done)?),
     }
 }
