@@ -23,6 +23,16 @@ fn server_with_table() -> (tempfile::TempDir, ServerProcess) {
     (home, server)
 }
 
+/// Starts a cluster of two, and returns its leader and its follower. Only a leader that has a
+/// follower reports values for all of a cluster's metrics.
+fn leader_and_follower() -> [(tempfile::TempDir, ServerProcess); 2] {
+    let peers = format!("127.0.0.1:{}", free_port());
+    let leader =
+        served(&["--http", "127.0.0.1:0", "--node", "1", "--peer-listen", &peers, "--bootstrap"]);
+    let follower = served(&["--node", "2", "--peer-listen", "127.0.0.1:0", "--join", &peers]);
+    [leader, follower]
+}
+
 /// Sends a write, a read and a failing command, so that each kind of metric has data.
 fn load(client: &mut Connection, round: usize) {
     client.call(&["SET", "k", "v"]);
@@ -92,13 +102,19 @@ fn dashboard_queries() -> Vec<(String, String)> {
 /// Every word of a query is a metric of the server, one of its labels, or part of the query language.
 #[test]
 fn the_dashboard_uses_only_existing_metrics_and_labels() {
-    const LANGUAGE: &[&str] = &["by", "histogram_quantile", "rate", "sum", "time"];
+    const LANGUAGE: &[&str] = &["by", "histogram_quantile", "increase", "rate", "sum", "time"];
     let (_home, server) = server_with_table();
     load(&mut server.connect(), 0);
     let page = http_call(&server, "GET /metrics", "").body;
+    let [(_leader_home, leader), _follower] = leader_and_follower();
+    let cluster_page = until("the leader reports on its follower", || {
+        let page = http_call(&leader, "GET /metrics", "").body;
+        let names = ["beachdb_raft_entries_behind{", "beachdb_raft_silence_seconds{"];
+        names.iter().all(|name| page.contains(name)).then_some(page)
+    });
     // Prometheus itself adds the `up` metric.
     let mut figures = BTreeMap::from([("up", BTreeSet::new())]);
-    for line in page.lines().filter(|line| !line.starts_with('#')) {
+    for line in page.lines().chain(cluster_page.lines()).filter(|line| !line.starts_with('#')) {
         let end = line.find(['{', ' ']).expect("a value");
         let labels = line[end..].split(['{', ',']).filter_map(|part| Some(part.split_once('=')?.0));
         figures.entry(&line[..end]).or_default().extend(labels);
@@ -121,19 +137,20 @@ fn the_dashboard_uses_only_existing_metrics_and_labels() {
     }
 }
 
-/// Prometheus in its own process, which scrapes a server every second.
+/// Prometheus in its own process, which scrapes servers every second.
 struct Prometheus {
     _process: ExternalProcess,
     port: u16,
 }
 
 impl Prometheus {
-    fn start(home: &Path, target: u16) -> Option<Prometheus> {
+    fn start(home: &Path, ports: &[u16]) -> Option<Prometheus> {
+        let targets: Vec<String> = ports.iter().map(|it| format!("127.0.0.1:{it}")).collect();
         let port = free_port();
         let config = home.join("prometheus.yml");
         let text = format!(
             "scrape_configs: [{{job_name: beachdb, scrape_interval: 1s, scrape_timeout: 1s, \
-             static_configs: [{{targets: ['127.0.0.1:{target}']}}]}}]"
+             static_configs: [{{targets: {targets:?}}}]}}]"
         );
         std::fs::write(&config, text).expect("written");
         let mut command = Command::new("prometheus");
@@ -164,9 +181,9 @@ impl Prometheus {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_panel_of_the_dashboard_shows_something() {
     let (home, server) = server_with_table();
-    let Some(prometheus) = Prometheus::start(home.path(), server.http.expect("HTTP")) else {
-        return;
-    };
+    let [(_leader_home, leader), _follower] = leader_and_follower();
+    let ports = [&server, &leader].map(|it| it.http.expect("HTTP"));
+    let Some(prometheus) = Prometheus::start(home.path(), &ports) else { return };
     let (mut client, mut open, began) = (server.connect(), dashboard_queries(), Instant::now());
     for round in 0.. {
         load(&mut client, round);
@@ -196,7 +213,7 @@ fn the_exporter_for_redis_feeds_prometheus() {
     let Some(_exporter) = ExternalProcess::start(Need::Prometheus, &mut command, port) else {
         return;
     };
-    let Some(prometheus) = Prometheus::start(home.path(), port) else { return };
+    let Some(prometheus) = Prometheus::start(home.path(), &[port]) else { return };
     for question in [
         "redis_up == 1",
         "redis_exporter_last_scrape_error == 0",
