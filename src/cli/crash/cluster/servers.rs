@@ -14,7 +14,6 @@ use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::local_cluster::{LocalCluster, free_addresses};
 use crate::cli::{CliResult, CommandError, ShutdownGuard, Status, waiting};
 use crate::cluster::{NodeOptions, NodeStart};
-use crate::format::filename::CLUSTER_LOG;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
 use crate::server::{Server, ServerOptions};
@@ -75,7 +74,7 @@ pub(super) fn http_address(dir: &Path) -> Option<SocketAddr> {
 /// if there is no such entry, or if the server changed the files while they were being read.
 pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
     let purged = waiting::retry_while_moved(|| {
-        let log = Db::open_read_only(dir.join(CLUSTER_LOG))?;
+        let log = Db::open_read_only(dir.join("raft"))?;
         Ok(log.get("purged")?.map(|it| it.to_vec()))
     });
     serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
