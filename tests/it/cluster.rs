@@ -2,6 +2,7 @@
 //! them.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
+mod health;
 mod scripts;
 
 use std::fs;
@@ -586,6 +587,36 @@ fn http_statuses_are_accurate_when_the_leader_fails() {
     assert_eq!(http_call(alone, "GET /v1/keys/0", "").status, 503);
 }
 
+/// The writes go through a follower while the leader shuts down.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn every_http_write_has_a_known_outcome_when_the_leader_shuts_down() {
+    let mut servers = TestCluster::new(3);
+    let leader = servers.leader();
+    let mut stopping = servers.running[leader - 1].take().expect("it runs");
+    let follower = servers.running[leader % 3].as_ref().expect("it runs");
+    let (count, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let put = || {
+        let key = count.fetch_add(1, Ordering::Relaxed).to_string();
+        (http_call(follower, &format!("PUT /v1/keys/{key}"), "1").status, key)
+    };
+    let write =
+        || std::iter::from_fn(|| (!is_over.load(Ordering::Relaxed)).then(put)).collect::<Vec<_>>();
+    let written: Vec<_> = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..8).map(|_| scope.spawn(write)).collect();
+        until("they write", || (count.load(Ordering::Relaxed) > 100).then_some(()));
+        kill_process(Pid::from_child(&stopping.process), Signal::TERM).expect("it is alive");
+        stopping.process.wait().expect("its end");
+        is_over.store(true, Ordering::Relaxed);
+        writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
+    });
+    let keys = servers.call(leader % 3 + 1, &["KEYS", "*"]);
+    for (status, key) in written {
+        let is_there = keys.lines().any(|line| line == key);
+        assert!(matches!((status, is_there), (204, true) | (503, false)), "{key}: {status}");
+    }
+}
+
 /// All requests go through a follower, and the leader is killed. A consumer of the append log keeps
 /// waiting throughout, a repeated conditional batch is refused, and the key of a deleted entry is
 /// not reused.
@@ -698,6 +729,7 @@ fn clients_see_one_consistent_store_under_random_faults() {
     let summary: Value = serde_json::from_str(out.trim()).expect("a summary");
     assert!(output.status.success() && summary["violations"] == 0, "{out}{why}");
     assert!(summary["actions"].as_u64() > Some(100), "{out}");
+    assert!(["outages", "snapshots"].iter().all(|it| summary[*it].as_u64() > Some(0)), "{out}");
 }
 
 /// With this seed, the campaign's first fault is a disk that stays full for three seconds, which stops that server.
