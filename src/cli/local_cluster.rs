@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::cli::waiting;
-use crate::cluster::ClusterStatus;
+use crate::cluster::DetailedStatus;
 use crate::runtime::processes::{ChildProcess, ProcessSignal};
 use crate::server::{RespClient, RespValue};
 
@@ -134,9 +134,9 @@ impl LocalCluster {
             query_status(&mut RespClient::connect_with_timeout(member.listen, STATUS_TIMEOUT).ok()?)
         };
         loop {
-            let all: Option<Vec<ClusterStatus>> = self.members.iter().map(query).collect();
+            let all: Option<Vec<DetailedStatus>> = self.members.iter().map(query).collect();
             let all = all.unwrap_or_default();
-            let votes = |it: &ClusterStatus| it.members.iter().filter(|it| it.votes).count();
+            let votes = |it: &DetailedStatus| it.members.iter().filter(|it| it.votes).count();
             let last = all.iter().map(|it| it.last).max();
             let is_done = |it| {
                 votes(it) == self.members.len() && (!fully_applied || Some(it.applied) == last)
@@ -225,13 +225,13 @@ impl LocalCluster {
 }
 
 /// Parses the answer to `RAFT STATUS`.
-pub(crate) fn parse_status(answer: &RespValue) -> Option<ClusterStatus> {
+pub(crate) fn parse_status(answer: &RespValue) -> Option<DetailedStatus> {
     let RespValue::Bytes(Some(json)) = answer else { return None };
     serde_json::from_slice(json).ok()
 }
 
 /// Asks a server for the status of its cluster.
-pub(crate) fn query_status(caller: &mut RespClient) -> Option<ClusterStatus> {
+pub(crate) fn query_status(caller: &mut RespClient) -> Option<DetailedStatus> {
     caller.call(&["RAFT", "STATUS"]).ok().and_then(|answer| parse_status(&answer))
 }
 

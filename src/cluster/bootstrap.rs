@@ -14,7 +14,6 @@ use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
 use super::invalid_argument;
 use super::log::{RaftLog, dir_creation_time_in, owner_in};
 use super::state_machine::{StateMachine, StoreSnapshot};
-use super::timing::{ELECTION_TIMEOUT, check_election_timeout};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
@@ -56,9 +55,6 @@ pub struct NodeOptions {
     pub log_size: u64,
     /// Options for the store that holds the Raft log.
     pub log_options: Options,
-    /// The election timeout, from 100 ms to 60 s. Default 500 ms. The heartbeat interval and the
-    /// other time limits depend on it, so all servers of a cluster need the same value.
-    pub election_timeout: Duration,
 }
 
 impl NodeOptions {
@@ -67,8 +63,7 @@ impl NodeOptions {
     pub fn new(listen: SocketAddr, start: NodeStart) -> NodeOptions {
         let log_options = Options::new().old_logs_size(0);
         let (number, name, tls, log_size) = (None, None, None, 1 << 30);
-        let election_timeout = ELECTION_TIMEOUT;
-        NodeOptions { number, listen, name, start, tls, log_size, log_options, election_timeout }
+        NodeOptions { number, listen, name, start, tls, log_size, log_options }
     }
 }
 
@@ -90,7 +85,6 @@ pub fn is_of_cluster(store: &Path) -> bool {
 /// # Errors
 /// The reason why the server could not start.
 pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
-    check_election_timeout(options.election_timeout).map_err(invalid_argument)?;
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = existing_log(log, dir, options)?;
     let known = log.as_ref().map(owner_in).transpose()?.flatten();

@@ -38,8 +38,8 @@ pub use members::MemberChange;
 pub use node::{CommitFailure, Replica};
 pub use shared::{ClusterEvent, ClusterEventSink};
 pub use state_machine::{StateMachine, StoreSnapshot, last_proposal};
-pub(crate) use status::CUT_OFF;
-pub use status::{ClusterStatus, MemberHealth, MemberStatus};
+pub(crate) use status::{CUT_OFF, DetailedStatus, MemberHealth};
+pub use status::{ClusterStatus, MemberStatus};
 pub(crate) use timing::{ELECTION_TIMEOUT, check_election_timeout};
 pub use transport::{PeerKeys, PeerTls};
 

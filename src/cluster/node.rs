@@ -27,8 +27,8 @@ use super::rpc_client::Peers;
 use super::rpc_server::accept_peers;
 use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
 use super::state_machine::StateMachine;
-use super::status::ClusterStatus;
-use super::timing::{Timing, check_election_timeout};
+use super::status::{ClusterStatus, DetailedStatus};
+use super::timing::{ELECTION_TIMEOUT, Timing, check_election_timeout};
 use super::transport::PeerTransport;
 use super::{forward, invalid_argument, io_error};
 use crate::runtime::Runtime as _;
@@ -120,9 +120,27 @@ impl Replica {
         requires_auth: bool,
         on_event: ClusterEventSink,
     ) -> Result<Replica> {
+        Replica::open_with_election_timeout(
+            db,
+            dir,
+            options,
+            requires_auth,
+            on_event,
+            ELECTION_TIMEOUT,
+        )
+    }
+
+    /// Like [`Replica::open`], but with the given election timeout.
+    pub(crate) fn open_with_election_timeout(
+        db: Arc<Db>,
+        dir: &Path,
+        options: &NodeOptions,
+        requires_auth: bool,
+        on_event: ClusterEventSink,
+        election_timeout: Duration,
+    ) -> Result<Replica> {
         let io = |error| Error::io("join", "the cluster", error);
-        let election =
-            check_election_timeout(options.election_timeout).map_err(invalid_argument)?;
+        let election = check_election_timeout(election_timeout).map_err(invalid_argument)?;
         let timing = Timing { election };
         let mut threads = Builder::new_multi_thread();
         // Use few threads, because waking another thread takes longer than most of Raft's tasks.
@@ -282,6 +300,11 @@ impl Replica {
     /// Returns the state of the cluster, as seen by this server.
     #[must_use]
     pub fn status(&self) -> Option<ClusterStatus> {
+        self.detailed_status().map(DetailedStatus::into_summary)
+    }
+
+    /// Like [`Replica::status`], but also reports the cluster's health.
+    pub(crate) fn detailed_status(&self) -> Option<DetailedStatus> {
         self.shared.status()
     }
 

@@ -1,5 +1,6 @@
 //! The status that a server reports about its cluster.
 
+use std::ops::Deref;
 use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
@@ -35,17 +36,6 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// A node number that has never been used in this cluster.
     pub free_number: u64,
-    /// Whether the server has had no leader for longer than a failover takes.
-    #[serde(default)]
-    pub is_cut_off: bool,
-    /// How many times the server has seen a different server become the leader since it started.
-    #[serde(default)]
-    pub leader_changes: u64,
-    /// How many of the server's proposals have failed or timed out since it started.
-    #[serde(default)]
-    pub proposals_failed: u64,
-    /// The server's election timeout in milliseconds. Older servers do not report it.
-    pub election_timeout_ms: Option<u64>,
 }
 
 /// The state of one member of a cluster.
@@ -63,12 +53,54 @@ pub struct MemberStatus {
     pub last: Option<u64>,
     /// Milliseconds since the member last responded. Only the leader reports this.
     pub silent_ms: Option<u64>,
+}
+
+/// The reply to `RAFT STATUS`: the fields of [`ClusterStatus`], and the cluster's health.
+///
+/// New fields belong here, because a new field in the public type would break existing programs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DetailedStatus {
+    pub(crate) cluster: String,
+    pub(crate) node: u64,
+    pub(crate) term: u64,
+    pub(crate) leader: Option<u64>,
+    pub(crate) last: u64,
+    pub(crate) committed: u64,
+    pub(crate) applied: u64,
+    pub(crate) members: Vec<DetailedMember>,
+    pub(crate) free_number: u64,
+    /// Whether the server has had no leader for longer than a failover takes.
+    #[serde(default)]
+    pub(crate) is_cut_off: bool,
+    /// How many times the server has seen a different server become the leader since it started.
+    #[serde(default)]
+    pub(crate) leader_changes: u64,
+    /// How many of the server's proposals have failed or timed out since it started.
+    #[serde(default)]
+    pub(crate) proposals_failed: u64,
+    /// The server's election timeout in milliseconds. Older servers do not report it.
+    pub(crate) election_timeout_ms: Option<u64>,
+}
+
+/// A [`MemberStatus`] with the member's version and health.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DetailedMember {
+    #[serde(flatten)]
+    status: MemberStatus,
     /// The member's version of BeachDB. It is `None` if the member has not answered yet, or is too
     /// old to report its version.
-    pub version: Option<String>,
+    pub(crate) version: Option<String>,
     /// Whether the member is reachable and has caught up.
     #[serde(default)]
-    pub health: MemberHealth,
+    pub(crate) health: MemberHealth,
+}
+
+impl Deref for DetailedMember {
+    type Target = MemberStatus;
+
+    fn deref(&self) -> &MemberStatus {
+        &self.status
+    }
 }
 
 /// The health of a member.
@@ -77,8 +109,7 @@ pub struct MemberStatus {
 )]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
-#[non_exhaustive]
-pub enum MemberHealth {
+pub(crate) enum MemberHealth {
     /// The member responds, votes and has caught up.
     Healthy,
     /// The member responds, but lacks many entries or does not vote yet.
@@ -91,11 +122,25 @@ pub enum MemberHealth {
     Unknown,
 }
 
-impl ClusterStatus {
+impl DetailedStatus {
+    /// Drops the details that the public type lacks.
+    pub(super) fn into_summary(self) -> ClusterStatus {
+        ClusterStatus {
+            cluster: self.cluster,
+            node: self.node,
+            term: self.term,
+            leader: self.leader,
+            last: self.last,
+            committed: self.committed,
+            applied: self.applied,
+            members: self.members.into_iter().map(|member| member.status).collect(),
+            free_number: self.free_number,
+        }
+    }
+
     /// Whether the cluster has a leader, and every member is reachable and has caught up.
-    #[must_use]
-    pub fn is_caught_up(&self) -> bool {
-        let is_healthy = |member: &MemberStatus| member.health == MemberHealth::Healthy;
+    pub(crate) fn is_caught_up(&self) -> bool {
+        let is_healthy = |member: &DetailedMember| member.health == MemberHealth::Healthy;
         self.leader.is_some() && !self.members.is_empty() && self.members.iter().all(is_healthy)
     }
 
@@ -113,7 +158,7 @@ impl ClusterStatus {
 }
 
 impl NodeShared {
-    pub(super) fn status(&self) -> Option<ClusterStatus> {
+    pub(super) fn status(&self) -> Option<DetailedStatus> {
         let leader = self.working_leader();
         let metrics = self.metrics()?;
         // Use the applied membership, not the latest in the log: until a change is committed, the
@@ -140,19 +185,21 @@ impl NodeShared {
             false => observations.report_of(node).map(|report| report.version.clone()),
         };
         let silence = |node: u64| observations.silence(&metrics, node).filter(|_| is_leader);
-        let member = |(node, peer): (&u64, &ClusterNode)| MemberStatus {
-            node: *node,
-            address: peer.address.clone(),
-            votes: applied.is_voter(*node),
-            last: matched(*node),
-            silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
+        let member = |(node, peer): (&u64, &ClusterNode)| DetailedMember {
+            status: MemberStatus {
+                node: *node,
+                address: peer.address.clone(),
+                votes: applied.is_voter(*node),
+                last: matched(*node),
+                silent_ms: silence(*node).map(|silence| silence.as_millis() as u64),
+            },
             version: version(*node),
             health: health(*node),
         };
-        let members: Vec<MemberStatus> = metrics.membership_config.nodes().map(member).collect();
+        let members: Vec<DetailedMember> = metrics.membership_config.nodes().map(member).collect();
         let numbers = members.iter().map(|it| it.node).chain(applied.former.iter().copied());
         let free_number = numbers.fold(self.me.node, u64::max).saturating_add(1);
-        Some(ClusterStatus {
+        Some(DetailedStatus {
             cluster: self.me.cluster.clone(),
             node: self.me.node,
             term: metrics.current_term,

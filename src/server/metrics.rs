@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
 use super::state::ServerState;
-use crate::cluster::{ClusterStatus, MemberHealth, Replica};
+use crate::cluster::{DetailedStatus, MemberHealth, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 
@@ -139,7 +139,7 @@ pub(crate) fn render(server: &ServerState) -> String {
     process_metrics(&mut out, server);
     server_metrics(&mut out, server);
     store_metrics(&mut out, server);
-    if let Some(status) = server.node.get().and_then(Replica::status) {
+    if let Some(status) = server.node.get().and_then(Replica::detailed_status) {
         cluster_metrics(&mut out, &status);
     }
     out.0
@@ -212,7 +212,7 @@ fn server_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.metric("beachdb_last_checkpoint_timestamp_seconds", help, saved_s);
 }
 
-fn cluster_metrics(out: &mut PrometheusText, status: &ClusterStatus) {
+fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
     let leads = f64::from(u8::from(status.leader == Some(status.node)));
     out.metric("beachdb_raft_leads", "Whether this server leads its cluster.", leads);
     let is_led = f64::from(u8::from(status.leader.is_some()));

@@ -48,10 +48,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use mio::Waker;
 
-use crate::cluster::Replica;
+use crate::cluster::{ELECTION_TIMEOUT, Replica};
 #[doc(inline)]
 pub use crate::cluster::{NodeOptions, NodeStart, PeerTls};
 use crate::live::EventFeed;
@@ -169,6 +170,22 @@ impl Server {
     /// # Errors
     /// [`Error::Io`] if the address is in use. Otherwise the same errors as [`Db::get`].
     pub fn bind(db: Db, dir: &Path, options: &ServerOptions) -> Result<Server> {
+        Server::bind_with_election_timeout(db, dir, options, ELECTION_TIMEOUT)
+    }
+
+    /// Like [`Server::bind`], but sets the cluster's election timeout, which is 500 ms by default.
+    /// The heartbeat interval and the other time limits depend on it, so all servers of a cluster
+    /// need the same value. A server outside a cluster ignores it.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the server is in a cluster and the timeout is not between
+    /// 100 ms and 60 s. Otherwise the same errors as [`Server::bind`].
+    pub fn bind_with_election_timeout(
+        db: Db,
+        dir: &Path,
+        options: &ServerOptions,
+        election_timeout: Duration,
+    ) -> Result<Server> {
         // Canonicalize the path, because the given path may end with a slash or may later resolve
         // to another directory.
         let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
@@ -230,7 +247,14 @@ impl Server {
         if let Some(cluster) = &options.cluster {
             let notifier = event_loop.notifier();
             let on_event = Box::new(move |event| notifier.on_cluster_event(event));
-            let node = Replica::open(db, dir, cluster, state.requires_auth(), on_event)?;
+            let node = Replica::open_with_election_timeout(
+                db,
+                dir,
+                cluster,
+                state.requires_auth(),
+                on_event,
+                election_timeout,
+            )?;
             // This cannot fail, because no other code sets `node`.
             let _ = state.node.set(node);
         }

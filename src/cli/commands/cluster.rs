@@ -10,7 +10,7 @@ use super::demo_server::DemoServerArgs;
 use super::store;
 use crate::cli::local_cluster::parse_status;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
-use crate::cluster::{ClusterStatus, leave};
+use crate::cluster::{DetailedStatus, leave};
 use crate::server::{RespClient, RespValue};
 use crate::{Clock, Options};
 
@@ -90,7 +90,7 @@ fn call_server(args: &Args, words: &[&str]) -> CliResult<RespValue> {
     }
 }
 
-fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
+fn fetch_status(args: &Args) -> CliResult<DetailedStatus> {
     let answer = call_server(args, &["RAFT", "STATUS"])?;
     let no_status = || {
         CommandError::trying("read the cluster status")(io::Error::other(
@@ -101,8 +101,8 @@ fn fetch_status(args: &Args) -> CliResult<ClusterStatus> {
 }
 
 fn add(args: &Args, out: &mut Output) -> CliResult {
-    let ClusterStatus { node: queried_node, free_number: node, members, .. } = fetch_status(args)?;
-    let join = members.into_iter().find(|it| it.node == queried_node).map(|it| it.address);
+    let DetailedStatus { node: queried_node, free_number: node, members, .. } = fetch_status(args)?;
+    let join = members.iter().find(|it| it.node == queried_node).map(|it| it.address.clone());
     let not_ready = "this server has not caught up yet; give the store of another member";
     let join = join.ok_or_else(|| CommandError::Usage(not_ready.to_owned()))?;
     out.line(format_args!(
@@ -140,7 +140,7 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
         out.report(fields!("member", node, address, role, health, version: &it.version, last: it.last, silent_ms: it.silent_ms))?;
     }
     out.table(&rows)?;
-    let ClusterStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
+    let DetailedStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
     out.line(format_args!(
         "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"

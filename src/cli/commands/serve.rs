@@ -210,7 +210,9 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         None => store::report_recovery(db.recovery(), dir, out),
     }
     options.store = Some(set(args.store.options()));
-    let server = Server::bind(db, dir, &options).map_err(|error| bind_error(serve_args, error))?;
+    let election_timeout = serve_args.election_timeout.unwrap_or(cluster::ELECTION_TIMEOUT);
+    let server = Server::bind_with_election_timeout(db, dir, &options, election_timeout)
+        .map_err(|error| bind_error(serve_args, error))?;
     let _shutdown = ShutdownGuard::begin();
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     if serve_args.attended {
@@ -360,9 +362,7 @@ fn node_options(
         None => NodeStart::Again,
     };
     let (tls, name) = (tls.transpose()?.map(PeerTls::new), name.clone());
-    let election_timeout = serve_args.election_timeout.unwrap_or(cluster::ELECTION_TIMEOUT);
-    let defaults = NodeOptions::new(*listen, start);
-    Ok(NodeOptions { number: serve_args.node, name, tls, election_timeout, ..defaults })
+    Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(*listen, start) })
 }
 
 /// Checks whether a server could start with these options, even while another one runs. Changes nothing.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::cli::local_cluster::query_status;
 use crate::cli::{CliResult, CommandError, Output, waiting};
-use crate::cluster::{CUT_OFF, ClusterStatus, is_of_cluster};
+use crate::cluster::{CUT_OFF, DetailedStatus, is_of_cluster};
 use crate::server::RespClient;
 
 /// How long the member's server may take to reply. A server that hangs must not block a backup.
@@ -15,7 +15,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The minimum interval between two checks of a [`FeedMonitor`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-fn member_status(dir: &Path) -> Option<ClusterStatus> {
+fn member_status(dir: &Path) -> Option<DetailedStatus> {
     query_status(&mut RespClient::connect_local_with_timeout(dir, STATUS_TIMEOUT)?)
 }
 

@@ -320,7 +320,7 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if !dir.is_absolute() {
         return refuse("ERR the directory must be an absolute path");
     }
-    if let Some(why) = server.node.get().and_then(|node| node.status()?.staleness()) {
+    if let Some(why) = server.node.get().and_then(|node| node.detailed_status()?.staleness()) {
         tracing::warn!(why, "the backup may lack recent writes of the cluster");
     }
     let made = BackupDir::open(dir, &server.dir)

@@ -29,7 +29,8 @@ fn node<'d>(call: &CommandContext<'_, 'd>) -> Result<&'d Replica, RequestError> 
 }
 
 fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let status = node(call)?.status().and_then(|status| serde_json::to_string(&status).ok());
+    let status =
+        node(call)?.detailed_status().and_then(|status| serde_json::to_string(&status).ok());
     call.reply.bulk_or_null(status).finish()
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::cli::local_cluster::query_status;
 use crate::cli::waiting;
-use crate::cluster::{ClusterStatus, ELECTION_TIMEOUT, MemberHealth};
+use crate::cluster::{DetailedStatus, ELECTION_TIMEOUT, MemberHealth};
 use crate::server::{RespClient, RespValue};
 
 /// Returns the leader's status, or `None` if no leader answers. `local` is the status of the server
@@ -16,7 +16,7 @@ use crate::server::{RespClient, RespValue};
 ///
 /// A member is healthy in the result only if it has responded since the check began, and has every
 /// entry that was committed by then. The members get two election timeouts to do so.
-pub(crate) fn from_leader(dir: &Path, local: &ClusterStatus) -> Option<ClusterStatus> {
+pub(crate) fn from_leader(dir: &Path, local: &DetailedStatus) -> Option<DetailedStatus> {
     local.leader?;
     let election = local.election_timeout_ms.map_or(ELECTION_TIMEOUT, Duration::from_millis);
     let mut server = RespClient::connect_local_with_timeout(dir, election * 10)?;

@@ -13,7 +13,7 @@ use super::servers::http_address;
 use crate::cli::commands::cluster::progress;
 use crate::cli::local_cluster::{LocalCluster, query_status};
 use crate::cli::waiting;
-use crate::cluster::ClusterStatus;
+use crate::cluster::DetailedStatus;
 use crate::server::RespClient;
 
 /// How long a server may take to report a fault or a recovery.
@@ -127,7 +127,7 @@ pub(super) fn wait_until(what: &str, mut is_done: impl FnMut() -> bool) -> Resul
 }
 
 /// Asks a server for the status from which `beach cluster status` derives its exit status.
-pub(super) fn status(cluster: &LocalCluster, number: u64) -> Option<ClusterStatus> {
+pub(super) fn status(cluster: &LocalCluster, number: u64) -> Option<DetailedStatus> {
     let address = cluster.addresses()[number as usize];
     query_status(&mut RespClient::connect_with_timeout(address, REPLY_TIMEOUT).ok()?)
 }

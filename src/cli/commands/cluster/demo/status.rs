@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::ClusterDemo;
 use crate::cli::local_cluster::{ServerCondition, query_status};
 use crate::cli::{fields, waiting};
-use crate::cluster::ClusterStatus;
+use crate::cluster::DetailedStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FAST_POLL_INTERVAL: Duration = Duration::from_micros(300);
@@ -25,7 +25,7 @@ pub(super) struct ServerMonitor {
 
 #[derive(Debug, Default)]
 struct PolledState {
-    status: Option<ClusterStatus>,
+    status: Option<DetailedStatus>,
     at: Option<Instant>,
     is_isolated: bool,
     /// The polling thread, and the time at which fast polling ends.
@@ -69,7 +69,7 @@ impl ServerMonitor {
     }
 
     /// Records a status and returns how long to wait before the next poll.
-    fn record(&self, status: Option<ClusterStatus>) -> Duration {
+    fn record(&self, status: Option<DetailedStatus>) -> Duration {
         let (now, mut polled) = (waiting::now(), self.polled.lock());
         let (_, until) = polled.poller.get_or_insert_with(|| (current(), now));
         let is_fast = *until > now;
