@@ -52,24 +52,24 @@ impl Mutant {
 /// The rules that the engine depends on, numbered from 1. A `Rule N` comment in the engine refers
 /// to this list. A test keeps it equal to the list in `docs/durability.md`.
 pub const RULES: [&str; 20] = [
-    "A torn tail is accepted only after the last sync promise.",
-    "A sync mark promises only data that was synced, and close frames come in pairs.",
+    "Invalid bytes count as a torn tail only if they lie beyond the last sync promise.",
+    "The sync promise in a mark covers only fsynced data, and close frames come in pairs.",
     "The manifest names the live WAL before the first write is acknowledged.",
-    "The synced part of a WAL must be intact, and replay stops at the first hole.",
+    "The fsynced part of a WAL must be intact, and replay stops at the first missing or invalid frame.",
     "Checksums cover the headers, the file's identity and the offset.",
     "The outcome of a failed append or fsync stays unknown, so it is never retried.",
     "Replayed writes are made durable before they can be read.",
     "Each step is durable before the next step relies on it.",
     "A missing `CURRENT` is corruption, and an interrupted creation can be repeated.",
-    "A file number is used once, and orphans are removed last.",
+    "A file number is never reused, and recovery removes orphan files as its last step.",
     "A batch becomes visible whole, in order, and after its fsync if it asked for one.",
     "A WAL is dropped only after its memtable is flushed, and the oldest memtable is flushed first.",
     "Every snapshot is registered, and compaction keeps the versions that it sees.",
     "A tombstone is dropped only where no older version of its key can exist.",
     "Gets, iterators and snapshots agree with each other.",
-    "A read error is never taken for the end of the data, and no result is installed after one.",
+    "A read error is never mistaken for the end of the data, and a job that meets a read error never adds its output to the store.",
     "Nothing is marked as cleanly closed after an error, and a checkpoint is complete or absent.",
-    "A keyspace ends where the next keyspace begins.",
+    "An operation on one keyspace never affects another keyspace, even if their keys are stored next to each other.",
     "Once a reader has found a key expired, the key stays deleted.",
     "In a cluster, a write that a majority has stored survives, and every read sees the latest write.",
 ];
@@ -233,7 +233,9 @@ mod tests {
     fn the_manual_lists_the_same_rules() {
         let list: String =
             (1..).zip(RULES).map(|(number, rule)| format!("{number}. {rule}\n")).collect();
-        assert!(include_str!("../../docs/durability.md").contains(&list), "{list}");
+        let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let page = unwrapped(include_str!("../../docs/durability.md"));
+        assert!(page.contains(&unwrapped(&list)), "{list}");
     }
 
     /// Every rule has a mutant, mutant names are unique, and about ten mutants are marked `quick`.
