@@ -133,6 +133,26 @@ fn a_check_that_cannot_notice_a_lost_write_gets_a_warning() {
     assert!(err.contains("cannot notice a lost write"), "{err}");
 }
 
+#[test]
+fn a_confirmation_without_a_newline_causes_a_warning() {
+    if !can_trace() {
+        return;
+    }
+    let (_, err) = Trial::new("", "echo 1 > file; printf saved", "true").text("", 0);
+    assert!(err.contains("last line has no newline"), "{err}");
+}
+
+/// Only an intermediate state reaches the misspelt command.
+#[test]
+fn a_typo_in_a_rare_branch_of_the_check_is_not_blamed_on_the_program() {
+    if !can_trace() {
+        return;
+    }
+    let check = "test ! -e new || no-such-command new";
+    let (_, err) = Trial::new("", "echo 1 > new; mv new file", check).text("", 2);
+    assert!(err.contains("no-such-command"), "{err}");
+}
+
 /// The first two checks are of the first and the last state. The third check is of a selected
 /// state, and it uses up all the time.
 #[test]

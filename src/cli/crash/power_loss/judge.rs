@@ -96,13 +96,16 @@ impl<'a> Judge<'a> {
             Method::Check(command) => self.run_check(command, disk, printed),
             Method::Compare(source) => self.compare(source, disk, printed),
         };
-        // The search begins with the first and the last state. Once the command has worked for
+        // The search begins with the first and the last state. Once a store could be read in
         // those, an error such as malformed output is caused by the state, not by the command line.
+        // A check that is not found stays an error, because the typo may be in a rare branch.
         match answer {
             Err(
                 error
                 @ (CommandError::Usage(_) | CommandError::Engine(_) | CommandError::During(_)),
-            ) if self.judged.len() > 2 => Ok(Some(error.to_string())),
+            ) if self.judged.len() > 2 && matches!(method, Method::Compare(_)) => {
+                Ok(Some(error.to_string()))
+            }
             answer => answer,
         }
     }

@@ -79,6 +79,12 @@ pub(super) fn run(args: &PowerLossArgs, duration: Duration, out: &mut Output) ->
         )));
     }
 
+    if record.printed.is_empty() && args.check.is_some() {
+        out.hint(
+            "the program printed no line to standard output, so BEACH_PRINTED is always empty",
+        );
+    }
+
     let began = waiting::now();
     let checking = Checking {
         judge: Judge::new(&runner, &mut workspace, &method, &start_dir, &record)?,

@@ -211,7 +211,13 @@ fn lock_existing(path: &Path, named: &Path) -> CliResult<(File, String)> {
         let advice = "move it, or name another --dir";
         CommandError::Usage(format!("{} was not left by beach-crash; {advice}", path.display()))
     };
-    let in_use = || refusal(named, "is in use by another test");
+    let in_use = || {
+        let advice = "wait for that test to end, or name another --dir";
+        CommandError::Usage(format!(
+            "--dir {} is in use by another test; {advice}",
+            named.display()
+        ))
+    };
     if !tree::inspect(path)?.is_file() {
         return Err(foreign());
     }

@@ -57,6 +57,11 @@ impl<'a> RecordBuilder<'a> {
         Ok(builder)
     }
 
+    /// Whether the output ends in a line without a newline.
+    pub(super) fn has_unfinished_line(&self) -> bool {
+        self.record.printed.len() > self.lines_size
+    }
+
     /// Returns the record, and closes all its files.
     pub(super) fn finish(mut self) -> Record {
         self.record.printed.truncate(self.lines_size);

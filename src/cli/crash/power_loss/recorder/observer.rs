@@ -21,6 +21,8 @@ use crate::runtime::trace::{Action, Observer};
 
 const IO_URING_NOTICE: &str = "the program asked for io_uring, which cannot be recorded, so the \
     request failed with ENOSYS; most programs then use ordinary system calls";
+const UNFINISHED_LINE_NOTICE: &str =
+    "the program's last line has no newline, so the check never sees it";
 const LARGE_MAPPINGS_NOTICE: &str = "the mapped files hold more than 64 MiB, so stores to them \
     were recorded only at syncs and printed lines";
 
@@ -68,6 +70,7 @@ impl<'a> Recorder<'a> {
         let notices = [
             self.has_refused_io_uring.then_some(IO_URING_NOTICE),
             self.mappings.has_skipped.then_some(LARGE_MAPPINGS_NOTICE),
+            self.builder.has_unfinished_line().then_some(UNFINISHED_LINE_NOTICE),
         ];
         Ok((self.builder.finish(), notices.into_iter().flatten().map(str::to_owned).collect()))
     }
