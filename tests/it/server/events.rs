@@ -151,24 +151,30 @@ fn the_tree_rebuilt_from_events_matches_the_store() {
     // Random values keep the flushed SSTables large enough for a compaction to report its progress.
     let mut random = beachdb::runtime::inline::SplitMix64::new(1);
     let value: String = (0..250).map(|_| format!("{:016x}", random.next_u64())).collect();
-    for round in 0..8 {
+    let sand = home.path().join("sand");
+    // The server may resend its full state in a new `hello`. It then omits the events of the jobs
+    // that this state includes, so the test must not wait for any particular event.
+    let wanted =
+        "tick rotated flush_begun flush_ended compaction_begun merged compaction_ended".split(' ');
+    for round in 0_u64.. {
+        if round >= 8 && wanted.clone().all(|kind| events.kinds.contains(kind)) {
+            break;
+        }
+        assert!(round < 64, "some kinds of event are missing from {:?}", events.kinds);
         let pairs = (0..200).flat_map(|key| [format!("{key:04}-{round}"), value.clone()]);
         let words: Vec<String> = ["MSET".to_owned()].into_iter().chain(pairs).collect();
         assert_eq!(redis.call(&words.iter().map(String::as_str).collect::<Vec<_>>()), "+OK\r\n");
         // `FLUSHDB` triggers a memtable flush, to free disk space at once.
         other.call(&["FLUSHDB"]);
-        events.until("flush_ended");
-    }
-    let is_there = |events: &EventStream| {
-        let stats = stats(&home.path().join("sand"));
-        let in_l0 = events.tables.values().filter(|level| **level == 0).count();
-        stats["l0_tables"] == in_l0 && stats["tables"] == events.tables.len()
-    };
-    while !events.kinds.contains("compaction_ended") || !is_there(&events) {
-        events.next().expect("more events");
-    }
-    for kind in ["tick", "rotated", "flush_begun", "compaction_begun", "merged"] {
-        assert!(events.kinds.contains(kind), "no {kind} among {:?}", events.kinds);
+        loop {
+            let stats = stats(&sand);
+            let in_l0 = events.tables.values().filter(|level| **level == 0).count();
+            let is_same = stats["l0_tables"] == in_l0 && stats["tables"] == events.tables.len();
+            if is_same && stats["flushes"].as_u64() > Some(round) {
+                break;
+            }
+            events.next().expect("more events");
+        }
     }
 }
 
