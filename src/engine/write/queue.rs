@@ -41,7 +41,8 @@ const FOLLOWERS_MAX: usize = 4096;
 /// as committing a group without a sync. Sleeping and waking up would take longer.
 const SPINS_MAX: u32 = 100;
 
-/// What a transaction gets when its turn comes. It returns `batch`, filled with its writes.
+/// The input of a transaction that has reached the front of the commit queue. The transaction adds
+/// its writes to `batch` and returns that batch.
 pub(crate) struct Turn {
     pub(super) superversion: Arc<SuperVersion>,
     /// The sequence number and the time just before the transaction's first write.

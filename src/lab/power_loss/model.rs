@@ -88,7 +88,7 @@ impl Rules {
     }
 }
 
-/// What the builder tracks for each node while it goes through the calls.
+/// The size and the unsynced changes of one node, after the calls that were added so far.
 #[derive(Default)]
 struct NodeProgress {
     /// The changes that a sync of this node would make durable.

@@ -38,7 +38,7 @@ pub(crate) struct Cause {
     pub(crate) kind: CauseKind,
     /// `Ext4` if both models allow the failure, and `Posix` if only that model does.
     pub(crate) model: DiskModel,
-    /// What the check said about the failing state.
+    /// The output of the check for the failing state.
     pub(crate) complaint: String,
     /// The number of similar places in the record, including this one. They are not all checked.
     pub(crate) places: usize,
@@ -251,8 +251,8 @@ impl<'s, C: Checker> Search<'s, C> {
     /// Goes from the failing cut `from` towards the passing cut `limit`, and returns the last failing
     /// cut before an intact state passes.
     ///
-    /// Of the cuts between like calls, only the 1st, 2nd, 4th and so on are checked. Steps that
-    /// simply doubled could jump from this gap into the gap of the loop's next iteration.
+    /// The search checks only the 1st, 2nd, 4th and so on among the cuts between similar calls. If
+    /// it simply doubled its step, it could jump into the gap of the loop's next iteration.
     fn gap_edge(&mut self, mut from: usize, limit: usize) -> Step<usize, C> {
         let (mut next, mut counts) = (from, HashMap::<_, usize>::new());
         loop {

@@ -1,8 +1,9 @@
 //! Chooses where to kill each execution, based on the earlier executions.
 //!
-//! Of every twelve cycles of a traced program, six aim at untried kinds of step, or else at the
-//! kinds with the fewest kills. Two are killed at a random moment. The other four form two pairs: a
-//! kill at a random step, and then a kill during the recovery that follows.
+//! For a traced program, the plan repeats every twelve cycles. Six cycles kill the program at an
+//! untried kind of step, or else at the kind with the fewest kills. Two cycles kill it at a random
+//! moment. The other four cycles form two pairs: a kill at a random step, and then a kill during
+//! the recovery that follows.
 
 use std::time::Duration;
 

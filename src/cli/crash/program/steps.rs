@@ -43,7 +43,7 @@ pub(super) struct Step {
     pub(super) call: StepEvent,
 }
 
-/// What is known about one kind of step.
+/// The observations of one kind of step in the cycles so far.
 #[derive(Debug, Default)]
 pub(super) struct StepKind {
     pub(super) is_startup: bool,

@@ -21,7 +21,7 @@ const SYMLINK_COUNT_MAX: usize = 40;
 /// The AIO commands `PWRITE`, `FSYNC`, `FDSYNC` and `PWRITEV`.
 const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
 
-/// What the recorder does with a call.
+/// The recorder's decision about a system call that has not run yet.
 pub(super) enum Decision {
     /// The call runs, and its effect is recorded when it returns.
     Record(Plan),
@@ -31,7 +31,7 @@ pub(super) enum Decision {
     Refuse(String),
 }
 
-/// What to record when a call returns.
+/// The effect to record when a system call returns.
 pub(super) enum Plan {
     /// `may_block` is set if the bytes come from a pipe or a socket, which may never deliver any.
     Write {
