@@ -5,6 +5,7 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::finding::{Code, Finding};
 use super::frames::FileExpectation;
@@ -19,7 +20,7 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::table;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
-use crate::vfs::{Access, Vfs, open_if_exists};
+use crate::vfs::{Access, File, Vfs, open_if_exists};
 
 /// The maximum number of attempts to get two consecutive results that agree.
 const ATTEMPTS_MAX: u32 = 100;
@@ -28,6 +29,8 @@ const ATTEMPTS_MAX: u32 = 100;
 const PAUSE_US: u64 = 500;
 
 const HEADER_BYTES: u64 = HEADER_SIZE as u64;
+
+const MANIFEST_MISSING: &str = "it is missing, but CURRENT names it";
 
 /// The live files of a store.
 #[derive(Debug, Default)]
@@ -44,6 +47,13 @@ pub struct LiveFiles {
     pub state: Option<State>,
     /// The reasons why CURRENT or the manifest is unreliable, and any torn tail of the manifest.
     pub findings: Vec<Finding>,
+}
+
+/// The result of [`LiveFiles::open_manifest`].
+#[derive(Default)]
+pub(super) struct OpenedManifest {
+    pub(super) file: Option<Arc<dyn File>>,
+    pub(super) missing: Vec<Finding>,
 }
 
 /// Whether `path` is a directory.
@@ -67,7 +77,11 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
             | FileName::Table(_)
             | FileName::TableAside(_)
             | FileName::OldLog(_) => true,
-            FileName::Log(_) => !record::is_blank(&*vfs.open(&dir.join(name), Access::Read)?)?,
+            // A writer may have removed this WAL since the directory was listed.
+            FileName::Log(_) => match open_if_exists(vfs, &dir.join(name))? {
+                Some(file) => !record::is_blank(&*file)?,
+                None => false,
+            },
             _ => false,
         };
         if has_data {
@@ -208,6 +222,16 @@ impl LiveFiles {
             || self.manifest.as_deref() == Some(path)
     }
 
+    /// Opens the manifest. A writer may have removed it since it was read. The result then has a
+    /// finding, so that [`retry_until_stable`] determines the live files again.
+    pub(super) fn open_manifest(&self, vfs: &dyn Vfs) -> Result<OpenedManifest> {
+        let Some(path) = &self.manifest else { return Ok(OpenedManifest::default()) };
+        let file = open_if_exists(vfs, path)?;
+        let is_gone = file.is_none() && self.state.is_some();
+        let missing = is_gone.then(|| Finding::new(Code::ManifestMissing, path, MANIFEST_MISSING));
+        Ok(OpenedManifest { file, missing: missing.into_iter().collect() })
+    }
+
     /// Adds a finding that explains why the files were selected by name.
     fn with_finding(mut self, finding: Finding) -> LiveFiles {
         self.findings.push(finding);
@@ -282,7 +306,7 @@ fn missing_manifest_finding(
         let finding = Finding::new(Code::CurrentDamaged, dir.join(filename::CURRENT), what);
         return Ok(finding.at(0, filename::CURRENT_SIZE));
     }
-    Ok(Finding::new(Code::ManifestMissing, path, "it is missing, but CURRENT names it"))
+    Ok(Finding::new(Code::ManifestMissing, path, MANIFEST_MISSING))
 }
 
 /// Returns a finding if the manifest belongs to another store: no WAL has its store id, and none of

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::finding::{Code, Finding};
 use super::follow::has_frame;
 use super::frames::{self, FileExpectation};
-use super::live_files::{self, LiveFiles, number_of};
+use super::live_files::{self, LiveFiles, OpenedManifest, number_of};
 use super::reopened::ReopenedFile;
 use crate::error::Result;
 use crate::format::filename::{self, FileName};
@@ -164,19 +164,19 @@ impl StoreView {
         names: Vec<String>,
         live: LiveFiles,
     ) -> Result<(StoreView, Vec<Finding>)> {
-        let LiveFiles { manifest, manifest_expect, logs, tables, state, findings } = live;
+        let OpenedManifest { file: manifest, mut missing } = live.open_manifest(vfs)?;
+        let LiveFiles { manifest_expect, logs, tables, state, findings, .. } = live;
         let mut view = StoreView {
             dir: dir.to_owned(),
             names,
             state: None,
-            manifest: manifest.map_or(Ok(None), |path| open_if_exists(vfs, &path))?,
+            manifest,
             manifest_expect,
             logs: Vec::new(),
             tables: Vec::new(),
             findings,
         };
         let what = "the file is missing, but the manifest references it";
-        let mut missing = Vec::new();
         for (path, expect) in logs {
             match open_if_exists(vfs, &path)? {
                 Some(file) => {

@@ -267,7 +267,7 @@ fn store_metrics(out: &mut PrometheusText, server: &ServerState) {
     out.metric("beachdb_compaction_debt_bytes", help, stats.debt_bytes as f64);
     let help = "Sorted runs that one read may have to check.";
     out.metric("beachdb_read_amplification", help, stats.read_amplification as f64);
-    let help = "Bytes of SSTables for each byte of the largest sorted run.";
+    let help = "Estimated bytes of SSTables for each byte of live data.";
     out.metric("beachdb_space_amplification", help, stats.space_amplification.unwrap_or(1.0));
     let help = "Bytes of SSTables written for each byte of keys and values.";
     out.metric("beachdb_write_amplification", help, stats.write_amplification().unwrap_or(1.0));

@@ -26,7 +26,7 @@ use crate::inspect::frames::{FileExpectation, read_header};
 use crate::inspect::live_files::{self, number_of};
 use crate::record;
 use crate::types::{FileNumber, Level, StoreId};
-use crate::vfs::{Access, File, Vfs, open_if_exists};
+use crate::vfs::{File, Vfs, open_if_exists};
 
 /// The manifests of a store, oldest first.
 #[derive(Debug)]
@@ -130,8 +130,14 @@ impl ManifestHistory {
     /// # Errors
     /// [`Error::NoStore`] when the directory has no store files; [`Error::Io`].
     pub fn of_store(vfs: &dyn Vfs, dir: &Path) -> Result<ManifestHistory> {
-        let live = live_files::live(vfs, dir)?;
-        let Some(current) = live.manifest else {
+        let attempt = || {
+            let live = live_files::live(vfs, dir)?;
+            Ok((live.open_manifest(vfs)?, live))
+        };
+        let (opened, mut live) =
+            live_files::retry_until_stable(dir, attempt, |(opened, _)| &opened.missing)?;
+        live.findings.extend(opened.missing);
+        let Some((current, file)) = live.manifest.zip(opened.file) else {
             // This is corruption: CURRENT or the manifest is missing.
             return Ok(ManifestHistory { links: Vec::new(), findings: live.findings });
         };
@@ -148,7 +154,6 @@ impl ManifestHistory {
             }
         }
         // Skip older manifests of other stores, which were left over or copied here.
-        let file = vfs.open(&current, Access::Read)?;
         let own = owner(&*file);
         links.retain(|link| own.is_none() || owner(&*link.file) == own);
         links.extend(Link::open(file, live.manifest_expect, &mut findings)?);

@@ -3,9 +3,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use beachdb::inspect::check::{CheckOptions, check};
 use beachdb::inspect::live_files;
+use beachdb::inspect::manifest::history::ManifestHistory;
 use beachdb::inspect::view::StoreView;
 use beachdb::inspect::wal::read_log;
 use beachdb::inspect::{Code, Finding};
@@ -101,4 +103,58 @@ fn an_ingest_between_taking_a_view_and_reading_it_is_no_gap() {
     assert_eq!(damage, []);
     let totals = totals.expect("read");
     assert_eq!((totals.batches, totals.ops_missing), (1, 0));
+}
+
+/// Runs `inspect` once for each file that it opens or directory that it lists. Just before that
+/// call, the writer deletes a key and compacts the whole store, which replaces the manifest and
+/// removes every older manifest, WAL and SSTable.
+fn with_a_purge_at_every_step(inspect: impl Fn(&dyn Vfs, &Path)) {
+    for step in 0.. {
+        let sim = SimVfs::new();
+        let db = Arc::new(open(&sim));
+        db.put("secret", "value").expect("put");
+        db.flush().expect("flush");
+        let (before, calls) = (manifests(&sim), Arc::new(AtomicUsize::new(0)));
+        let (writer, counter) = (Arc::clone(&db), Arc::clone(&calls));
+        let vfs = FaultVfs::watched(Arc::new(sim.clone()), move |call, _, _| {
+            if matches!(call, OpKind::Open | OpKind::List)
+                && counter.fetch_add(1, Ordering::SeqCst) == step
+            {
+                writer.delete("secret")?;
+                writer.compact_all()?;
+            }
+            Ok(())
+        });
+        inspect(&vfs, Path::new(DIR));
+        if calls.load(Ordering::SeqCst) <= step {
+            return;
+        }
+        assert!(manifests(&sim).iter().all(|path| !before.contains(path)), "step {step}");
+    }
+}
+
+#[test]
+fn check_finds_no_fault_while_a_full_compaction_removes_files() {
+    with_a_purge_at_every_step(|vfs, dir| {
+        let report = check(vfs, dir, &CheckOptions::default(), &mut |_| Ok::<(), Error>(()));
+        assert!(report.as_ref().is_ok_and(|report| report.is_sound()), "{report:?}");
+    });
+}
+
+#[test]
+fn a_view_has_its_manifest_while_a_full_compaction_removes_files() {
+    with_a_purge_at_every_step(|vfs, dir| {
+        live_files::expect_created(vfs, dir).expect("a store");
+        let view = StoreView::take(vfs, dir).expect("a view");
+        assert!(view.manifest.is_some() && view.findings.is_empty(), "{view:?}");
+    });
+}
+
+#[test]
+fn the_manifest_history_is_readable_while_a_full_compaction_removes_files() {
+    with_a_purge_at_every_step(|vfs, dir| {
+        let history = ManifestHistory::of_store(vfs, dir).expect("a history");
+        let totals = history.read(&mut |_| Ok::<(), Error>(())).expect("the edits");
+        assert!(totals.damaged == 0 && totals.edits > 0, "{totals:?}");
+    });
 }
