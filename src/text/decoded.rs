@@ -53,6 +53,10 @@ impl ValueDecoder {
                 let text = String::from_utf8(compact(value.get().as_bytes())).ok()?;
                 RawValue::from_string(text).ok()
             }
+            ValueDecoder::Text => match super::javascript::value_in(bytes) {
+                Some(value) => RawValue::from_string(value.json).ok(),
+                None => to_raw_value(&extract_strings(bytes)?).ok(),
+            },
             other => to_raw_value(&other.value(bytes)?).ok(),
         }
     }
@@ -73,30 +77,27 @@ impl ValueDecoder {
                 let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]);
                 Some(parts.join("-").into())
             }
-            ValueDecoder::Json => None,
+            ValueDecoder::Json | ValueDecoder::Text => None,
             ValueDecoder::Msgpack => {
                 let mut rest = bytes;
                 let value = rmpv::decode::read_value(&mut rest).ok()?;
                 rest.is_empty().then(|| msgpack_to_json(&value))
             }
             ValueDecoder::Chromium => local_storage(bytes).map(Value::from),
-            ValueDecoder::Text => super::javascript::value_in(bytes)
-                .or_else(|| extract_strings(bytes).map(Value::from)),
         }
     }
 
     /// Like [`ValueDecoder::decode`], but returns a single line of text for display.
     #[must_use]
     pub fn show(self, bytes: &[u8]) -> Option<String> {
-        match self.value(bytes) {
-            Some(Value::String(text)) => Some(Encoding::Escape.encode(text.as_bytes())),
-            // A stored JSON string keeps its quotes, so that it is not confused with plain text.
-            _ => {
-                let json = self.decode(bytes)?;
-                let escaped = super::json::with_controls_escaped(json.get().as_bytes());
-                escaped.map_or_else(|| Some(json.get().to_owned()), |it| String::from_utf8(it).ok())
-            }
+        let json = self.decode(bytes)?;
+        // A stored JSON string keeps its quotes, so that it is not confused with plain text.
+        if self != ValueDecoder::Json && json.get().starts_with('"') {
+            let text: String = serde_json::from_str(json.get()).ok()?;
+            return Some(Encoding::Escape.encode(text.as_bytes()));
         }
+        let escaped = super::json::with_controls_escaped(json.get().as_bytes());
+        escaped.map_or_else(|| Some(json.get().to_owned()), |it| String::from_utf8(it).ok())
     }
 }
 

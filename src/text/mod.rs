@@ -8,7 +8,7 @@ pub mod decoded;
 pub mod encode;
 pub(crate) mod expiry;
 pub(crate) mod glob;
-mod javascript;
+pub(crate) mod javascript;
 pub(crate) mod json;
 pub(crate) mod operation;
 mod typed_key;
