@@ -13,6 +13,8 @@
 //! - Standard output is buffered, so `flush_stdout` must be called. Errors such as a full disk may
 //!   only appear then.
 
+mod browser_storage;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -31,6 +33,7 @@ use crate::runtime::streams::{self, is_deserted};
 use crate::text::encode::printable;
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
+use browser_storage::RowDecoding;
 
 // The ANSI codes of the styles that `Output::colored_line` and `Output::spans` take.
 pub(crate) const PLAIN: &str = "";
@@ -87,6 +90,7 @@ pub(crate) struct Output {
     pub(crate) keyspaces: BTreeMap<Keyspace, String>,
     /// The engine that wrote the store being read, or `None` for BeachDB.
     pub(crate) engine: Option<&'static str>,
+    rows: RowDecoding,
 }
 
 impl Output {
@@ -102,6 +106,7 @@ impl Output {
             line_buffer: Vec::new(),
             keyspaces: BTreeMap::new(),
             engine: None,
+            rows: RowDecoding::default(),
             stdout: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
             stderr: Box::new(stderr),
         }
@@ -128,6 +133,7 @@ impl Output {
             line_buffer,
             keyspaces,
             engine: None,
+            rows: RowDecoding::default(),
         }
     }
 
@@ -260,20 +266,11 @@ impl Output {
         self.key_decoder()?.decode(key)
     }
 
-    /// Switches `--decode` from Chromium's local storage format to text. Returns false, and changes
-    /// nothing, if that format was not selected.
-    pub(crate) fn decode_text_instead(&mut self) -> bool {
-        let was_asked = self.options.decode == Some(Decoder::Value(ValueDecoder::Chromium));
-        if was_asked {
-            self.options.decode = Some(Decoder::Value(ValueDecoder::Text));
-            self.options.decode_keys.get_or_insert(Decoder::Value(ValueDecoder::Text));
-        }
-        was_asked
-    }
-
     pub(crate) fn key_decoder(&self) -> Option<Decoder> {
         let chromium = Decoder::Value(ValueDecoder::Chromium);
-        self.options.decode_keys.or(self.options.decode.filter(|it| *it == chromium))
+        let given =
+            self.options.decode_keys.or(self.options.decode.filter(|it| *it == chromium))?;
+        Some(if given == chromium { Decoder::BrowserKey } else { given })
     }
 
     /// Splits a stored key into its user key and its keyspace name, in the form that `--in`

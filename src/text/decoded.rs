@@ -1,5 +1,5 @@
 //! Decodes keys and values for display: numbers, times, JSON, MessagePack, UUIDs, typed keys and
-//! Chromium's local storage.
+//! Chromium's storage.
 
 use std::sync::LazyLock;
 
@@ -9,8 +9,9 @@ use rmpv::Value as Packed;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
-use super::json::compact;
-use super::{Encoding, typed_key};
+use super::browser_storage::{self, local_storage};
+use super::json::{compact, shown, shown_unquoted};
+use super::typed_key;
 use crate::inspect::utc;
 
 /// The format in which a program stored a key or value.
@@ -53,7 +54,7 @@ impl ValueDecoder {
                 let text = String::from_utf8(compact(value.get().as_bytes())).ok()?;
                 RawValue::from_string(text).ok()
             }
-            ValueDecoder::Text => match super::javascript::value_in(bytes) {
+            ValueDecoder::Text => match browser_storage::possible_record_value(bytes) {
                 Some(value) => RawValue::from_string(value.json).ok(),
                 None => to_raw_value(&extract_strings(bytes)?).ok(),
             },
@@ -92,12 +93,7 @@ impl ValueDecoder {
     pub fn show(self, bytes: &[u8]) -> Option<String> {
         let json = self.decode(bytes)?;
         // A stored JSON string keeps its quotes, so that it is not confused with plain text.
-        if self != ValueDecoder::Json && json.get().starts_with('"') {
-            let text: String = serde_json::from_str(json.get()).ok()?;
-            return Some(Encoding::Escape.encode(text.as_bytes()));
-        }
-        let escaped = super::json::with_controls_escaped(json.get().as_bytes());
-        escaped.map_or_else(|| Some(json.get().to_owned()), |it| String::from_utf8(it).ok())
+        Some(if self == ValueDecoder::Json { shown(&json) } else { shown_unquoted(&json) })
     }
 }
 
@@ -110,6 +106,8 @@ pub(crate) enum Decoder {
     Value(ValueDecoder),
     /// The encoding of typed keys.
     Tuple,
+    /// The meaning of `chromium` for keys, which covers IndexedDB too.
+    BrowserKey,
 }
 
 impl Decoder {
@@ -118,6 +116,7 @@ impl Decoder {
         match self {
             Decoder::Value(decoder) => decoder.decode(bytes),
             Decoder::Tuple => typed_key::to_json(bytes),
+            Decoder::BrowserKey => to_raw_value(&browser_storage::row_key(bytes)?).ok(),
         }
     }
 
@@ -126,6 +125,7 @@ impl Decoder {
         match self {
             Decoder::Value(decoder) => decoder.show(bytes),
             Decoder::Tuple => typed_key::show(bytes),
+            Decoder::BrowserKey => self.decode(bytes).map(|json| shown_unquoted(&json)),
         }
     }
 }
@@ -142,6 +142,7 @@ impl ValueEnum for Decoder {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         match self {
             Decoder::Value(decoder) => decoder.to_possible_value(),
+            Decoder::BrowserKey => None,
             Decoder::Tuple => {
                 Some(PossibleValue::new("tuple").help("A typed key of the Rust library"))
             }
@@ -173,24 +174,8 @@ fn time(number: i64) -> Option<Value> {
     Some(utc(ms).into())
 }
 
-/// Decodes Chromium's local storage. A string is the byte 1 followed by Latin-1, or the byte 0
-/// followed by UTF-16. A key is `_`, the origin, a zero byte and a string.
-fn local_storage(bytes: &[u8]) -> Option<String> {
-    let text = |bytes: &[u8]| match bytes.split_first()? {
-        (1, latin) => Some(latin.iter().map(|byte| char::from(*byte)).collect::<String>()),
-        (0, wide) if wide.len() % 2 == 0 => {
-            let units = wide.chunks(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]]));
-            char::decode_utf16(units).map(Result::ok).collect()
-        }
-        _ => None,
-    };
-    let Some(key) = bytes.strip_prefix(b"_") else { return text(bytes) };
-    let (origin, name) = key.split_at(key.iter().position(|byte| !byte.is_ascii_graphic())?);
-    Some(format!("{} {}", str::from_utf8(origin).ok()?, text(name.strip_prefix(b"\0")?)?))
-}
-
 /// Extracts the runs of three or more printable characters, and joins them with spaces.
-fn extract_strings(bytes: &[u8]) -> Option<String> {
+pub(super) fn extract_strings(bytes: &[u8]) -> Option<String> {
     // Zeros that alternate with letters are the high bytes of UTF-16 code units.
     let is_half = |at: usize| {
         let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();

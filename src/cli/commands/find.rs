@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::foreign;
 use super::inspection::Inspection;
+use super::records::RecordView;
 use super::store;
 use super::store_kind::StoreKind;
 use crate::Keyspace;
@@ -21,6 +22,8 @@ use crate::text::glob;
 use crate::vfs::os::OsVfs;
 use view::FindView;
 
+pub(super) use view::short_place;
+
 pub(super) fn find(
     args: &Args,
     options: &FindArgs,
@@ -28,6 +31,10 @@ pub(super) fn find(
     out: &mut Output,
 ) -> CliResult {
     let given = args.common.decode("KEY", &options.key)?;
+    if let Some(view) = RecordView::open(args, kind, (options.records, options.view.physical), out)?
+    {
+        return view.find(&given, options, out);
+    }
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, kind, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
@@ -49,13 +56,15 @@ pub(super) fn find(
     let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
-        FindItem::Version(version, state, maker) if out.is_json() => {
-            report_version(version, state, maker, (timeline, options.values), out)
+        FindItem::Version(version, state, maker) => {
+            out.begin_version(version, state);
+            let context = (timeline, options.values);
+            match &mut table {
+                Some(table) => table.print(out, version, state, timeline),
+                None if out.is_json() => report_version(version, state, maker, context, out),
+                None => out.line(version_line(out, version, state, maker, context)),
+            }
         }
-        FindItem::Version(version, state, maker) => match &mut table {
-            Some(table) => table.print(out, version, state, timeline),
-            None => out.line(version_line(out, version, state, maker, (timeline, options.values))),
-        },
     };
     let totals = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
@@ -67,7 +76,7 @@ pub(super) fn find(
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
     };
-    out.summary(totals)?;
+    out.summary(fields!(..totals, undecoded: out.undecoded_count()))?;
     if let Some(table) = &table {
         table.end(out, totals)?;
     }
@@ -94,18 +103,10 @@ fn version_line(
     let key = out.key(version.key);
     let (seqno, kind) = (version.seqno, version.kind);
     let value = match values && !kind.is_tombstone() {
-        true => out.value(version.value),
+        true => out.value_of(Keyspace::split(version.key).1, version.value),
         false => format!("{} bytes", version.value_size),
     };
-    let path = version.place.path.display();
-    let VersionPlace { offset, position, table, .. } = version.place;
-    let place = match table {
-        None => format!("{path} record at {offset:#x} operation {position}"),
-        Some((table, block)) => {
-            let level = table.level.map_or(String::new(), |level| format!(" {level}"));
-            format!("{path}{level} block {block} at {offset:#x} entry {position}")
-        }
-    };
+    let place = long_place(&version.place);
     let by = range_delete(version, state, timeline).map_or(String::new(), |by| {
         let hidden = if state == VersionFate::Shadowed { "" } else { ", shadowed" };
         format!("{hidden} {by}")
@@ -120,6 +121,18 @@ fn version_line(
         line += &format!("\twritten {period}");
     }
     line
+}
+
+/// Formats the file of a version, and the version's exact position in that file.
+pub(super) fn long_place(place: &VersionPlace<'_>) -> String {
+    let (VersionPlace { offset, position, table, .. }, path) = (place, place.path.display());
+    match table {
+        None => format!("{path} record at {offset:#x} operation {position}"),
+        Some((table, block)) => {
+            let level = table.level.map_or(String::new(), |level| format!(" {level}"));
+            format!("{path}{level} block {block} at {offset:#x} entry {position}")
+        }
+    }
 }
 
 /// Names the range delete that hides a version, as in `by range delete #7 at …`.
@@ -181,7 +194,7 @@ fn report_version(
         value_size: version.value_size,
         value: value.map(ByteString),
         decoded_key: out.decoded_key(Keyspace::split(version.key).1),
-        decoded: value.and_then(|value| out.decoded(value)),
+        decoded: value.and_then(|value| out.decoded_of(Keyspace::split(version.key).1, value)),
         ..attributes: version.attributes,
         ..state,
         written: written(version, timeline),

@@ -3,6 +3,7 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
+use std::rc::Rc;
 
 use super::range;
 use super::store::Catalog;
@@ -11,6 +12,7 @@ use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::Finding;
 use crate::inspect::diff::{LeftOut, VisiblePairs};
+use crate::inspect::foreign::indexeddb::IndexedDb;
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::vfs::os::OsVfs;
@@ -63,18 +65,41 @@ pub(super) fn open(
     if !kind.is_foreign() {
         return Ok(None);
     }
-    let dir = args.store.dir()?;
-    let store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?;
+    let store = open_store(args)?;
     let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
-        if name == "idb_cmp1" && out.decode_text_instead() {
-            out.hint("this is a browser's IndexedDB: --decode shows its values as JSON and extracts the text from other data, for use with grep");
-        }
+    }
+    if out.decodes_browser_storage()
+        && matches!(args.verb, Some(Verb::Get(_) | Verb::Scan(_) | Verb::Find(_)))
+        && let Some(db) = read_indexeddb(args, &store)?
+    {
+        out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
+        out.set_indexeddb(db);
     }
     Ok(Some((store, chosen)))
+}
+
+/// Opens the command's store, which must be foreign.
+pub(super) fn open_store(args: &Args) -> CliResult<ForeignStore> {
+    let dir = args.store.dir()?;
+    Ok(waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?)
+}
+
+/// Reads the bookkeeping of the command's store, if that is a browser's IndexedDB.
+pub(super) fn read_indexeddb(
+    args: &Args,
+    store: &ForeignStore,
+) -> CliResult<Option<Rc<IndexedDb>>> {
+    // The blobs of `NAME.leveldb` are in `NAME.blob`. A path such as `.` does not show that name.
+    let mut dir = args.store.dir()?.to_owned();
+    if dir.extension().is_none_or(|it| it != "leveldb") {
+        dir = dir.canonicalize().unwrap_or(dir);
+    }
+    dir.set_extension("blob");
+    Ok(IndexedDb::read(store, Box::new(OsVfs), dir)?.map(Rc::new))
 }
 
 /// Reads all of a store, with a progress bar.
@@ -133,9 +158,12 @@ impl PairReader {
         kind: &StoreKind,
         out: &mut Output,
     ) -> CliResult<Option<PairReader>> {
-        let Some((store, (keyspace, now_ms))) = open(args, kind, out)? else { return Ok(None) };
+        Ok(open(args, kind, out)?.map(|(store, chosen)| PairReader::new(store, chosen)))
+    }
+
+    pub(super) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
         let (reported, left_out) = Default::default();
-        Ok(Some(PairReader { store, keyspace, now_ms, reported, left_out }))
+        PairReader { store, keyspace, now_ms, reported, left_out }
     }
 
     fn versions(&self, range: KeyRange) -> CliResult<Versions> {

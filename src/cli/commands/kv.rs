@@ -7,6 +7,7 @@ use std::path::Path;
 use super::foreign::PairReader;
 use super::key_writer::{IfMissing, KeyWriter, RenameOutcome};
 use super::pairs::PairSource;
+use super::records::RecordView;
 use super::store_kind::StoreKind;
 use super::{input, range, store};
 use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs, ScanArgs};
@@ -272,7 +273,8 @@ fn print_value(
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
-        let decoded = fields!(decoded_key: out.decoded_key(key), decoded: out.decoded(value));
+        let decoded =
+            fields!(decoded_key: out.decoded_key(key), decoded: out.decoded_of(key, value));
         let (key, value) = (ByteString(key), ByteString(value));
         let (attributes, is_default) = (*attributes, is_default.then_some(true));
         return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
@@ -281,7 +283,7 @@ fn print_value(
         return out.bytes(value);
     }
     if args.common.decode.is_some() {
-        return out.line(out.value(value));
+        return out.line(out.value_of(key, value));
     }
     let unreadable = out.is_terminal() && !encode::is_text(value);
     match args.common.enc.or(unreadable.then_some(Encoding::Escape)) {
@@ -307,6 +309,10 @@ pub(super) fn scan(
     kind: &StoreKind,
     out: &mut Output,
 ) -> CliResult {
+    let needs_rows = options.ttl || options.range.from.is_some() || options.range.to.is_some();
+    if let Some(view) = RecordView::open(args, kind, (options.records, needs_rows), out)? {
+        return view.scan(args, options, out);
+    }
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
         options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
@@ -355,7 +361,7 @@ pub(super) fn scan(
     if options.count {
         out.line(count)?;
     }
-    out.end(status, fields!(records: count, ..left_out))
+    out.end(status, fields!(records: count, ..left_out, undecoded: out.undecoded_count()))
 }
 
 fn print_pair(
@@ -368,7 +374,7 @@ fn print_pair(
     let value = (!options.keys_only).then_some(value);
     let shown_key = (!options.values_only).then_some(key);
     if out.is_json() {
-        let decoded = value.and_then(|value| out.decoded(value));
+        let decoded = value.and_then(|value| out.decoded_of(key, value));
         let decoded_key = shown_key.and_then(|key| out.decoded_key(key));
         let (key, value) = (shown_key.map(ByteString), value.map(ByteString));
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
@@ -384,7 +390,7 @@ fn print_pair(
         line.push(b'\t');
     }
     if let Some(value) = value {
-        if is_plain { line.extend(value) } else { out.value_into(&mut line, value) }
+        if is_plain { line.extend(value) } else { out.value_of_into(&mut line, key, value) }
     }
     if options.null && !is_unambiguous(&line, is_pair) {
         return Err(CommandError::Usage(format!(

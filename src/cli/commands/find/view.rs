@@ -3,6 +3,7 @@
 use textwrap::core::display_width;
 
 use super::{details, range_delete, written};
+use crate::Keyspace;
 use crate::cli::args::FindArgs;
 use crate::cli::output::{DIM, GREEN, PLAIN, RED};
 use crate::cli::view::{Rows, Width, date_and_time, print_labelled, print_wrapped};
@@ -88,10 +89,10 @@ impl FindView {
         let key = self.key_width.map(|_| out.key(version.key));
         let value = match self.value_width {
             _ if version.kind.is_tombstone() => (DIM, "(deleted)".to_owned()),
-            Some(_) => (PLAIN, out.value(version.value)),
+            Some(_) => (PLAIN, out.value_of(Keyspace::split(version.key).1, version.value)),
             None => (PLAIN, size(version.value_size)),
         };
-        let place = place(&version.place);
+        let place = short_place(&version.place);
         let is_cut =
             |text: &str, width: Option<usize>| width.is_some_and(|it| display_width(text) > it);
         self.is_shortened |= is_cut(key.as_deref().unwrap_or_default(), self.key_width)
@@ -162,7 +163,7 @@ fn status(state: VersionFate) -> (&'static str, &'static str) {
 }
 
 /// Formats the level, the file, and the offset of the block or record: `L6 000007.sst@0x1271`.
-fn place(place: &VersionPlace<'_>) -> String {
+pub(crate) fn short_place(place: &VersionPlace<'_>) -> String {
     let level = place.level().map_or(String::new(), |level| format!("{level} "));
     let name = place.path.file_name().unwrap_or_default().to_string_lossy();
     format!("{level}{name}@{:#x}", place.offset)

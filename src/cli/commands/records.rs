@@ -1,0 +1,257 @@
+//! The record view of `scan` and `find`, which shows a browser's IndexedDB as a web page sees it.
+
+use std::ffi::OsString;
+use std::rc::Rc;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use super::find::{long_place, short_place};
+use super::foreign::{self, PairReader};
+use super::inspection::Inspection;
+use super::store::Catalog;
+use super::store_kind::StoreKind;
+use crate::Keyspace;
+use crate::cli::args::{FindArgs, ScanArgs};
+use crate::cli::output::{BOLD, DIM, PLAIN};
+use crate::cli::{
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
+};
+use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_among};
+use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
+use crate::inspect::versions::{KeyRange, KeyVersion, Versions};
+use crate::text::browser_storage::{self, DecodedJson};
+use crate::text::{glob, json};
+
+/// A store that is read as IndexedDB records.
+pub(super) struct RecordView {
+    reader: PairReader,
+    db: Rc<IndexedDb>,
+}
+
+impl RecordView {
+    /// Opens the view if `--records` requests it, or if it is the default. It is the default of
+    /// `--decode` on a terminal, unless another option refers to the stored rows.
+    pub(super) fn open(
+        args: &Args,
+        kind: &StoreKind,
+        (is_requested, needs_rows): (bool, bool),
+        out: &mut Output,
+    ) -> CliResult<Option<RecordView>> {
+        let needs_rows =
+            needs_rows || args.common.enc.is_some() || args.common.decode_keys.is_some();
+        let is_default =
+            out.decodes_browser_storage() && out.is_terminal() && !out.is_json() && !needs_rows;
+        if kind.is_foreign() && (is_requested || is_default) {
+            let store = foreign::open_store(args)?;
+            if let Some(db) = foreign::read_indexeddb(args, &store)? {
+                let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
+                let reader = PairReader::new(store.indexeddb_records(), chosen);
+                return Ok(Some(RecordView { reader, db }));
+            }
+        }
+        if is_requested {
+            return Err(CommandError::Usage(format!(
+                "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode",
+                args.store.dir()?.display()
+            )));
+        }
+        Ok(None)
+    }
+
+    /// Lists the committed records.
+    pub(super) fn scan(mut self, args: &Args, options: &ScanArgs, out: &mut Output) -> CliResult {
+        let decode = |name, given: &Option<OsString>| {
+            given.as_ref().map(|it| args.common.decode(name, it)).transpose()
+        };
+        let (prefix, pattern) =
+            (decode("--prefix", &options.prefix)?, decode("--match", &options.pattern)?);
+        let (db, limit, mut count) = (Rc::clone(&self.db), options.limit.unwrap_or(u64::MAX), 0);
+        self.for_each_committed(options.reverse, out, &mut |row, value, out| {
+            if count < limit
+                && prefix.as_ref().is_none_or(|it| key_matches(row, &|key| key.starts_with(it)))
+                && pattern.as_ref().is_none_or(|it| key_matches(row, &|key| glob::matches(it, key)))
+            {
+                count += 1;
+                if !options.count {
+                    let value = (!options.keys_only).then_some((value, RecordAge::Committed));
+                    Record::decode(&db, row, value, out).print(options, out)?;
+                }
+            }
+            Ok(count < limit)
+        })?;
+        if options.count {
+            out.line(count)?;
+        }
+        let status = self.end("are left out; `find --records` shows them", out)?;
+        out.end(status, fields!(records: count, undecoded: out.undecoded_count()))
+    }
+
+    /// Visits the stored records, merged with the values that the undo log restores.
+    fn for_each_committed(
+        &mut self,
+        is_reverse: bool,
+        out: &mut Output,
+        visit: &mut RecordVisitor<'_>,
+    ) -> CliResult<()> {
+        let recovery = &self.db.recovery;
+        let mut wants_more = true;
+        let mut offer =
+            |sort_key: &[u8], value: Option<&[u8]>, out: &mut Output| -> CliResult<bool> {
+                let row = RowKey::from_sort_key(sort_key).filter(|row| !recovery.deletes(*row));
+                if let Some((row, value)) = row.zip(value).filter(|_| wants_more) {
+                    wants_more = visit(row, value, out)?;
+                }
+                Ok(wants_more)
+            };
+        let mut restored = recovery.records.iter();
+        let next = || if is_reverse { restored.next_back() } else { restored.next() };
+        let mut restored = std::iter::from_fn(next).peekable();
+        let read = if is_reverse { PairReader::backwards } else { PairReader::forwards };
+        read(&mut self.reader, KeyRange::default(), out, &mut |key, value, out| {
+            let is_due = |other: &[u8]| if is_reverse { other >= key } else { other <= key };
+            while let Some((key, value)) = restored.next_if(|(other, _)| is_due(other)) {
+                offer(key, value.as_deref(), out)?;
+            }
+            offer(key, (!recovery.records.contains_key(key)).then_some(value), out)
+        })?;
+        restored.try_for_each(|(key, value)| offer(key, value.as_deref(), out).map(drop))
+    }
+
+    /// Lists every version of the matching records, with its value.
+    pub(super) fn find(self, given: &[u8], options: &FindArgs, out: &mut Output) -> CliResult {
+        let is_match = |key: &[u8]| match (options.is_pattern, options.prefix) {
+            (true, _) => glob::matches(given, key),
+            (_, true) => key.starts_with(given),
+            _ => key == given,
+        };
+        let fits = |stored: &[u8]| row_of(stored).is_some_and(|row| key_matches(row, &is_match));
+        let start = self.reader.keyspace.key(b"").into_stored();
+        let all = KeyQuery::Prefix(&start);
+        let versions = Versions::of_foreign(&self.reader.store, all.query(0, true))?;
+        let mut inspection = Inspection::begin("find", true, out);
+        let (mut history, mut returned) = (RecordHistory::default(), 0);
+        let totals = find_among(versions, all, fits, &mut |item| match item {
+            FindItem::Progress(progress) => inspection.progress(progress),
+            FindItem::Finding(finding) => inspection.finding(finding, out),
+            FindItem::Version(version, fate, _) => {
+                let Some(row) = row_of(version.key) else { return Ok(()) };
+                let (age, fate) = history.classify(&self.db.recovery, row, version, fate);
+                returned += u64::from(fate == VersionFate::Returned);
+                let value = (!version.kind.is_tombstone()).then_some((version.value, age));
+                Record::decode(&self.db, row, value, out).print_version(version, fate, options, out)
+            }
+        })?;
+        let mut status = inspection.end().combine(self.end("are marked as pending", out)?);
+        if totals.versions == 0 {
+            status = status.combine(Status::Negative);
+            if !out.is_json() {
+                out.hint("no record in any file has such a key; --match '*' lists all records");
+            }
+        }
+        let totals = FindTotals { returned, ..totals };
+        out.end(status, fields!(..totals, undecoded: out.undecoded_count()))
+    }
+
+    /// Warns about transactions and corruption. `treatment` describes the uncommitted changes.
+    fn end(self, treatment: &str, out: &mut Output) -> CliResult {
+        let (status, recovery) = (self.reader.end(out)?, &self.db.recovery);
+        if recovery.open_count() > 0 {
+            let transactions = plural(recovery.open_count(), "uncommitted transaction");
+            out.warn(format_args!("the changes of {transactions} {treatment}"));
+        }
+        if recovery.unreadable_count == 0 {
+            return Ok(status);
+        }
+        let rows = plural(recovery.unreadable_count, "row");
+        out.warn(format_args!(
+            "could not read {rows} of the transaction logs, so the output may include uncommitted or deleted records"
+        ));
+        Ok(status.combine(Status::Losses))
+    }
+}
+
+/// Receives a record's row, and returns whether to continue.
+type RecordVisitor<'v> = dyn FnMut(RowKey<'_>, &[u8], &mut Output) -> CliResult<bool> + 'v;
+
+fn row_of(stored: &[u8]) -> Option<RowKey<'_>> {
+    RowKey::from_sort_key(Keyspace::split(stored).1)
+}
+
+/// Tests a record's key as JSON. A string is also tested without its quotes and escapes.
+fn key_matches(row: RowKey<'_>, test: &dyn Fn(&[u8]) -> bool) -> bool {
+    let key = browser_storage::record_key(row).json;
+    test(json::shown(&key).as_bytes())
+        || json::as_string(&key).is_some_and(|it| test(it.as_bytes()))
+}
+
+/// A decoded record.
+#[derive(Serialize)]
+struct Record {
+    database: String,
+    store: String,
+    key: Option<Box<RawValue>>,
+    value: Option<Box<RawValue>>,
+    /// True if the key or value contains a placeholder.
+    undecoded: Option<bool>,
+}
+
+impl Record {
+    fn decode(
+        db: &IndexedDb,
+        row: RowKey<'_>,
+        value: Option<(&[u8], RecordAge)>,
+        out: &Output,
+    ) -> Record {
+        let [database, store] = db.names(row);
+        let DecodedJson { json: key, is_complete } = browser_storage::record_key(row);
+        let value =
+            value.map(|(value, age)| browser_storage::record_value(Some(db), row, value, age));
+        let is_complete = is_complete && value.as_ref().is_none_or(|it| it.is_complete);
+        out.count_record(is_complete);
+        let (value, undecoded) = (value.map(|it| it.json), (!is_complete).then_some(true));
+        Record { database, store, key: Some(key), value, undecoded }
+    }
+
+    /// Joins the database, the object store and the key.
+    fn label(&self, separator: &str) -> String {
+        let [database, store] =
+            [&self.database, &self.store].map(|it| Encoding::Escape.encode(it.as_bytes()));
+        [database, store, self.key.as_deref().map(json::shown).unwrap_or_default()].join(separator)
+    }
+
+    fn print(mut self, options: &ScanArgs, out: &mut Output) -> CliResult<()> {
+        if out.is_json() {
+            self.key.take_if(|_| options.values_only);
+            return out.report(fields!("record", ..record: self));
+        }
+        let label = (!options.values_only).then(|| self.label("\t"));
+        let columns: Vec<_> =
+            label.into_iter().chain(self.value.as_deref().map(json::shown)).collect();
+        out.bytes(columns.join("\t").as_bytes())?;
+        out.bytes(if options.null { b"\0" } else { b"\n" })
+    }
+
+    fn print_version(
+        self,
+        version: &KeyVersion<'_>,
+        fate: VersionFate,
+        options: &FindArgs,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let KeyVersion { seqno, kind, place, .. } = version;
+        if out.is_json() {
+            let place = fields!(path: ByteString::of(place.path), level: place.level(), offset: place.offset);
+            return out.report(fields!("record", ..record: self, seqno, kind, ..fate, ..place));
+        }
+        let value = self.value.as_deref().map(json::shown);
+        if options.view.is_pretty(out) {
+            let state = format!("  #{seqno}  {fate}  ");
+            out.spans(&[(BOLD, &self.label("  ")), (PLAIN, &state), (DIM, &short_place(place))])?;
+            return out.line(format_args!("    {}", value.as_deref().unwrap_or("(deleted)")));
+        }
+        let (label, value, place) =
+            (self.label("\t"), value.unwrap_or_default(), long_place(place));
+        out.line(format_args!("{label}\t#{seqno}\t{kind}\t{value}\t{fate}\t{place}"))
+    }
+}
