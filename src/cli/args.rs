@@ -11,6 +11,7 @@ mod dump_programs;
 mod groups;
 pub(crate) mod help;
 mod hyphens;
+mod optional_kind;
 mod spellings;
 mod suggestions;
 mod verbs;
@@ -71,13 +72,13 @@ pub(crate) struct Common {
     /// which does not escape values in a pipe or file.
     #[arg(long, global = true, value_name = "ENCODING")]
     pub enc: Option<Encoding>,
-    /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's local storage
+    /// Decode values: numbers, times, UUIDs, JSON, MessagePack or a browser's storage
     ///
     /// KIND is uint-be, uint-le, int-be, int-le, time, time-le, uuid, json, msgpack, text (embedded
     /// in other bytes), tuple (a typed key of the Rust library) or chromium. If KIND is omitted, it
-    /// is chromium, which also decodes keys. A value that cannot be decoded is shown as usual. With
-    /// --json, `get`, `scan` and `find` still print the original bytes, and add the fields `decoded`
-    /// and `decoded_key`.
+    /// is chromium, which decodes the keys and values of local storage, session storage and
+    /// IndexedDB. A value that is not of this KIND is shown as usual. With --json, `get`, `scan` and
+    /// `find` still print the original bytes, and add the fields `decoded` and `decoded_key`.
     #[arg(long, global = true, value_name = "KIND", hide_possible_values = true)]
     #[arg(num_args = 0..=1, default_missing_value = "chromium")]
     pub decode: Option<Decoder>,
@@ -204,6 +205,7 @@ fn apply_color(words: &[OsString]) {
 
 /// Matches a command line against a definition, to which it adds the command `help`.
 fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResult<ArgMatches> {
+    let words = &optional_kind::with_default_kind(define, words.to_vec())[..];
     let program = || {
         let program = define();
         // For a dump program, an existing file named `help` takes precedence over the command.
@@ -226,6 +228,7 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     let words: Vec<OsString> = words.into_iter().collect();
     #[cfg(feature = "server")]
     let words = config::with_config_file(words)?;
+    let words = optional_kind::with_default_kind(definition::<Args>, words);
     let args = match cfg!(unix).then(|| parse_fast_path(&words)).flatten() {
         Some(args) => args,
         None => parse_any_command(&words)?,

@@ -80,6 +80,7 @@ pub(crate) fn run_parsed<A>(
     limits::raise_open_files();
     let ready = signals::install().map_err(CommandError::trying("install signal handlers"));
     let outcome = ready.and_then(|()| work(&args, &mut out));
+    let outcome = outcome.and_then(|status| out.end_decoding(status));
     signals::end(finish_command(outcome, &mut out))
 }
 

@@ -15,6 +15,7 @@ mod discover;
 mod doctor;
 mod family;
 mod files;
+pub(crate) mod indexeddb;
 pub mod journal;
 pub mod parts;
 pub mod records;
@@ -51,6 +52,8 @@ use table::ForeignTable;
 pub struct ForeignStore {
     dialect: Dialect,
     dir: PathBuf,
+    /// Filters and reorders the keys of an IndexedDB. No SSTable counts as ordered while it is set.
+    key_map: Option<indexeddb::KeyMap>,
     /// The last sequence number according to the manifest, or `None` if the manifest is unreliable.
     last_seqno: Option<u64>,
     families: BTreeMap<u32, ColumnFamily>,

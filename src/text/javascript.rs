@@ -14,6 +14,8 @@ mod writer;
 use crate::format::coding::ByteReader;
 use token::Tokens;
 
+pub(super) use writer::{date, number, undecoded};
+
 /// How many apparent headers [`value_in`] tries. Each attempt may read all of the input.
 const HEADER_COUNT_MAX: usize = 8;
 

@@ -96,6 +96,22 @@ pub(crate) fn with_controls_escaped(json: &[u8]) -> Option<Vec<u8>> {
     Some(escaped.into_bytes())
 }
 
+/// Formats compact JSON for text output.
+pub(crate) fn shown(json: &RawValue) -> String {
+    let escaped = with_controls_escaped(json.get().as_bytes());
+    escaped.and_then(|it| String::from_utf8(it).ok()).unwrap_or_else(|| json.get().to_owned())
+}
+
+/// Like [`shown`], but formats a string as escaped text without quotes.
+pub(crate) fn shown_unquoted(json: &RawValue) -> String {
+    as_string(json).map_or_else(|| shown(json), |text| Encoding::Escape.encode(text.as_bytes()))
+}
+
+/// Returns the text of a JSON string, or `None` for any other type.
+pub(crate) fn as_string(json: &RawValue) -> Option<String> {
+    serde_json::from_slice(json.get().as_bytes()).ok()
+}
+
 /// Serializes these fields as a JSON object.
 pub(crate) fn object(fields: &impl Serialize) -> Vec<u8> {
     let mut object = Vec::new();

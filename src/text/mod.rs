@@ -1,6 +1,7 @@
 //! Text formats for bytes, times and reports, shared by the tools and the server.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
+pub(crate) mod browser_storage;
 pub(crate) mod changes;
 pub(crate) mod charset;
 pub(crate) mod datetime;

@@ -32,7 +32,7 @@ mod scan;
 mod scripting;
 mod signals;
 mod stores;
-mod terminal;
+pub(crate) mod terminal;
 mod tour;
 mod usage;
 mod user_text;

@@ -275,6 +275,11 @@ pub(crate) struct FindArgs {
     /// Print the values instead of their sizes; use `beach rewind` to restore old values
     #[arg(long)]
     pub values: bool,
+    /// Find records of a browser's IndexedDB by their decoded keys, and print their values
+    ///
+    /// On a terminal, --decode selects this view too.
+    #[arg(long)]
+    pub records: bool,
     #[command(flatten)]
     pub view: crate::cli::view::ViewArgs,
 }

@@ -117,7 +117,8 @@ fn show_difference(
             let (old_expires_ms, old_tag) =
                 (before.expires_ms, Some(before.tag).filter(|it| *it > 0));
             out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
-            let shown = format!("~ {}\t{} -> {}", out.key(key), out.value(old), out.value(new));
+            let values = [old, new].map(|value| out.value_of(Keyspace::split(key).1, value));
+            let shown = format!("~ {}\t{}", out.key(key), values.join(" -> "));
             let more = if old == new { ", other attributes" } else { "" };
             out.colored_line(YELLOW, &(shown + more), "")
         }
@@ -127,7 +128,8 @@ fn show_difference(
             let (value, attributes) = new.or(old).unwrap_or_default();
             let pair = fields!(..key: out.key_fields(key), value: ByteString(value), ..attributes);
             out.report(fields!(t: kind, ..pair))?;
-            let shown = format!("{sign} {}\t{}", out.key(key), out.value(value));
+            let value = out.value_of(Keyspace::split(key).1, value);
+            let shown = format!("{sign} {}\t{value}", out.key(key));
             out.colored_line(color, &shown, "")
         }
     }

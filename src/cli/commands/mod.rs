@@ -35,6 +35,7 @@ pub(crate) mod play;
 #[cfg(unix)]
 mod prompt;
 mod range;
+mod records;
 #[cfg(feature = "server")]
 mod remote;
 mod repair;

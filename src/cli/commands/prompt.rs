@@ -154,7 +154,7 @@ fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> Cl
         }
     };
     let mut out = Output::standard(&args.common);
-    let status = super::run(&args, &mut out)?;
+    let status = super::run(&args, &mut out).and_then(|status| out.end_decoding(status))?;
     out.flush_stdout().map(|()| status)
 }
 

@@ -121,6 +121,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     let mut store = ForeignStore {
         dialect,
         dir: dir.to_owned(),
+        key_map: None,
         last_seqno: state.last_seqno.filter(|_| !notes.findings.iter().any(is_unrecoverable)),
         families: families.collect(),
         tables: Arc::default(),

@@ -365,9 +365,10 @@ impl ForeignVersions {
     /// Fills the sort window from the WALs and from the SSTables that are not in bytewise order.
     fn fill(&mut self, is_first: bool) -> Result<()> {
         let ForeignVersions { reading, unordered, window, .. } = self;
-        let query = reading.query.clone();
+        let (query, key_map) = (reading.query.clone(), reading.store.key_map);
         let offer =
             |window: &mut SortWindow<_, _>, key: Vec<u8>, age, meta: VersionMeta, value: &[u8]| {
+                let Some(key) = super::indexeddb::map_key(key_map, key) else { return };
                 let is_plain = matches!(meta.kind, ForeignKind::Value | ForeignKind::Merge);
                 let value = if is_plain && !query.values { &[] } else { value };
                 let size = (key.len() + value.len()) as u64 + VERSION_SIZE;

@@ -53,14 +53,19 @@ pub(super) fn write<'a>(tokens: Tokens<'a>, blobs: &'a [BlobInfo]) -> Option<Des
 }
 
 /// Converts a number. As in `JSON.stringify`, `NaN` and the infinities become `null`.
-pub(super) fn number(number: f64) -> Value {
+pub(crate) fn number(number: f64) -> Value {
     let whole = number as i64;
     if whole as f64 == number && whole != i64::MAX { whole.into() } else { number.into() }
 }
 
 /// Converts a date to text. A date before 1970 stays a number of milliseconds.
-pub(super) fn date(ms: f64) -> Value {
+pub(crate) fn date(ms: f64) -> Value {
     if ms >= 0.0 { utc(ms as u64).into() } else { ms.into() }
+}
+
+/// Returns the placeholder for data that could not be decoded.
+pub(crate) fn undecoded(reason: &str) -> Value {
+    json!({"$type": "Undecoded", "reason": reason})
 }
 
 struct Writer<'a> {
@@ -361,7 +366,7 @@ impl<'a> Writer<'a> {
 
     fn placeholder(&mut self, reason: &str) -> Option<()> {
         self.is_complete = false;
-        self.put(&json!({"$type": "Undecoded", "reason": reason}))
+        self.put(&undecoded(reason))
     }
 
     fn text_field(&mut self, name: &str, text: &str) -> Option<()> {

@@ -1,5 +1,6 @@
 //! The files of other engines.
 
+mod browser_storage;
 mod detection;
 mod leveldb;
 mod logs;

@@ -152,6 +152,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let (rocks, browser) = (fixture("rocksdb/families"), fixture("leveldb/chromium"));
     run(&["scan", "--db", &rocks], "");
     run(&["scan", "--db", &browser, "--decode", "chromium"], "");
+    run(&["scan", "--db", &fixture("leveldb/indexeddb/chat.leveldb"), "--records"], "");
     let note = "_http://127.0.0.1:8571\\x00\\x01note1";
     run(&["get", note, "--enc", "escape", "--db", &browser, "--decode", "chromium"], "");
     run(&["get", "m00000", "m00001", "--db", &rocks, "--decode", "json"], "");
@@ -222,6 +223,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         ("get", "operand") | ("tour", "table") => !name.ends_with("_b64"),
         // These need a cluster's Raft log, or the dump tools.
         ("scan", "proposed") | ("tour", "output") => false,
+        // The tests of browser storage print this field.
+        ("scan", _) if name == "undecoded" => false,
         (verb, _) => name != "engine" && !INSPECTING.contains(&verb),
     };
     let documented = documented();

@@ -37,7 +37,7 @@ fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
 }
 
 /// Runs a command on a terminal, and returns whether it succeeded and what it showed.
-pub(super) fn run(mut command: Command) -> (bool, String) {
+pub(crate) fn run(mut command: Command) -> (bool, String) {
     let (mut main, terminal) = open();
     let stream = || Stdio::from(terminal.try_clone().expect("a descriptor"));
     command.stdin(stream()).stdout(stream()).stderr(stream());

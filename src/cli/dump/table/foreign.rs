@@ -249,6 +249,8 @@ fn entry(
             seqno,
             kind: kind.id(),
             value: value.map(ByteString),
+            decoded_key: dump.out.decoded_key(key),
+            decoded: value.and_then(|value| dump.out.decoded_of(key, value)),
             to: to.map(ByteString),
         ));
     }
@@ -258,7 +260,7 @@ fn entry(
     version_into(dump, line, (key, seqno, kind));
     if let Some(value) = value {
         line.extend_from_slice(b" = \"");
-        dump.out.value_into(line, value);
+        dump.out.value_of_into(line, key, value);
         line.push(b'"');
     }
     line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());

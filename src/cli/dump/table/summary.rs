@@ -268,7 +268,7 @@ fn foreign_row(out: &Output, prefix: &str, entry: &ForeignEntry<'_>) -> EntryRow
     let value = match entry.kind {
         ForeignKind::Deletion => String::new(),
         ForeignKind::RangeDeletion => range_end(out, entry.value),
-        _ => out.value(entry.value),
+        _ => out.value_of(entry.key, entry.value),
     };
     EntryRow {
         seqno: entry.seqno.to_string(),

@@ -301,7 +301,7 @@ impl ForeignLogDump<'_> {
         (row.op, row.value) = match op.kind {
             ForeignKind::Deletion => ("del", String::new()),
             ForeignKind::RangeDeletion => ("del range", range_end(out, Some(op.value))),
-            kind => (kind.id(), or_empty(out.value(op.value))),
+            kind => (kind.id(), or_empty(out.value_of(op.key, op.value))),
         };
         if self.is_old(&op) {
             row.state = if family.is_some() { "flushed" } else { "dropped" };
@@ -329,6 +329,8 @@ impl ForeignLogDump<'_> {
                 keyspace,
                 key: ByteString(op.key),
                 value: value.map(ByteString),
+                decoded_key: dump.out.decoded_key(op.key),
+                decoded: value.and_then(|value| dump.out.decoded_of(op.key, value)),
                 to: to.map(ByteString),
                 prepared: op.is_prepared.then_some(true),
                 old: is_old.then_some(true),
@@ -350,7 +352,7 @@ impl ForeignLogDump<'_> {
         );
         if let Some(value) = value {
             line.extend_from_slice(b" = \"");
-            dump.out.value_into(&mut line, value);
+            dump.out.value_of_into(&mut line, op.key, value);
             line.push(b'"');
         }
         line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());

@@ -179,7 +179,7 @@ fn sized(
     (size <= SIZE_MAX as u64).then(|| (Some(size as usize), &block[reader.position()..]))
 }
 
-fn snappy(packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn snappy(packed: &[u8], content: &mut Vec<u8>) -> Option<()> {
     // Three compressed bytes expand to at most 64 bytes.
     let size_max = packed.len().saturating_mul(22).min(SIZE_MAX);
     content.resize(snap::raw::decompress_len(packed).ok().filter(|size| *size <= size_max)?, 0);
