@@ -11,6 +11,8 @@
 //!   depending on the first input byte.
 //! - Inspection tools, read-only handles and a failed open leave every file unchanged.
 
+#[cfg(feature = "cli")]
+mod browser_storage;
 mod decoders;
 mod files;
 #[cfg(feature = "cli")]
@@ -72,6 +74,8 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("table", files::table),
     ("store", store),
     ("archive", archive),
+    #[cfg(feature = "cli")]
+    ("browser_storage", browser_storage::rows),
     #[cfg(feature = "cli")]
     ("foreign_content", foreign::content),
     #[cfg(feature = "cli")]
