@@ -95,7 +95,7 @@ async function show() {
   if (!asked) return showText(store);
 
   const {line, ...only} = asked, part = view.isWhole ? {} : {skip: (at.page ?? 0) * PAGE, take: PAGE + 1};
-  const mine = job = run({files: at.view === 'command' ? files : store.files, line, only: {...only, ...part}}, (data) => {
+  const mine = job = run({files: at.view === 'command' ? files : store.inputs, line, only: {...only, ...part}}, (data) => {
     if (data.read) fill($('state'), working('Working', data.read, 'job'));
     lines.push(...data.lines ?? []);
     places.push(...data.places ?? []);

@@ -80,6 +80,11 @@ export function storesIn(files) {
     folder.hasParts ||= !!toolOf(path) && (!path.endsWith('.log') || dir.startsWith(LOOSE));
   }
   const all = [...folders.values()], known = all.filter((it) => it.isStore || it.hasParts), order = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
-  for (const folder of all) folder.files.sort(([a], [b]) => order(a, b));
+  for (const folder of all) {
+    folder.files.sort(([a], [b]) => order(a, b));
+    folder.inputs = [...folder.files];
+  }
+  // A command on the IndexedDB `NAME.leveldb` also reads the large values in `NAME.blob`.
+  for (const [path, file] of files) folders.get(path.replace(/\.blob(\/[0-9a-f]+){3}$/, '.leveldb'))?.inputs.push([path, file]);
   return (known.length ? known : all).sort((a, b) => !!b.isWhole - !!a.isWhole || order(a.dir, b.dir));
 }

@@ -13,9 +13,11 @@ async function learn(store) {
   store.keyspaces = told.filter((it) => it.t === 'keyspace').map((it) => it.name);
   // Only a command that could open the store has a summary.
   store.engine = told.filter((it) => it.t === 'summary').map((it) => it.engine ?? 'beachdb')[0];
-  const isBrowsers = /Local Storage|indexeddb/i.test(store.dir) || store.engine === 'leveldb' && (await ask('scan', '--prefix', 'META:', '--limit', '1', '--count'))[0] === '1';
-  // Session storage has its text in UTF-16.
-  return {decode: isBrowsers ? 'chromium' : /Session Storage/.test(store.dir) ? 'text' : '', keyspace: store.keyspaces.includes('default') ? '' : store.keyspaces[0] ?? ''};
+  // `--records` prints a count only for an IndexedDB, whatever its folder is named.
+  store.isIndexedDb = store.engine === 'leveldb' && (await ask('scan', '--records', '--limit', '0', '--count')).length > 0;
+  const hasPrefix = async (prefix) => store.engine === 'leveldb' && (await ask('scan', '--prefix', prefix, '--limit', '1', '--count'))[0] === '1';
+  const isBrowsers = store.isIndexedDb || /(Local|Session) Storage|indexeddb/i.test(store.dir) || await hasPrefix('META:');
+  return {decode: isBrowsers ? 'chromium' : '', keyspace: store.keyspaces.includes('default') ? '' : store.keyspaces[0] ?? ''};
 }
 
 /** Gives a store its `keyspaces` and its `engine`, and returns the settings to show it with. */
@@ -52,7 +54,7 @@ export async function search(section, stores, has) {
     const settings = await describe(store), names = store.keyspaces.filter((it) => it !== 'default');
     for (const keyspace of ['', ...names]) {
       if (mine !== searching) return;
-      mine.job = collect(store.files, VIEWS.find.ask(store, {...settings, keyspace}).line, {has, columns: 4, take: COUNTED_MAX});
+      mine.job = collect(store.inputs, VIEWS.find.ask(store, {...settings, keyspace}).line, {has, columns: store.isIndexedDb ? 6 : 4, take: COUNTED_MAX});
       const {lines, status} = await mine.job.ended, isWhole = status === 0 || status === 1;
       if (mine !== searching) return;
       const words = [lines.length > 0 && `${count(lines.length, 'version')}${lines.length === COUNTED_MAX ? ' or more' : ''}`, !isWhole && 'not all of it could be read'].filter(Boolean).join('; ');

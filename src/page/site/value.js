@@ -1,6 +1,7 @@
 // One value, whole and exact: lists shorten and escape it. It comes from the same command, with `--json`.
 
 import {run} from './engine.js';
+import {showsRecords} from './views.js';
 import {bytes, download} from '../words.js';
 
 const $ = (id) => document.getElementById(id);
@@ -9,7 +10,8 @@ const $ = (id) => document.getElementById(id);
 const SHOWN_MAX = 1 << 20;
 
 /** What a record's value stands for, if it is read as text; otherwise its bytes. */
-function contentOf({decoded, value, value_b64: packed}, decode) {
+function contentOf({t, decoded, value, value_b64: packed}, decode) {
+  if (t === 'record') return contentOf({decoded: value}, decode);
   if (decoded !== undefined && (decode === 'chromium' || decode === 'text')) return new Blob([typeof decoded === 'string' ? decoded : JSON.stringify(decoded)]);
   return new Blob([value ?? Uint8Array.from(atob(packed), (it) => it.charCodeAt(0))]);
 }
@@ -19,8 +21,8 @@ export async function showValue(store, at, view, place) {
   const field = $('whole').querySelector('textarea'), parts = [];
   [field.value, $('size').textContent, $('copy').disabled, $('store-it').disabled] = ['', 'Reading …', true, true];
   $('whole').showModal();
-  const line = view.ask(store, at).line.replace('beach', 'beach --json'), only = {has: `{"t":"${view.record}"`, skip: place, take: 1};
-  const {ended, stop} = run({files: store.files, line, only, saves: true}, (data) => data.bytes && parts.push(data.bytes));
+  const line = view.ask(store, at).line.replace('beach', 'beach --json'), only = {has: `{"t":"${showsRecords(store, at) ? 'record' : view.record}"`, skip: place, take: 1};
+  const {ended, stop} = run({files: store.inputs, line, only, saves: true}, (data) => data.bytes && parts.push(data.bytes));
   $('whole').onclose = () => $('whole').open || stop();
   const {notes, isStopped} = await ended;
   if (isStopped) return;

@@ -14,6 +14,9 @@ export const beach = (store, ...words) => lineOf('beach', '--db', pathOf(store.d
 
 const hasDecodedKeys = (at) => !!at.decodeKeys || at.decode === 'chromium';
 
+/** Whether the views list the records of an IndexedDB. Any other choice of decoders lists the stored rows. */
+export const showsRecords = (store, at) => store.isIndexedDb && at.decode === 'chromium' && !at.decodeKeys;
+
 /** An escape as the tools print it, or another character that means something in a pattern. */
 const SPECIAL = /\\(?:x[0-9a-f]{2}|[\\tnr])|[\\*?[]/gi;
 
@@ -49,6 +52,15 @@ const opener = (row) => html`<button type="button" class="link" data-open="${row
 const table = (heads, rows) => rows.length > 0 && html`<table><thead><tr>${heads.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
   <tbody>${rows.map((row) => html`<tr>${row.map((cell, i) => html`<td data-head="${heads[i]}">${cell}</td>`)}</tr>`)}</tbody></table>`;
 
+/** A table of tab-separated lines. A record's line starts with two names, and `draw` gets the remaining cells. */
+function tableOf(lines, isRecords, heads, draw) {
+  const names = isRecords ? ['database', 'store'] : [];
+  return table([...names, ...heads], lines.map((line, row) => {
+    const cells = line.split('\t');
+    return [...cells.slice(0, names.length), ...draw(cells.slice(names.length), row)];
+  }));
+}
+
 /** A place in a file, as a way there. */
 function place(store, path, offset, label) {
   const file = `${store.dir}/${nameOf(path)}`;
@@ -67,13 +79,13 @@ const keys = {
   form: (at) => html`${field(at, 'has', 'Key or value contains')}${!hasDecodedKeys(at) && field(at, 'from', 'From this key on')}${submit('Show')}<span></span>
     ${SAVE_LIST}${saver('dump', 'Save as a dump', 'The whole store, byte for byte, as beach load reads it')}`,
   ask(store, at) {
+    if (showsRecords(store, at)) return {line: beach(store, 'scan', '--records'), has: at.has};
     const from = hasDecodedKeys(at) ? '' : escaped(at.from ?? '');
     return {line: beach(store, within(at), readings(at), encoding(from), 'scan', from ? ['--from', from] : null), has: at.has};
   },
-  draw: (lines, store, at) => table(['key', 'value', 'whole'], lines.map((line, row) => {
-    const [key, value] = line.split('\t');
+  draw: (lines, store, at) => tableOf(lines, showsRecords(store, at), ['key', 'value', 'whole'], ([key, value], row) => {
     return [go({view: 'find', key, mode: 'is', has: '', gone: ''}, excerpt(key) || html`<i>the empty key</i>`), excerpt(value, at.has), opener(row)];
-  })),
+  }),
   record: 'entry',
   // The command says so only at its end, which is pages away.
   caveat: ({engine}) => (engine === 'rocksdb' || engine === 'pebble') && 'A key whose value only its program can put together, from merge operands, is not in this list: Find shows them.',
@@ -89,17 +101,21 @@ const find = {
     ${field(at, 'key', 'this', 'anything')}
     <label class="box"><input type="checkbox" name="gone" ${at.gone && 'checked'}>Only what is gone</label>${submit('Find')}<span></span>${SAVE_LIST}`,
   ask(store, at) {
-    const {key = '', mode = 'has'} = at, isDecoded = hasDecodedKeys(at);
+    const {key = '', mode = 'has'} = at, isDecoded = hasDecodedKeys(at), filter = {has: at.has, lacks: at.gone ? '\treturned\t' : undefined};
+    if (showsRecords(store, at)) {
+      const selector = {has: ['--match', '--', `*${key.replace(/[\\*?[]/g, '\\$&')}*`], begins: ['--prefix', '--', key], is: ['--', key]}[mode];
+      return {line: beach(store, 'find', '--records', selector), ...filter};
+    }
     // Only a pattern is held against keys as they are shown.
     const [option, sought] = key && (mode === 'has' || isDecoded) ? ['--match', `${mode === 'has' ? '*' : ''}${pattern(key, isDecoded)}${mode === 'is' ? '' : '*'}`] : [mode === 'is' ? null : '--prefix', escaped(key)];
-    return {line: beach(store, within(at), readings(at), encoding(sought), 'find', '--values', option, '--', sought), has: at.has, lacks: at.gone ? '\treturned\t' : undefined};
+    return {line: beach(store, within(at), readings(at), encoding(sought), 'find', '--values', option, '--', sought), ...filter};
   },
-  draw: (lines, store, at) => table(['key', 'version', 'value', 'whole', 'fate', 'where'], lines.map((line, row) => {
-    const [key, seqno, kind, value, fate, where = '', ...more] = line.split('\t'), inStore = where.slice(pathOf(store.dir).length + 1), offset = +(/ at (0x\w+)/.exec(inStore)?.[1] ?? 0);
+  draw: (lines, store, at) => tableOf(lines, showsRecords(store, at), ['key', 'version', 'value', 'whole', 'fate', 'where'], (cells, row) => {
+    const [key, seqno, kind, value, fate, where = '', ...more] = cells, inStore = where.slice(pathOf(store.dir).length + 1), offset = +(/ at (0x\w+)/.exec(inStore)?.[1] ?? 0);
     const isGone = kind?.startsWith('DEL');
     return [excerpt(key), `${seqno} ${kind}`, isGone ? '' : excerpt(value, at.has), !isGone && opener(row), html`<span class="${fate === 'returned' ? 'good' : isGone ? 'bad' : ''}">${fate}</span>`,
       html`${place(store, inStore.split(' ')[0], offset, inStore)}${more.map((it) => html`<small>${it}</small>`)}`];
-  })),
+  }),
   record: 'found',
   nothing: (at, store) => `No version in any file fits.${elsewhere(store)}`,
   legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here. merged: one of the pieces of a value. dead: in a file that the store does not use, or no manifest tells.',
