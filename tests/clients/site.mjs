@@ -233,8 +233,10 @@ async function profile() {
   await app.evaluate(async (vault, chat) => {
     const done = (request, event = 'success') => new Promise((resolve) => { request.addEventListener(event, () => resolve(request.result)); });
     localStorage.vault = vault;
+    // Random digits do not compress enough to stay in LevelDB, so this value goes to the .blob folder.
+    const large = {word: 'quince', noise: Array.from({length: 20_000}, Math.random).join('')};
     const opening = Object.assign(indexedDB.open('chats'), {onupgradeneeded: () => opening.result.createObjectStore('all')}), db = await done(opening);
-    for (const change of [(all) => all.put(chat, 1), (all) => all.delete(1)]) await done(change(db.transaction('all', 'readwrite').objectStore('all')).transaction, 'complete');
+    for (const change of [(all) => all.put(chat, 1), (all) => all.delete(1), (all) => all.put(large, 'ключ')]) await done(change(db.transaction('all', 'readwrite').objectStore('all')).transaction, 'complete');
   }, VAULT, CHAT);
   await other.close();
 
@@ -252,6 +254,14 @@ async function profile() {
     await pressed('Close');
     await click('#all');
   }
+
+  // The list still has only the IndexedDB. Its one current record is read from the .blob folder.
+  await then(() => click('#many li button'));
+  await press('Keys');
+  await submit({has: ''});
+  assert.deepEqual((await rows()).map((row) => row.map((cell) => cell.slice(0, 16))), [['chats', 'all', '"ключ"', '{"word":"quince"']]);
+  await then(() => click('#answer tbody [data-go]'));
+  assert.deepEqual((await rows()).map((row) => [row[2], row[5]]), [['"ключ"', 'returned']]);
 }
 
 /** Every moment with every disk: no acknowledged write is lost, and the page tells truly whether the other one is there. */
