@@ -79,3 +79,6 @@ fn open_envelope(bytes: &[u8]) -> Option<(u8, &[u8])> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -107,6 +107,19 @@ fn value(bytes: &[u8]) {
     let tuple = crate::text::Decoder::Tuple;
     assert_eq!(tuple.decode(bytes).is_some(), is_typed_key);
     assert_eq!(tuple.show(bytes).is_some_and(|it| !it.contains(char::is_control)), is_typed_key);
+    javascript_value(bytes);
+}
+
+/// A JavaScript value becomes valid JSON, whose size is linear in the size of the input.
+#[cfg(feature = "cli")]
+fn javascript_value(bytes: &[u8]) {
+    use crate::text::javascript::{BlobInfo, deserialize, value_in};
+    let with_header = deserialize(&[b"\xff\x14\xff\x0f", bytes].concat(), &[BlobInfo::default()]);
+    for value in [value_in(bytes), with_header].into_iter().flatten() {
+        let json = value.json;
+        assert!(json.len() <= (1 << 20) + 256 * bytes.len(), "{} bytes of JSON", json.len());
+        assert!(serde_json::from_str::<serde::de::IgnoredAny>(&json).is_ok(), "{json}");
+    }
 }
 
 /// The request parser returns the same requests and errors however the input is split into chunks.

@@ -62,7 +62,7 @@ pub(super) enum Container {
     Error,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Text<'a> {
     Latin1(&'a [u8]),
     Utf8(&'a [u8]),
