@@ -6,7 +6,7 @@ import path from 'node:path';
 import puppeteer from 'puppeteer-core';
 
 export const [, , what, address, home] = process.argv;
-export const launch = (options) => puppeteer.launch({...options, executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage'], protocolTimeout: 3_600_000});
+export const launch = (options, flags = []) => puppeteer.launch({...options, executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', ...flags], protocolTimeout: 3_600_000});
 export const browser = await launch();
 export const page = await browser.newPage(), complaints = [], report = {};
 page.on('console', (m) => ['error', 'warn'].includes(m.type()) && complaints.push(m.text()));

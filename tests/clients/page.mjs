@@ -6,6 +6,7 @@ import path from 'node:path';
 import {address, browser, click, complaints, home, open, page, report, says, show, showAll, text, type, until, wait, what} from './page-browser.mjs';
 import {facts, memory} from './page-facts.mjs';
 import {keyspaces, newKeyspace} from './page-keyspaces.mjs';
+import {writeProfile} from './profile.mjs';
 import {siteVisits} from './site.mjs';
 
 /** The picture is a function of the events: here are some that seldom come. */
@@ -49,6 +50,7 @@ async function checkLesson() {
 }
 
 const visits = {
+  writeProfile,
   facts,
   memory,
   keyspaces,
@@ -205,7 +207,7 @@ const visits = {
 
 try {
   await page.setViewport({width: 1280, height: 800});
-  if (what !== 'facts' && !(what in siteVisits)) await open(address);
+  if (what !== 'facts' && what !== 'writeProfile' && !(what in siteVisits)) await open(address);
   await visits[what]();
   if (complaints.length) throw new Error(complaints.join('\n'));
   console.log(JSON.stringify(report));

@@ -1,5 +1,7 @@
 //! The files of other engines.
 
+#[cfg(feature = "server")]
+mod chromium_profile;
 mod detection;
 mod leveldb;
 mod logs;
