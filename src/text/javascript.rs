@@ -81,3 +81,6 @@ fn open_envelope(bytes: &[u8]) -> Option<(u8, &[u8])> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests;
