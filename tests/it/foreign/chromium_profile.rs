@@ -35,14 +35,16 @@ fn a_new_profile_is_read_as_the_page_stored_it() {
     }
     assert!(missing.is_empty(), "records are missing: {:?}", missing.keys());
 
+    // Each of the two databases has a tombstone and the value that it hides.
     let versions = records(&db, "find deleted --records --json");
     let values: Value = versions.iter().map(|version| version["value"].clone()).collect();
-    assert_eq!(values, json!([null, {"text": "удалено"}]));
+    assert_eq!(values, json!([null, {"text": "удалено"}, null, {"text": "удалено"}]));
 
-    let session = beach(&profile.join("Session Storage"), "scan --decode");
+    // Chromium deletes the session when it exits, but the items remain in the WAL.
+    let session = beach(&profile.join("Session Storage"), "find --match map-* --values --decode");
     for (name, value) in stored["session"].as_object().unwrap() {
-        let item = format!("{name}\t{}\n", value.as_str().unwrap());
-        assert!(session.contains(&item), "{item} is missing from {session}");
+        let has_item = |line: &str| line.contains(name) && line.contains(value.as_str().unwrap());
+        assert!(session.lines().any(has_item), "{name} is missing from {session}");
     }
 }
 
