@@ -61,7 +61,7 @@ pub struct DiffTotals {
 /// Counts the keys of another engine that are not plain key-value pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LeftOut {
-    /// Keys with merge operands. Their value depends on the application's merge operator.
+    /// Keys with merge operands that could not be merged, usually because the operator is unknown.
     #[serde(skip_serializing_if = "is_zero")]
     pub unmerged: u64,
     /// Keys with wide columns besides their value.
@@ -223,6 +223,15 @@ impl VisiblePairs {
                 self.is_wide = !version.detail.columns.is_empty();
                 self.value.clear();
                 self.value.extend_from_slice(version.value);
+                #[cfg(feature = "cli")]
+                if self.is_unmerged
+                    && let Some(merger) = self.versions.merge(&self.key)?
+                {
+                    self.is_wide = merger.is_wide;
+                    if let Some(value) = merger.finish() {
+                        (self.value, self.is_unmerged) = (value, false);
+                    }
+                }
                 return Ok(true);
             }
         }

@@ -6,22 +6,30 @@
 //!   merged directly only if the manifest or a full scan shows that it is in that order. All other
 //!   input is sorted first.
 //! - Bytes that pass their checksum but use an unknown feature cause [`Error::Unsupported`]. They
-//!   are not skipped, because they may change the meaning of other bytes.
+//!   are not skipped, because they may change the meaning of other bytes. Only an obsolete file
+//!   is skipped, with a finding.
 //! - Without a reliable manifest every file is read, and the version with the highest sequence
 //!   number wins.
 
+mod backup;
 mod check;
 mod discover;
 mod doctor;
 mod family;
 mod files;
 pub mod journal;
+pub(crate) mod merge;
+mod options;
 pub mod parts;
 pub mod records;
 mod replay;
+mod segments;
+mod stray;
+mod sub_batches;
 mod table;
 mod values;
 pub(super) mod versions;
+mod wal_dirs;
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -56,13 +64,16 @@ pub struct ForeignStore {
     families: BTreeMap<u32, ColumnFamily>,
     /// The SSTables, in the reverse of the order in which a read searches them.
     tables: Arc<Vec<PlacedTable>>,
-    /// The WALs, oldest first.
+    /// The WALs, oldest first. The segments of a Pebble WAL share its number.
     logs: Vec<StoreLog>,
     blobs: Arc<BlobFiles>,
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
-    /// The lines of the store's OPTIONS file that name other directories.
-    dir_options: Vec<String>,
+    options: Arc<options::StoreOptions>,
+    /// The user's merge settings, which take precedence over the OPTIONS file.
+    pub(crate) merge_override: merge::MergeSettings,
+    /// Messages that name the other directories from which files are read.
+    pub(crate) hints: Vec<String>,
     findings: Vec<Finding>,
 }
 
@@ -191,11 +202,15 @@ impl ForeignStore {
     /// Returns the name of a keyspace's comparator, if its order is known not to be bytewise.
     #[must_use]
     pub fn other_order(&self, keyspace: Keyspace) -> Option<&str> {
-        let family = self.families.get(&keyspace.0.saturating_sub(1))?;
+        let family = self.family_of(keyspace)?;
         family
             .comparator
             .as_deref()
             .filter(|_| family.key_format(keyspace).order != KeyOrder::Bytes)
+    }
+
+    fn family_of(&self, keyspace: Keyspace) -> Option<&ColumnFamily> {
+        self.families.get(&keyspace.0.saturating_sub(1))
     }
 
     /// Whether a reliable manifest lists the live files.
@@ -235,7 +250,7 @@ impl ForeignStore {
     /// OPTIONS file that contains `option`.
     fn missing(&self, code: Code, name: &str, option: &str) -> Finding {
         let mut what = "it is missing, but the store needs it".to_owned();
-        for line in self.dir_options.iter().filter(|line| line.contains(option)) {
+        for line in self.options.dir_lines().filter(|line| line.contains(option)) {
             what += &format!("; the OPTIONS file has {line}");
         }
         finding(code, &self.dir.join(name), what)
@@ -274,6 +289,18 @@ fn none_if_malformed<T>(
             Err(Error::Unsupported { path: file.path().into(), what })
         }
         decoded => Ok(decoded.ok()),
+    }
+}
+
+/// Converts an unsupported feature in an obsolete file to a finding, because that file cannot
+/// change the live data.
+fn skip_if_obsolete(is_live: bool, result: Result<()>) -> Result<Option<Finding>> {
+    match result {
+        Err(Error::Unsupported { path, what }) if !is_live => {
+            let what = format!("this obsolete file has content that was skipped: {what}");
+            Ok(Some(finding(Code::Orphan, &path, what)))
+        }
+        result => result.map(|()| None),
     }
 }
 

@@ -24,7 +24,9 @@ use run::{SortedRun, VersionSearch};
 use super::bytes::ByteSums;
 use super::finding::Finding;
 #[cfg(feature = "cli")]
-use super::foreign::{ForeignStore, versions::ForeignVersions};
+use super::foreign::{
+    ForeignStore, merge::MergeSettings, merge::Merger, versions::ForeignVersions,
+};
 use super::frames::FileExpectation;
 use super::table::TableWalk;
 use super::view::{StoreLog, StoreTable, StoreView};
@@ -123,6 +125,25 @@ impl Versions {
     pub fn of_foreign(store: &ForeignStore, query: VersionQuery) -> Result<Versions> {
         let foreign = Box::new(ForeignVersions::new(store, query)?);
         Ok(Versions { progress: foreign.progress(), source: VersionSource::Foreign(foreign) })
+    }
+
+    /// Overrides the merge operators that another engine's store records.
+    #[cfg(feature = "cli")]
+    pub(crate) fn with_merge_override(mut self, settings: &MergeSettings) -> Versions {
+        if let VersionSource::Foreign(foreign) = &mut self.source {
+            foreign.override_merge(settings);
+        }
+        self
+    }
+
+    /// Merges the operand that was just returned with the older versions of its `key`. Returns
+    /// `None` if the merge operator is unknown.
+    #[cfg(feature = "cli")]
+    pub(super) fn merge(&mut self, key: &[u8]) -> Result<Option<Merger>> {
+        match &mut self.source {
+            VersionSource::Native(_) => Ok(None),
+            VersionSource::Foreign(foreign) => foreign.merge(key),
+        }
     }
 
     /// Whether the versions come from another engine's store.

@@ -65,6 +65,9 @@ pub struct ForeignBatch<'a> {
     reader: ByteReader<'a>,
     next: u64,
     is_prepared: bool,
+    /// Whether an operation was read since the last transaction boundary.
+    has_ops: bool,
+    boundary_count: u64,
 }
 
 impl<'a> ForeignBatch<'a> {
@@ -79,7 +82,16 @@ impl<'a> ForeignBatch<'a> {
         let mut reader = ByteReader::new(record);
         let (first, count) = reader.u64().zip(reader.u32()).ok_or(Malformed)?;
         first.checked_add(count.into()).filter(|end| *end <= SEQNO_END).ok_or(Malformed)?;
-        let batch = ForeignBatch { first, count, dialect, reader, next: first, is_prepared: false };
+        let batch = ForeignBatch {
+            first,
+            count,
+            dialect,
+            reader,
+            next: first,
+            is_prepared: false,
+            has_ops: false,
+            boundary_count: 0,
+        };
         let (mut trial, mut found) = (batch.clone(), 0);
         while let Some(item) = trial.item()? {
             found += u64::from(matches!(item, BatchItem::Op(_)));
@@ -101,11 +113,23 @@ impl<'a> ForeignBatch<'a> {
         self.filter_map(|item| if let BatchItem::Op(op) = item { Some(op) } else { None })
     }
 
+    /// Returns the number of transaction boundaries that were read so far. A boundary is a prepare,
+    /// commit or rollback marker, or a no-op marker after an operation.
+    pub(crate) fn boundary_count(&self) -> u64 {
+        self.boundary_count
+    }
+
     fn item(&mut self) -> Result<Option<BatchItem<'a>>, ForeignDecodeError> {
         let reader = &mut self.reader;
-        let is_noop = |byte: &u8| (self.dialect, *byte) == (RocksDb, 13);
-        let Some(byte) = std::iter::from_fn(|| reader.u8()).find(|it| !is_noop(it)) else {
-            return Ok(None);
+        let byte = loop {
+            let Some(byte) = reader.u8() else { return Ok(None) };
+            let is_noop = (self.dialect, byte) == (RocksDb, 13);
+            if is_noop && self.has_ops || matches!(byte, 10..=12 | 21) {
+                (self.has_ops, self.boundary_count) = (false, self.boundary_count + 1);
+            }
+            if !is_noop {
+                break byte;
+            }
         };
         Ok(Some(match (self.dialect, byte) {
             (RocksDb | Pebble, 3) => BatchItem::Note(sized(reader)?),
@@ -127,6 +151,7 @@ impl<'a> ForeignBatch<'a> {
     }
 
     fn op(&mut self, byte: u8) -> Result<ForeignOp<'a>, ForeignDecodeError> {
+        self.has_ops = true;
         let ForeignBatch { dialect, reader, is_prepared, .. } = self;
         let (family, byte) = match WITH_FAMILY.iter().find(|it| (*dialect, byte) == (RocksDb, it.0))
         {

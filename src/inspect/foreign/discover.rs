@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::backup::Backup;
 use super::family::{ColumnFamily, KeyFormat, KeyOrder};
 use super::files::{FileOpener, ForeignName};
+use super::options::{self, StoreOptions};
 use super::records::{self, ForeignPart, RecordFile};
 use super::table::ForeignTable;
 use super::{ForeignNotes, ForeignStore, PlacedTable, finding, is_table};
@@ -25,22 +27,24 @@ use crate::inspect::view::{StoreLog, StoreTable};
 use crate::types::{FileNumber, Level};
 use crate::vfs::{self, File, Vfs, open_if_exists};
 
-/// The number of bytes to read from an OPTIONS file, and from a WAL to find its first batch.
+/// The number of bytes to read from a WAL to find its first batch.
 const HEAD_MAX: u64 = 256 << 10;
-
-/// The options that name other directories.
-const DIR_OPTIONS: [&str; 4] = ["wal_dir", "db_paths", "cf_paths", "blob_dir"];
 
 type NumberedFiles = BTreeMap<u64, Arc<dyn File>>;
 
-/// The SSTables, WALs and blob files in a directory, by file number.
+/// WAL files by WAL number and segment index.
+type LogFiles = BTreeMap<(u64, u64), Arc<dyn File>>;
+
+/// The SSTables, WALs and blob files of a store, by file number.
 #[derive(Default)]
 struct DataFiles {
     tables: NumberedFiles,
-    logs: NumberedFiles,
+    logs: LogFiles,
     blobs: NumberedFiles,
     /// SSTables whose names contain no file number.
     nameless: Vec<Arc<dyn File>>,
+    /// The number of files that were opened.
+    count: u64,
 }
 
 pub(super) fn is_unrecoverable(found: &Finding) -> bool {
@@ -112,6 +116,8 @@ fn current(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<Result<Arc<dyn
 }
 
 pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignStore> {
+    let newest_backup = Backup::newest_in(vfs, dir);
+    let dir = &newest_backup.as_ref().map_or_else(|| dir.to_owned(), Backup::private_dir);
     let mut notes = ForeignNotes::default();
     let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
     let families = state.families.iter().map(|(number, it)| {
@@ -127,23 +133,34 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         logs: Vec::new(),
         blobs: Arc::default(),
         others: Vec::new(),
-        dir_options: Vec::new(),
+        options: Arc::default(),
+        merge_override: Default::default(),
+        hints: newest_backup.iter().map(Backup::hint).collect(),
         findings: notes.findings,
     };
     // List the files after reading the manifest. A WAL created in between is then included, and a
     // WAL deleted in between is reported as missing.
     let names = live_files::list(vfs, dir)?;
-    let files = store.classify_files(vfs, &names, manifest.as_deref())?;
+    store.options = Arc::new(StoreOptions::read(vfs, dir, &names)?);
+    // A RocksDB checkpoint has the `wal_dir` option of its source, but not the source's WALs.
+    let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK")
+        || dialect == Dialect::Pebble && store.options.dir("wal_dir").is_some();
+    let mut files = DataFiles::default();
+    store.classify_files(vfs, (dir, &names), manifest.as_deref(), &mut files)?;
+    match Backup::of_private_dir(vfs, dir) {
+        Some(backup) => store.add_backup_files(vfs, &backup, &mut files)?,
+        None => store.add_wal_dirs(vfs, was_opened, &mut files)?,
+    }
     if let Some(manifest) = manifest.filter(|_| store.has_manifest()) {
-        let was_opened = names.iter().any(|name| name == "IDENTITY" || name == "LOCK");
         let mut missing = store.missing_tables(&state, &files);
-        let logs = store.missing_logs(&state, &files.logs, was_opened)?;
+        let logs = store.missing_logs((&state, &manifest), &files.logs, was_opened)?;
         // Newer SSTables alone do not prove that the manifest is out of date, since a running store
         // has them too. A referenced file must also be missing. RocksDB and Pebble can keep their
         // WALs in another directory, so for them a missing WAL is evidence only if this directory
         // holds another WAL.
         let is_gone = !missing.is_empty()
-            || !logs.is_empty() && (dialect == Dialect::LevelDb || !files.logs.is_empty());
+            || logs.iter().any(Finding::is_damage)
+                && (dialect == Dialect::LevelDb || !files.logs.is_empty());
         missing.extend(logs);
         if is_gone && files.tables.keys().next_back().copied() >= state.next_file {
             let what = "the manifest references missing files, and newer SSTables exist that it does not reference";
@@ -160,13 +177,15 @@ impl ForeignStore {
     fn classify_files(
         &mut self,
         vfs: &dyn Vfs,
-        names: &[String],
+        (dir, names): (&Path, &[String]),
         manifest: Option<&Path>,
-    ) -> Result<DataFiles> {
-        let (mut files, opener) = (DataFiles::default(), FileOpener::new(vfs, &self.dir)?);
+        files: &mut DataFiles,
+    ) -> Result<()> {
+        let (opener, first) = (FileOpener::new(vfs, dir)?, files.count);
+        files.count += names.len() as u64;
         // The newest files are the most likely to be deleted soon, so hold them open first.
-        for (count, name) in (0..).zip(names.iter().rev()) {
-            let path = self.dir.join(name);
+        for (count, name) in (first..).zip(names.iter().rev()) {
+            let path = dir.join(name);
             if live_files::is_dir(vfs, &path) {
                 continue;
             }
@@ -175,7 +194,12 @@ impl ForeignStore {
             // it replaces the other.
             let (what, file) = match ForeignName::of(name) {
                 ForeignName::Table(number) => (ByteUse::Orphans, files.tables.insert(number, file)),
-                ForeignName::Log(number) => (ByteUse::Orphans, files.logs.insert(number, file)),
+                ForeignName::Log(number) => {
+                    (ByteUse::Orphans, files.logs.insert((number, 0), file))
+                }
+                ForeignName::Segment(number, index) if self.dialect == Dialect::Pebble => {
+                    (ByteUse::Orphans, files.logs.insert((number, index), file))
+                }
                 ForeignName::Blobs(number) => (ByteUse::Orphans, files.blobs.insert(number, file)),
                 ForeignName::Random if is_table(&*file) => {
                     files.nameless.push(file);
@@ -183,17 +207,72 @@ impl ForeignStore {
                 }
                 ForeignName::Manifest if manifest == Some(&path) => (ByteUse::Manifest, Some(file)),
                 ForeignName::Manifest => (ByteUse::History, Some(file)),
-                ForeignName::Options if self.dir_options.is_empty() => {
-                    self.dir_options = dir_options(&*file)?;
-                    (ByteUse::Unknown, Some(file))
-                }
                 ForeignName::Marker(..) => (ByteUse::Names, Some(file)),
                 _ if name == "CURRENT" || name == "LOCK" => (ByteUse::Names, Some(file)),
                 _ => (ByteUse::Unknown, Some(file)),
             };
-            self.others.extend(file.map(|it| it.size()).transpose()?.map(|size| (what, size)));
+            let Some(file) = file else { continue };
+            if matches!(what, ByteUse::Unknown | ByteUse::Orphans) {
+                self.report_if_stray(&file)?;
+            }
+            self.others.push((what, file.size()?));
         }
-        Ok(files)
+        Ok(())
+    }
+
+    /// Adds the shared files of a backup, and reports the backup's missing WALs.
+    fn add_backup_files(
+        &mut self,
+        vfs: &dyn Vfs,
+        backup: &Backup,
+        files: &mut DataFiles,
+    ) -> Result<()> {
+        let opener = FileOpener::new(vfs, &self.dir)?;
+        for (count, (role, path)) in (files.count..).zip(backup.files(vfs)?) {
+            match (role, opener.open(&path, count)?) {
+                (ForeignName::Table(number), Some(file)) => _ = files.tables.insert(number, file),
+                (ForeignName::Blobs(number), Some(file)) => _ = files.blobs.insert(number, file),
+                (ForeignName::Log(_), None) => {
+                    let what = "it is missing, but the backup lists it";
+                    self.findings.push(finding(Code::LogMissing, &path, what));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the WALs in the directories that the OPTIONS file names. The `wal_dir` is ignored if
+    /// the WALs were copied into the store's own directory.
+    fn add_wal_dirs(
+        &mut self,
+        vfs: &dyn Vfs,
+        was_opened: bool,
+        files: &mut DataFiles,
+    ) -> Result<()> {
+        let newest = self.newest_recorded_log();
+        let needs_logs = was_opened && files.logs.range((newest, 0)..).next().is_none();
+        let primary = needs_logs.then(|| self.find_wal_dir(vfs, "wal_dir", Some(newest))).flatten();
+        let secondary = self.find_wal_dir(vfs, "secondary_dir", None);
+        if let (None, Some(recorded)) = (&secondary, self.options.dir("secondary_dir")) {
+            let what = format!(
+                "the WAL failover directory {} was not found, and may hold newer writes{}",
+                recorded.escape_debug(),
+                self.wal_dir_advice("secondary_dir").unwrap_or_default()
+            );
+            self.findings.push(finding(Code::LogUnread, &self.dir, what));
+        }
+        for dir in primary.into_iter().chain(secondary) {
+            let mut names = live_files::list(vfs, &dir)?;
+            names.retain(|name| name.contains(".log"));
+            self.classify_files(vfs, (&dir, &names), None, files)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the highest WAL number that the manifest records for a column family.
+    fn newest_recorded_log(&self) -> u64 {
+        self.families.values().map(|it| it.log).max().unwrap_or(0)
     }
 
     fn missing_tables(&self, state: &ForeignState, files: &DataFiles) -> Vec<Finding> {
@@ -223,29 +302,35 @@ impl ForeignStore {
     /// store that `was_opened` must have one.
     fn missing_logs(
         &self,
-        state: &ForeignState,
-        logs: &NumberedFiles,
+        (state, manifest): (&ForeignState, &Path),
+        logs: &LogFiles,
         was_opened: bool,
     ) -> Result<Vec<Finding>> {
         let (mut found, mut missing) = (Vec::new(), Vec::new());
-        let newest = self.families.values().map(|it| it.log).max().unwrap_or(0);
-        // RocksDB may record a WAL number below that of the actual WAL. In that case nothing is
-        // missing if the next WAL starts at the sequence number where the SSTables end.
-        let is_missing = match logs.range(newest..).next() {
-            Some((number, _)) if *number == newest => false,
+        let newest = self.newest_recorded_log();
+        // While RocksDB opens a store, it records a WAL number that may be below that of the actual
+        // WAL. It creates that WAL next to the manifest, and before the OPTIONS file.
+        let after_manifest = options::number_in(&manifest.to_string_lossy()).saturating_add(1);
+        let may_date_from_open = |number: u64| {
+            self.dialect == Dialect::RocksDb && number <= after_manifest.max(self.options.number)
+        };
+        let is_missing = match logs.range((newest, 0)..).next() {
+            Some(((number, _), _)) if *number == newest => false,
             _ if self.dialect == Dialect::LevelDb => newest > 0,
-            Some((number, file)) => {
+            Some(((number, _), file)) => {
                 let first = first_seqno(RecordFile::log(self.dialect, *number), &**file)?;
-                newest > 0 && first.map(|it| it.saturating_sub(1)) > state.last_seqno
+                let has_gap = newest > 0 && first.map(|it| it.saturating_sub(1)) > state.last_seqno;
+                if has_gap && may_date_from_open(*number) {
+                    let what = "either the application wrote with disableWAL, or an earlier WAL is missing";
+                    found.push(finding(Code::SeqnosSkipped, file.path(), what));
+                }
+                has_gap && !may_date_from_open(*number)
             }
-            None => {
-                was_opened
-                    && (newest > 0 || self.dir_options.iter().any(|it| it.starts_with("wal_dir")))
-            }
+            None => was_opened && (newest > 0 || self.options.dir("wal_dir").is_some()),
         };
         missing.extend(is_missing.then_some(newest));
         for (number, synced) in state.tracked_logs.range(state.log_to_keep.unwrap_or(0)..) {
-            match (logs.get(number), *synced) {
+            match (logs.get(&(*number, 0)), *synced) {
                 (None, Some(_)) if !missing.contains(number) => missing.push(*number),
                 (Some(file), Some(synced)) if file.size()? < synced => {
                     let (size, what) = (
@@ -257,8 +342,16 @@ impl ForeignStore {
                 _ => {}
             }
         }
-        let name = |number| self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
-        found.extend(missing.into_iter().map(name));
+        for number in missing {
+            let mut log = self.missing(Code::LogMissing, &format!("{number:06}.log"), "wal_dir=");
+            if number == 0
+                || may_date_from_open(number) && !state.tracked_logs.contains_key(&number)
+            {
+                log.what += "; the WAL's actual number may be higher";
+            }
+            log.what.extend(self.wal_dir_advice("wal_dir").filter(|_| logs.is_empty()));
+            found.push(log);
+        }
         Ok(found)
     }
 
@@ -316,7 +409,7 @@ impl ForeignStore {
         // transaction.
         let first =
             if dialect == Dialect::RocksDb { state.log_to_keep } else { state.families[&0].log };
-        for (number, file) in files.logs {
+        for ((number, _), file) in files.logs {
             let is_live = !has_manifest || Some(number) >= first || number == state.previous_log;
             self.logs.push(StoreLog {
                 number: FileNumber(number),
@@ -333,22 +426,6 @@ impl ForeignStore {
         self.blobs = Arc::new(blobs);
         Ok(())
     }
-}
-
-/// Returns the lines of an OPTIONS file that name other directories.
-fn dir_options(file: &dyn File) -> Result<Vec<String>> {
-    let text = super::read(file, 0, file.size()?.min(HEAD_MAX))?;
-    let is_set = |line: &&str| {
-        line.split_once('=')
-            .is_some_and(|(name, dir)| DIR_OPTIONS.contains(&name) && !dir.is_empty())
-    };
-    let text = String::from_utf8_lossy(&text);
-    Ok(text
-        .lines()
-        .map(str::trim)
-        .filter(is_set)
-        .map(|line| line.escape_debug().to_string())
-        .collect())
 }
 
 /// Returns the first sequence number of a WAL, unless its first batch is corrupt or very large.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::backup::Backup;
 use super::{ForeignNotes, discover, is_table, read};
 use crate::error::{Error, Result};
 use crate::format::foreign::dialect::Dialect;
@@ -22,6 +23,8 @@ use crate::vfs::{self, Access, File, Fill, Vfs, open_if_exists};
 pub(super) enum ForeignName<'a> {
     Table(u64),
     Log(u64),
+    /// The continuation of a Pebble WAL after a failover: the WAL's number and the segment's index.
+    Segment(u64, u64),
     Blobs(u64),
     Manifest,
     Options,
@@ -40,7 +43,11 @@ impl ForeignName<'_> {
         };
         let found = match (name.split_once('.'), name.split_once('-')) {
             (Some((digits, "ldb" | "sst")), _) => number(digits).map(ForeignName::Table),
-            (Some((digits, "log")), _) => number(digits).map(ForeignName::Log),
+            (Some((stem, "log")), _) => match stem.split_once('-') {
+                Some((digits, index)) => (number(digits).zip(index.parse().ok()))
+                    .map(|(number, index)| ForeignName::Segment(number, index)),
+                None => number(stem).map(ForeignName::Log),
+            },
             (Some((digits, "blob")), _) => number(digits).map(ForeignName::Blobs),
             (Some(("marker", rest)), _) => (rest.strip_prefix("manifest."))
                 .and_then(|rest| rest.split_once('.'))
@@ -68,10 +75,15 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
         let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
         filename::parse(name).number().is_some() && open(name).is_some_and(is_ours)
     };
+    if Backup::newest_in(vfs, dir).is_some() && !names.iter().any(is_ours) {
+        return Some(Dialect::RocksDb);
+    }
     let is_foreign = |name: &String| match ForeignName::of(name) {
         ForeignName::Table(_) | ForeignName::Random => open(name).is_some_and(|it| is_table(&*it)),
-        ForeignName::Log(_) | ForeignName::Manifest => head(name, record::BLOCK_SIZE as u64)
-            .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. })),
+        ForeignName::Log(_) | ForeignName::Segment(..) | ForeignName::Manifest => {
+            head(name, record::BLOCK_SIZE as u64)
+                .is_some_and(|head| matches!(record::piece(&head), RecordPiece::Intact { .. }))
+        }
         name => matches!(name, ForeignName::Marker(..)),
     };
     let by_name = |name: &String| match ForeignName::of(name) {

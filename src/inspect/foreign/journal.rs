@@ -5,8 +5,10 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::backup::Backup;
 use super::files::ForeignName;
 use super::records::{ForeignPart, RecordFile};
+use super::segments::segment_index;
 use super::{ForeignNotes, ForeignStore, discover};
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
@@ -47,7 +49,7 @@ pub struct ForeignJournals {
     pub state: Option<ForeignState>,
     /// The problems found in CURRENT and the manifest.
     pub findings: Vec<Finding>,
-    /// Findings for the WALs that are missing, or shorter than the manifest records.
+    /// Findings for the WALs that are missing, not read, or shorter than the manifest records.
     pub lost_logs: Vec<Finding>,
 }
 
@@ -67,6 +69,8 @@ impl ForeignJournals {
     }
 
     fn of_dir(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<ForeignJournals> {
+        let dir =
+            &Backup::newest_in(vfs, dir).map_or_else(|| dir.to_owned(), |it| it.private_dir());
         let names = live_files::list(vfs, dir)?;
         let mut notes = ForeignNotes::default();
         let (state, manifest) = match discover::manifest(vfs, dir, &names, dialect, &mut notes) {
@@ -82,15 +86,23 @@ impl ForeignJournals {
             store => store.transpose()?,
         };
         let logs = store.iter().flat_map(|it| &it.logs);
-        let old: HashSet<_> = logs.filter(|it| !it.is_live).map(|it| it.number.0).collect();
+        let old: HashSet<_> = logs.clone().filter(|it| !it.is_live).map(|it| it.number.0).collect();
+        let elsewhere = logs.filter(|it| it.file.path().parent() != Some(dir));
+        let mut files: Vec<_> = elsewhere
+            .map(|it| ForeignJournal {
+                file: Arc::clone(&it.file),
+                source: RecordFile::log(dialect, it.number.0),
+                engines: vec![dialect],
+                is_live: it.is_live,
+            })
+            .collect();
         let mut lost_logs = store.map(|it| it.findings).unwrap_or_default();
-        lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut));
-        let mut files = Vec::new();
+        lost_logs.retain(|it| matches!(it.code, Code::LogMissing | Code::LogCut | Code::LogUnread));
         for name in &names {
             let path = dir.join(name);
             let known = match ForeignName::of(name) {
                 _ if live_files::is_dir(vfs, &path) => continue,
-                ForeignName::Log(number) => {
+                ForeignName::Log(number) | ForeignName::Segment(number, _) => {
                     Some((RecordFile::log(dialect, number), !old.contains(&number)))
                 }
                 ForeignName::Manifest => Some((
@@ -108,13 +120,15 @@ impl ForeignJournals {
                 None => ForeignJournal::recognise(file)?,
             });
         }
-        files.sort_by_key(|it| it.source.number);
+        let listed: HashSet<_> = files.iter().map(|it| it.file.path()).collect();
+        lost_logs.retain(|it| it.code != Code::LogUnread || !listed.contains(&*it.path));
+        files.sort_by_key(|it| (it.source.number, segment_index(it.file.path())));
         Ok(ForeignJournals { files, state, findings, lost_logs })
     }
 }
 
 impl ForeignJournal {
-    fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
+    pub(super) fn recognise(file: Arc<dyn File>) -> Result<Option<ForeignJournal>> {
         let size = file.size()?.min(PROBE_SIZE);
         if identify(&*file)? != FileType::Unknown || super::is_table(&*file) {
             return Ok(None);
@@ -157,7 +171,8 @@ impl ForeignJournal {
         })?;
         // A WAL that was just created has no complete record, so only its name identifies it.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
-        let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
+        let is_begun = !is_damaged
+            && matches!(ForeignName::of(&name), ForeignName::Log(_) | ForeignName::Segment(..));
         let is_log = is_log.or(is_begun.then_some(true));
         // RocksDB's reader accepts the fragments of all three engines.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };

@@ -7,9 +7,12 @@
 use std::collections::BTreeMap;
 
 use super::records::{self, RecordFile};
-use super::{ForeignNotes, ForeignStore, finding};
+use super::segments::SegmentJoiner;
+use super::sub_batches::SubBatches;
+use super::{ForeignNotes, ForeignStore, finding, none_if_malformed, skip_if_obsolete};
 use crate::error::Result;
 use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
+use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
 use crate::format::key::Trailer;
 use crate::inspect::bytes::ByteUse;
@@ -45,33 +48,35 @@ struct LogReplay<'r> {
     early: Option<usize>,
     /// Whether the engine would skip the current record because of earlier corruption.
     is_skipped: bool,
+    numbers_sub_batches: bool,
+    segments: SegmentJoiner,
+    /// The size of the intact records so far.
+    total: u64,
 }
 
 impl ForeignStore {
     /// Visits the operations in the live WALs, or in every WAL if `all` is set. Returns the size of
-    /// the intact records. Problems in an obsolete WAL lose no data, so they are not reported.
+    /// the intact records. Corruption in an obsolete WAL loses no data, so it is not reported.
     pub(super) fn replay(
         &self,
         all: bool,
         notes: &mut ForeignNotes,
         visit: &mut OpVisitor<'_>,
     ) -> Result<u64> {
-        let (prepared, mut total) = (BTreeMap::new(), 0);
-        let mut replay = LogReplay { store: self, visit, prepared, early: None, is_skipped: false };
+        let mut replay = LogReplay {
+            store: self,
+            visit,
+            prepared: BTreeMap::new(),
+            early: None,
+            is_skipped: false,
+            numbers_sub_batches: self.numbers_sub_batches()?,
+            segments: SegmentJoiner::default(),
+            total: 0,
+        };
         for (index, log) in self.logs.iter().enumerate().filter(|(_, log)| log.is_live || all) {
-            let notes = if log.is_live { &mut *notes } else { &mut ForeignNotes::default() };
-            let (source, mut overhead) = (RecordFile::log(self.dialect, log.number.0), 0);
-            let has_stopped = replay.is_skipped && self.dialect != Dialect::LevelDb;
-            records::read(&*log.file, source, notes, &mut |record| {
-                let batch = ForeignBatch::decode(self.dialect, record.bytes)?;
-                replay.is_skipped = log.is_live && (has_stopped || record.is_skipped);
-                let (offset, size) = (record.offset, record.size);
-                let at = LoggedAt { log: index, offset, size, position: 0, bytes: 0 };
-                overhead += size - replay.batch(batch, at, record.bytes.len() as u64);
-                total += size;
-                Ok(())
-            })?;
-            notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+            let log_notes = if log.is_live { &mut *notes } else { &mut ForeignNotes::default() };
+            let result = replay.log(index, log_notes);
+            notes.findings.extend(skip_if_obsolete(log.is_live, result)?);
         }
         for ops in std::mem::take(&mut replay.prepared).into_values() {
             replay.visit_uncommitted(ops, DeadReason::Pending);
@@ -80,18 +85,58 @@ impl ForeignStore {
             let what = "transactions write before they commit, so the order of versions is uncertain and SSTables may contain uncommitted versions";
             finding(Code::Uncertain, self.logs[log].file.path(), what)
         }));
-        Ok(total)
+        notes.findings.extend(replay.segments.finish());
+        Ok(replay.total)
     }
 }
 
 impl LogReplay<'_> {
+    /// Replays the WAL file with this index. In an obsolete file, an unsupported batch causes an
+    /// error only after the other batches were visited.
+    fn log(&mut self, index: usize, notes: &mut ForeignNotes) -> Result<()> {
+        let ForeignStore { dialect, ref logs, .. } = *self.store;
+        let log = &logs[index];
+        let has_stopped = self.is_skipped && dialect != Dialect::LevelDb;
+        let (mut overhead, mut end, mut supported) = (0, 0, Ok(()));
+        self.segments.begin(log);
+        records::read(&*log.file, RecordFile::log(dialect, log.number.0), notes, &mut |record| {
+            let (offset, size) = (record.offset, record.size);
+            end = offset + size;
+            let batch = match ForeignBatch::decode(dialect, record.bytes) {
+                Err(unknown @ ForeignDecodeError::Unknown(_)) if !log.is_live => {
+                    supported = Err(unknown);
+                    return Ok(());
+                }
+                batch => batch?,
+            };
+            self.is_skipped = log.is_live && (has_stopped || record.is_skipped);
+            (overhead, self.total) = (overhead + size, self.total + size);
+            if !self.segments.is_repeated(&batch) {
+                let at = LoggedAt { log: index, offset, size, position: 0, bytes: 0 };
+                overhead -= self.batch(batch, at, record.bytes.len() as u64);
+            }
+            Ok(())
+        })?;
+        notes.overhead.add(ByteUse::LogOverhead, overhead, 0);
+        if log.is_live && logs.get(index + 1).is_some_and(|next| next.number == log.number) {
+            let tail =
+                notes.findings.pop_if(|it| it.path == log.file.path() && it.offset >= Some(end));
+            self.segments.suspect(tail);
+        }
+        none_if_malformed(&*log.file, supported).map(drop)
+    }
+
     /// Replays a batch, and returns the share of the record's size that its operations take.
     /// `unpacked` is the uncompressed size of the batch.
     fn batch(&mut self, mut batch: ForeignBatch<'_>, mut at: LoggedAt, unpacked: u64) -> u64 {
         let (mut begun, mut counted) = (Vec::new(), 0);
+        let mut sub_batches = self.numbers_sub_batches.then(SubBatches::default);
         while let Some(item) = batch.next() {
             match item {
-                BatchItem::Op(op) => {
+                BatchItem::Op(mut op) => {
+                    if let Some(sub_batches) = &mut sub_batches {
+                        op.trailer = sub_batches.trailer(&batch, &op);
+                    }
                     at.bytes =
                         (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
                     if op.is_prepared {

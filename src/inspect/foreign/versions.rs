@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
 
 use super::family::{DeletionSweep, KeyFormat, KeyOrder};
+use super::merge::{MergeSettings, Merger};
 use super::table::ForeignWalk;
 use super::values::ValueReader;
-use super::{ForeignNotes, ForeignStore, PlacedTable, finding};
+use super::{ForeignNotes, ForeignStore, PlacedTable, finding, skip_if_obsolete};
 use crate::error::Result;
 use crate::format::attributes::Attributes;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
@@ -45,6 +46,8 @@ pub(in crate::inspect) struct ForeignVersions {
     /// before the first version and after the last.
     is_from_run: Option<bool>,
     has_begun: bool,
+    /// Whether the sources are already positioned at the version that `next` returns.
+    has_peeked: bool,
     values: ValueReader,
     /// The last key whose blob was read. Older versions of this key are shadowed, so their blobs
     /// are not needed.
@@ -259,6 +262,7 @@ impl ForeignVersions {
             window: SortWindow::new(BUDGET),
             is_from_run: None,
             has_begun: false,
+            has_peeked: false,
             values,
             blob_key: LastKey::default(),
             reported: HashSet::new(),
@@ -279,8 +283,36 @@ impl ForeignVersions {
         Progress { done: self.reading.notes.read, total: self.total }
     }
 
+    pub(in crate::inspect) fn override_merge(&mut self, settings: &MergeSettings) {
+        self.reading.store.merge_override.clone_from(settings);
+    }
+
+    /// Merges the operand that `next` has just returned with the older versions of its `key`.
+    /// Returns `None` if the merge operator is unknown.
+    pub(in crate::inspect) fn merge(&mut self, key: &[u8]) -> Result<Option<Merger>> {
+        let Some(mut merger) = self.reading.store.merger(key) else { return Ok(None) };
+        // The sources are still positioned at the operand, so it is read again.
+        self.has_peeked = true;
+        while merger.needs_more() && self.is_next_key(key)? {
+            self.next()?.iter().for_each(|version| merger.add(version));
+        }
+        Ok(Some(merger))
+    }
+
+    /// Whether the next version also belongs to `key`, the key of the last version.
+    fn is_next_key(&mut self, key: &[u8]) -> Result<bool> {
+        if !std::mem::replace(&mut self.has_peeked, true) {
+            self.advance()?;
+        }
+        let from_run = self.order.front().and_then(|run| self.runs[*run].head());
+        Ok(from_run.is_some_and(|it| it.0 == key)
+            || self.window.first().is_some_and(|((next, _), _)| next == key))
+    }
+
     pub(in crate::inspect) fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
-        self.advance()?;
+        if !std::mem::take(&mut self.has_peeked) {
+            self.advance()?;
+        }
         let ScanContext { store, query, deletions, notes } = &mut self.reading;
         let merged = self.order.front().and_then(|run| self.runs[*run].walk.as_ref());
         let sorted = self.window.first().filter(|((key, age), _)| {
@@ -423,12 +455,19 @@ impl ForeignVersions {
             }
             // Problems in an obsolete SSTable lose no data, so they are not reported.
             let should_report = table.file.is_live && !*was_read;
-            let mut it = TableVersions::open(*file, std::mem::replace(was_read, true), reading)?;
-            let notes =
-                if should_report { &mut reading.notes } else { &mut ForeignNotes::default() };
-            while it.advance(notes)? {
-                offer(window, it.key().to_vec(), it.age, it.meta(), it.walk.value());
-            }
+            let is_live = table.file.is_live;
+            let mut read = || {
+                let mut it =
+                    TableVersions::open(*file, std::mem::replace(was_read, true), reading)?;
+                let notes =
+                    if should_report { &mut reading.notes } else { &mut ForeignNotes::default() };
+                while it.advance(notes)? {
+                    offer(window, it.key().to_vec(), it.age, it.meta(), it.walk.value());
+                }
+                Ok(())
+            };
+            let skipped = skip_if_obsolete(is_live, read())?;
+            reading.notes.findings.extend(skipped);
         }
         Ok(())
     }

@@ -1,0 +1,117 @@
+//! Reads the settings that affect reads from the OPTIONS file of RocksDB or Pebble.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use super::files::ForeignName;
+use super::merge::{MergeKind, MergeSettings};
+use crate::error::Result;
+use crate::format::keyspace::DEFAULT_NAME;
+use crate::vfs::{self, Vfs, open_if_exists};
+
+/// The number of bytes that are read. Each column family takes about 6 KiB.
+const SIZE_MAX: u64 = 64 << 20;
+
+/// The options that name other directories.
+const DIR_OPTIONS: [&str; 5] = ["wal_dir", "secondary_dir", "db_paths", "cf_paths", "blob_dir"];
+
+/// The settings in a store's newest OPTIONS file.
+#[derive(Debug, Default)]
+pub(super) struct StoreOptions {
+    /// The number of the file, or 0 if the store has no OPTIONS file.
+    pub(super) number: u64,
+    /// Whether the store is known not to use RocksDB's `TransactionDB`.
+    pub(super) lacks_transactions: bool,
+    /// The standard merge operators, by the name of their column family.
+    pub(super) merge: HashMap<String, MergeSettings>,
+    dirs: HashMap<&'static str, String>,
+}
+
+impl StoreOptions {
+    /// Reads the newest OPTIONS file among `names`.
+    pub(super) fn read(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> Result<StoreOptions> {
+        let files = names.iter().filter(|name| ForeignName::of(name) == ForeignName::Options);
+        let mut files: Vec<_> = files.map(|name| (number_in(name), name)).collect();
+        files.sort_unstable();
+        for (number, name) in files.into_iter().rev() {
+            if let Some(file) = open_if_exists(vfs, &dir.join(name))? {
+                let text = vfs::read_all(&*file, SIZE_MAX)?;
+                return Ok(StoreOptions { number, ..StoreOptions::parse(&text) });
+            }
+        }
+        Ok(StoreOptions::default())
+    }
+
+    /// Returns the directory that an option names.
+    pub(super) fn dir(&self, option: &str) -> Option<&str> {
+        self.dirs.get(option).map(String::as_str)
+    }
+
+    /// Returns a `name=value` line for each option that names a directory.
+    pub(super) fn dir_lines(&self) -> impl Iterator<Item = String> {
+        DIR_OPTIONS.iter().filter_map(|it| Some(format!("{it}={}", self.dir(it)?.escape_debug())))
+    }
+
+    fn parse(text: &[u8]) -> StoreOptions {
+        let (mut options, mut family) = (StoreOptions::default(), DEFAULT_NAME.to_owned());
+        let unescaped = |bytes| String::from_utf8_lossy(&unescape(bytes)).into_owned();
+        for line in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
+            if let Some(name) = between(line, "[CFOptions \"", "\"]") {
+                family = unescaped(name);
+                continue;
+            }
+            let Some(equals) = line.iter().position(|byte| *byte == b'=') else { continue };
+            match (&line[..equals], &line[equals + 1..]) {
+                (_, []) => {}
+                (b"allow_2pc", value) => options.lacks_transactions = value == b"false",
+                (b"merge_operator" | b"merger", value) => {
+                    // A column family has one operator, so its name is not needed again.
+                    options.merge.insert(std::mem::take(&mut family), merge_settings(value));
+                }
+                (name, value) => {
+                    let option = DIR_OPTIONS.into_iter().find(|it| it.as_bytes() == name);
+                    options.dirs.extend(option.map(|it| (it, unescaped(value))));
+                }
+            }
+        }
+        options
+    }
+}
+
+/// Returns the number in a name such as `OPTIONS-000007` or `MANIFEST-000005`, or else 0.
+pub(super) fn number_in(name: &str) -> u64 {
+    name.rsplit('-').next().and_then(|digits| digits.parse().ok()).unwrap_or(0)
+}
+
+/// Parses an operator's bare name, or the form `{id=NAME;delimiter=TEXT;}`.
+fn merge_settings(value: &[u8]) -> MergeSettings {
+    // The delimiter may itself be a semicolon, so only the first semicolon separates fields.
+    let fields = between(value, "{id=", "}").unwrap_or(value);
+    let (name, rest) =
+        fields.split_at(fields.iter().position(|byte| *byte == b';').unwrap_or(fields.len()));
+    let kind = match name {
+        b"StringAppendOperator" | b"StringAppendTESTOperator" => MergeKind::StringAppend,
+        b"UInt64AddOperator" => MergeKind::Uint64Add,
+        b"pebble.concatenate" => MergeKind::Concatenate,
+        _ => return MergeSettings::default(),
+    };
+    MergeSettings { kind: Some(kind), delimiter: between(rest, ";delimiter=", ";").map(unescape) }
+}
+
+fn between<'a>(text: &'a [u8], start: &str, end: &str) -> Option<&'a [u8]> {
+    text.strip_prefix(start.as_bytes())?.strip_suffix(end.as_bytes())
+}
+
+/// Removes RocksDB's backslash escapes.
+fn unescape(text: &[u8]) -> Vec<u8> {
+    let mut bytes = text.iter().copied();
+    let next = || match bytes.next()? {
+        b'\\' => bytes.next().map(|escaped| match escaped {
+            b'n' => b'\n',
+            b'r' => b'\r',
+            other => other,
+        }),
+        byte => Some(byte),
+    };
+    std::iter::from_fn(next).collect()
+}
