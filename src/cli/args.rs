@@ -20,12 +20,14 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
+use strum::VariantNames as _;
 
 use crate::cli::output::{Color, preferred_width};
 use crate::cli::{CliResult, CommandError, Decoder, Encoding};
+use crate::inspect::foreign::merge::MergeKind;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
@@ -151,6 +153,16 @@ pub(crate) struct StoreArgs {
     /// none [default: 64M]
     #[arg(long, global = true, env = "BEACH_OLD_LOGS", value_name = "SIZE", value_parser = parse_size)]
     pub old_logs: Option<u64>,
+    /// Merge the operands in a RocksDB or Pebble store with this operator
+    ///
+    /// NAME is stringappend, uint64add, concatenate or none. It applies to every column family that
+    /// the command reads. The default is the operator in the store's OPTIONS file.
+    #[arg(long, global = true, value_name = "NAME", hide_possible_values = true)]
+    #[arg(value_parser = PossibleValuesParser::new(MergeKind::VARIANTS).try_map(|it| it.parse::<MergeKind>()))]
+    pub merge_operator: Option<MergeKind>,
+    /// Set the delimiter of RocksDB's stringappend merge operator
+    #[arg(long, global = true, value_name = "TEXT")]
+    pub merge_delimiter: Option<OsString>,
 }
 
 impl StoreArgs {

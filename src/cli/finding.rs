@@ -69,7 +69,9 @@ pub(crate) fn print(out: &mut Output, found: &Finding) -> CliResult<()> {
 pub(crate) fn status(found: &Finding) -> Status {
     match found.severity() {
         Severity::Damage => Status::Damage,
-        Severity::Notice if found.code == Code::Uncertain => Status::Losses,
+        Severity::Notice if matches!(found.code, Code::Uncertain | Code::LogUnread) => {
+            Status::Losses
+        }
         Severity::Notice => Status::Done,
     }
 }

@@ -283,6 +283,8 @@ codes! {
     LogMissing = "BW013", Damage, Repair, "a WAL is missing";
     LogsGap = "BW014", Damage, Repair, "operations are missing between two WALs";
     OldLogDamaged = "BW015", Notice, Nothing, "a retained WAL is damaged";
+    SeqnosSkipped = "BW016", Notice, Nothing, "sequence numbers are skipped before a RocksDB WAL";
+    LogUnread = "BW017", Notice, Nothing, "another engine's WAL was not read";
 
     TablesOverlap = "BS001", Damage, Repair, "two SSTables in a level overlap";
     SeqnoBeyond = "BS002", Damage, Repair, "sequence numbers exceed the manifest's last sequence number";

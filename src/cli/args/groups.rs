@@ -57,6 +57,7 @@ pub(super) fn is_relevant(option: &str, path: &str) -> bool {
         ("beach", "no_create") => is("put, get, incr, load, apply, serve"),
         ("beach", "wait") => opens_writer || is("backup, bench"),
         ("beach", "old_logs") => opens_writer,
+        ("beach", "merge_operator" | "merge_delimiter") => is("get, scan, keys, dump, find, diff"),
         ("beach", "enc") => names_keys || is("du, check, repair, user"),
         ("beach", "decode") => is("get, scan, keys, find, diff"),
         ("beach", "decode_keys") => is("del, scan, keys, find, diff, lsm, du"),

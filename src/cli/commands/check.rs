@@ -10,6 +10,7 @@ use crate::cli::{
     Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
     plural, size,
 };
+use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
 use crate::runtime::limits::processors;
@@ -27,7 +28,8 @@ pub(super) fn check(
     if let Some((store, _)) = foreign::open(args, kind, out)? {
         let survey = foreign::survey(&store, out)?;
         survey.findings.iter().try_for_each(|found| finding::print(out, found))?;
-        return end(&survey.report, None, out);
+        let has_unread_log = survey.findings.iter().any(|it| it.code == Code::LogUnread);
+        return end(&survey.report, None, has_unread_log, out);
     }
     let dir = args.store.dir()?;
     let mut report = check_store(dir, out)?;
@@ -35,7 +37,7 @@ pub(super) fn check(
         true => Some(report_coverage(dir, &mut report, out)?),
         false => None,
     };
-    let status = end(&report, covered, out)?;
+    let status = end(&report, covered, false, out)?;
     if report.damaged > 0 && !out.is_json() {
         out.flush_stdout()?;
         out.hint(format_args!(
@@ -87,14 +89,23 @@ pub(super) fn with_progress<T>(bar: ProgressBar, check: impl FnOnce(&CheckOption
 }
 
 /// Prints the last line and returns the exit status.
-fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output) -> CliResult {
+fn end(
+    report: &CheckReport,
+    covered: Option<coverage::Bytes>,
+    has_unread_log: bool,
+    out: &mut Output,
+) -> CliResult {
     let mut status = if report.damaged > 0 { Status::Damage } else { Status::Done };
+    if has_unread_log {
+        status = status.combine(Status::Losses);
+    }
     for error in &report.failed {
         out.flush_stdout()?;
         out.error(error);
         status = status.combine(Status::of(error));
     }
-    out.colored_line(if report.is_sound() { GREEN } else { RED }, &line(report), "")?;
+    let color = if report.is_sound() && !has_unread_log { GREEN } else { RED };
+    out.colored_line(color, &line(report, has_unread_log), "")?;
     // If some files could not be read, the output is incomplete and has no summary.
     if report.failed.is_empty() {
         let covered = covered.map(|bytes| fields!(size: bytes.total(), ..bytes));
@@ -103,7 +114,7 @@ fn end(report: &CheckReport, covered: Option<coverage::Bytes>, out: &mut Output)
     Ok(status)
 }
 
-fn line(report: &CheckReport) -> String {
+fn line(report: &CheckReport, has_unread_log: bool) -> String {
     let read = format!(
         "{}, {}, {}",
         counted(report.files, "file"),
@@ -111,7 +122,7 @@ fn line(report: &CheckReport) -> String {
         counted(report.entries, "entry"),
     );
     let mut line = match report.damaged {
-        0 if report.failed.is_empty() => format!("sound: {read}"),
+        0 if report.failed.is_empty() && !has_unread_log => format!("sound: {read}"),
         0 => format!("no damage in what could be read: {read}"),
         count => format!("damaged: {} in {read}", plural(count, "finding")),
     };

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::inspection::Inspection;
 use super::store::Catalog;
-use super::{foreign, range};
+use super::{foreign, merge, range};
 use crate::Keyspace;
 use crate::cli::args::DiffArgs;
 use crate::cli::output::{GREEN, RED, YELLOW};
@@ -29,6 +29,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
     let mut inspection = Inspection::begin("diff", true, out);
+    let merge_override = merge::settings(args)?;
     let mut totals = DiffTotals::default();
     for Pass { keyspaces, names } in passes(keyspace.as_ref(), &catalogs)? {
         out.keyspaces = names;
@@ -38,6 +39,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
                 None => range.clone(),
             };
             waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms))
+                .map(|versions| versions.with_merge_override(&merge_override))
         };
         let sides = (side(0, &options.a)?, side(1, &options.b)?);
         compare(sides, keyspaces.is_some(), &mut totals, &mut |item| {

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::foreign;
 use super::inspection::Inspection;
+use super::merge::MergedValues;
 use super::store;
 use super::store_kind::StoreKind;
 use crate::Keyspace;
@@ -46,7 +47,8 @@ pub(super) fn find(
     let mut table =
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", true, out);
-    let mut show = |item: FindItem<'_>, timeline: &Timeline| match item {
+    let mut merged = MergedValues::new(foreign.clone(), options.values, table.is_some());
+    let mut show = |item: FindItem<'_>, timeline: &Timeline, out: &mut Output| match item {
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
         FindItem::Version(version, state, maker) if out.is_json() => {
@@ -57,16 +59,20 @@ pub(super) fn find(
             None => out.line(version_line(out, version, state, maker, (timeline, options.values))),
         },
     };
-    let totals = if let Some(store) = foreign {
+    let mut totals = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default()))?
+        find_among(versions, key_query, fits, &mut |item| {
+            merged.observe(&item, out)?;
+            show(item, &Timeline::default(), out)
+        })?
     } else {
         let view = store::view(dir)?;
         let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline))?
+        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))?
     };
+    totals.returned += merged.finish(out)?;
     out.summary(totals)?;
     if let Some(table) = &table {
         table.end(out, totals)?;

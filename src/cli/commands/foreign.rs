@@ -9,10 +9,10 @@ use super::store::Catalog;
 use super::store_kind::StoreKind;
 use crate::cli::args::{StatsArgs, Verb};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
-use crate::inspect::Finding;
 use crate::inspect::diff::{LeftOut, VisiblePairs};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
+use crate::inspect::{Code, Finding};
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
@@ -64,7 +64,9 @@ pub(super) fn open(
         return Ok(None);
     }
     let dir = args.store.dir()?;
-    let store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?;
+    let mut store = waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?;
+    store.merge_override = super::merge::settings(args)?;
+    store.hints.iter().for_each(|hint| out.hint(hint));
     let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
@@ -107,6 +109,9 @@ pub(super) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Outpu
             let keys = plural(count, "key");
             out.warn(format_args!("{keys} with {what}; find --values shows them"));
         }
+    }
+    if unmerged > 0 {
+        out.hint("if the application uses a standard operator, give --merge-operator; stringappend also needs --merge-delimiter");
     }
     Ok(if unmerged + wide > 0 { Status::Losses } else { Status::Done })
 }
@@ -151,6 +156,10 @@ impl PairReader {
                 let print_message = if found.is_damage() { Output::error } else { Output::warn };
                 let line = finding::line(out, &found);
                 print_message(out, line);
+            } else if matches!(found.code, Code::Orphan | Code::SeqnosSkipped)
+                && self.reported.insert(found.clone())
+            {
+                out.hint(finding::line(out, &found));
             }
         }
         Ok(())

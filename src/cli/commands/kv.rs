@@ -207,10 +207,20 @@ fn look_up(
             (None, _) => print_absent(key, out)?,
         }
     }
+    if absent > 0 && reader.is_some() {
+        hint_at_other_families(args, out);
+    }
     let status = reader.map_or(Ok(Status::Done), |reader| reader.end(out))?;
     let found = keys.len() as u64 - absent;
     let answer = if absent == 0 || default.is_some() { Status::Done } else { Status::Negative };
     out.end(status.combine(answer), fields!(found, absent))
+}
+
+/// Prints a hint if another engine's store has several column families and none was selected.
+fn hint_at_other_families(args: &Args, out: &mut Output) {
+    if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
+        out.hint("this is the default column family; `keyspaces` lists the others, for --in");
+    }
 }
 
 /// With at most this many keys, loading the Bloom filters costs more time than it saves.
@@ -317,8 +327,8 @@ pub(super) fn scan(
         pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
     };
     let mut source = PairSource::open(args, kind, out)?;
-    if kind.is_foreign() && args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
-        out.hint("this is the default column family; `keyspaces` lists the others, for --in");
+    if kind.is_foreign() {
+        hint_at_other_families(args, out);
     }
     #[cfg(feature = "server")]
     // Decode the entries of a Raft log, unless an option requests only a count, the keys, the values

@@ -27,6 +27,7 @@ mod key_writer;
 mod keyspaces;
 mod kv;
 mod load;
+mod merge;
 #[cfg(unix)]
 mod meta;
 mod pairs;

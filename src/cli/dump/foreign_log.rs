@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::verdict;
 use crate::Error;
-use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, finding};
 use crate::inspect::foreign::journal::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::Hole;
@@ -72,8 +72,12 @@ impl Dump<'_> {
         for found in
             all.findings.iter().filter(|it| it.is_damage()).filter(is_elsewhere).chain(lost)
         {
-            self.status = self.status.combine(Status::Damage);
-            self.out.error(found);
+            self.status = self.status.combine(finding::status(found));
+            if found.is_damage() {
+                self.out.error(found)
+            } else {
+                self.out.warn(found)
+            }
             self.finding(Some(found))?;
         }
         for journal in selected() {

@@ -1,0 +1,76 @@
+//! Merge operators on the command line: the user's choice, and the merged values that `find` prints.
+
+use crate::cli::view::print_labelled;
+use crate::cli::{Args, ByteString, CliResult, Output, fields};
+use crate::inspect::find::FindItem;
+use crate::inspect::foreign::ForeignStore;
+use crate::inspect::foreign::merge::{MergeSettings, Merger};
+use crate::inspect::versions::DeadReason;
+use crate::types::SeqNo;
+
+/// Returns the settings of `--merge-operator` and `--merge-delimiter`.
+pub(super) fn settings(args: &Args) -> CliResult<MergeSettings> {
+    let delimiter = args.store.merge_delimiter.as_ref();
+    let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
+    Ok(MergeSettings { kind: args.store.merge_operator, delimiter })
+}
+
+/// Follows the versions that `find` lists, and prints each merged value after the versions of its
+/// key.
+pub(super) struct MergedValues {
+    store: Option<ForeignStore>,
+    prints_values: bool,
+    is_pretty: bool,
+    key: Vec<u8>,
+    /// The sequence number of the key's newest version that a read reaches.
+    newest: Option<SeqNo>,
+    merger: Option<Merger>,
+    count: u64,
+}
+
+impl MergedValues {
+    pub(super) fn new(store: Option<ForeignStore>, prints_values: bool, is_pretty: bool) -> Self {
+        let (key, newest, merger, count) = Default::default();
+        MergedValues { store, prints_values, is_pretty, key, newest, merger, count }
+    }
+
+    /// Takes note of an item. Call this before the item is printed.
+    pub(super) fn observe(&mut self, item: &FindItem<'_>, out: &mut Output) -> CliResult<()> {
+        let FindItem::Version(version, ..) = item else { return Ok(()) };
+        if self.key != version.key {
+            self.end_key(out)?;
+            version.key.clone_into(&mut self.key);
+        }
+        if self.newest.is_none() && version.dead.is_none_or(DeadReason::is_read_if_foreign) {
+            self.newest = Some(version.seqno);
+            if version.detail.is_operand && version.is_value() {
+                self.merger = self.store.as_ref().and_then(|store| store.merger(version.key));
+            }
+        }
+        if let Some(merger) = &mut self.merger {
+            merger.add(version);
+        }
+        Ok(())
+    }
+
+    /// Prints the last merged value, and returns the number of keys that have a merged value.
+    pub(super) fn finish(mut self, out: &mut Output) -> CliResult<u64> {
+        self.end_key(out)?;
+        Ok(self.count)
+    }
+
+    fn end_key(&mut self, out: &mut Output) -> CliResult<()> {
+        let merged = self.newest.take().zip(self.merger.take().and_then(Merger::finish));
+        self.count += u64::from(merged.is_some());
+        let Some((seqno, value)) = merged.filter(|_| self.prints_values) else { return Ok(()) };
+        if out.is_json() {
+            let (key, decoded) = (out.key_fields(&self.key), out.decoded(&value));
+            return out.report(fields!("merged", ..key, seqno, value: ByteString(&value), decoded));
+        }
+        let value = out.value(&value);
+        if self.is_pretty {
+            return print_labelled(out, ("  result", 8), &value);
+        }
+        out.line(format!("{}\t#{seqno}\tRESULT\t{value}\treturned\t-", out.key(&self.key)))
+    }
+}
