@@ -15,21 +15,21 @@ use crate::support::by_tier;
 /// The number of lines in a listing, and the CRC-32 of the sorted lines.
 type Digest = (usize, u32);
 
-/// The listing of each fixture by its own engine: the digest of its [`pairs`] without the keys that
-/// have merge operands, the number of those keys, and the digest of its [`versions`].
+/// The listing of each fixture by its own engine: the digest of its [`pairs`], the number of keys
+/// with wide columns, and the digest of its [`versions`].
 const LISTED: [(&str, Digest, usize, Option<Digest>); 9] = [
     ("10.5-v7", (670, 0xcd23_a097), 0, None),
     ("base", (311, 0xf20a_2f8e), 0, None),
     ("compressed-log", (200, 0x2d02_41ba), 0, Some((202, 0x3c84_7329))),
-    ("families", (1126, 0xcc5a_5879), 20, Some((1244, 0x667f_32f5))),
+    ("families", (1146, 0x574e_b475), 3, Some((1244, 0x667f_32f5))),
     ("ingested", (99, 0xdc4b_e3f4), 0, Some((162, 0xaac7_8302))),
     ("killed", (6000, 0xe88d_b6ee), 0, Some((15208, 0x22a9_dd9d))),
     ("recycled-log", (341, 0x4a8a_b45f), 0, Some((1241, 0xb333_a09a))),
     ("timestamps", (49, 0x7705_c115), 0, None),
-    ("../pebble", (2800, 0x4fc3_79ae), 1, None),
+    ("../pebble", (2801, 0xe6d1_c7c4), 0, None),
 ];
 
-fn copy(name: &str) -> StoreCopy {
+pub(super) fn copy(name: &str) -> StoreCopy {
     StoreCopy::of(&format!("../rocksdb/{name}"))
 }
 
@@ -81,7 +81,7 @@ fn versions(store: &StoreCopy) -> Vec<String> {
 /// Also loads a dump into a new store, which `diff` must find equal.
 #[test]
 fn every_store_is_listed_as_its_engine_lists_it() {
-    for (name, listed, unmerged, all) in
+    for (name, listed, wide, all) in
         LISTED.into_iter().filter(|(_, (pairs, _), ..)| *pairs < by_tier(200, usize::MAX))
     {
         let store = copy(name);
@@ -89,10 +89,10 @@ fn every_store_is_listed_as_its_engine_lists_it() {
         assert_eq!(all.map(|_| digest(versions(&store))), all, "{name}");
         let (status, checked, _) = store.beach("check");
         assert_eq!(status, 0, "{name}: {checked}");
-        let expected = if unmerged > 0 { 6 } else { 0 };
+        let expected = if wide > 0 { 6 } else { 0 };
         let (status, dump, said) = store.beach("dump");
         assert_eq!(status, expected, "{name}: {said}");
-        assert_eq!(said.contains(&format!("warning: {unmerged} key")), unmerged > 0, "{said}");
+        assert_eq!(said.contains(&format!("warning: {wide} key")), wide > 0, "{said}");
         assert_eq!(store.tool("beach", "--db new load --no-sync -", &dump).0, 0);
         let (status, differences, _) = store.beach("--json diff db new");
         assert_valid("diff", &differences);
@@ -186,7 +186,7 @@ fn column_families_are_recovered_from_the_sstables_alone() {
 }
 
 /// Returns the output lines of `find` without the locations of the versions.
-fn find_without_locations(store: &StoreCopy, line: &str) -> Vec<String> {
+pub(super) fn find_without_locations(store: &StoreCopy, line: &str) -> Vec<String> {
     let fate = |line: &str| line.split('\t').take(5).collect::<Vec<_>>().join(" ");
     store.beach(line).1.lines().map(fate).collect()
 }
@@ -195,9 +195,13 @@ fn find_without_locations(store: &StoreCopy, line: &str) -> Vec<String> {
 fn merge_operands_blobs_columns_and_transactions_are_shown() {
     let store = copy("families");
     for (line, status, shown) in [
-        ("get m00000", 6, r#"{"t":"operand","key":"m00000","seqno":383,"value":"2"}"#),
+        (
+            "get m00000 --merge-operator none",
+            6,
+            r#"{"t":"operand","key":"m00000","seqno":383,"value":"2"}"#,
+        ),
         ("exists m00000", 0, r#""found":1"#),
-        ("scan --reverse --count", 6, r#""unmerged":20,"engine":"rocksdb""#),
+        ("scan --reverse --count --merge-operator none", 6, r#""unmerged":20,"engine":"rocksdb""#),
         ("find m00000", 0, r#""kind":"merge","value_size":1,"fate":"merged""#),
         ("find --values wide", 0, r#"{"name":"city","value_size":6,"value":"Ostend"}"#),
         ("find --in blobs b00001", 0, r#""blob":{"path":"db/000021.blob","offset":68}"#),
@@ -207,7 +211,7 @@ fn merge_operands_blobs_columns_and_transactions_are_shown() {
         assert!(ended == status && printed.contains(shown), "{line}: {ended} {printed}");
         assert_valid(line.split(' ').next().expect("a command"), &printed);
     }
-    assert_eq!(store.beach("get --raw m00000").1, "");
+    assert_eq!(store.beach("get --raw m00000").1, "0,1,2");
     let (store, get) = (copy("merged"), "get --enc hex 00000000000000003030303030303030");
     let (status, printed, _) = store.beach(get);
     assert_eq!(
@@ -251,15 +255,20 @@ fn encoded(words: &str) -> Vec<u8> {
     bytes
 }
 
+/// Encodes a WAL record with one batch.
+pub(super) fn batch_record(first: u64, count: u32, items: &str) -> Vec<u8> {
+    record(&[&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat())
+}
+
 impl StoreCopy {
-    fn append_edit(&self, edit: &str) {
+    pub(super) fn append_edit(&self, edit: &str) {
         self.change("MANIFEST-000005", |it| it.extend(record(&encoded(edit))));
     }
 
     /// Creates a WAL with one batch.
-    fn create_wal(&self, number: u64, first: u64, count: u32, items: &str) {
-        let batch = [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat();
-        fs::write(self.path(&format!("{number:06}.log")), record(&batch)).expect("a log");
+    pub(super) fn create_wal(&self, number: u64, first: u64, count: u32, items: &str) {
+        fs::write(self.path(&format!("{number:06}.log")), batch_record(first, count, items))
+            .expect("a log");
     }
 }
 

@@ -150,11 +150,11 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["del", "--match", "no*"], "");
     let fixture = |name| format!("{}/fixtures/{name}", env!("CARGO_MANIFEST_DIR"));
     let (rocks, browser) = (fixture("rocksdb/families"), fixture("leveldb/chromium"));
-    run(&["scan", "--db", &rocks], "");
+    run(&["scan", "--db", &rocks, "--merge-operator=none"], "");
     run(&["scan", "--db", &browser, "--decode", "chromium"], "");
     let note = "_http://127.0.0.1:8571\\x00\\x01note1";
     run(&["get", note, "--enc", "escape", "--db", &browser, "--decode", "chromium"], "");
-    run(&["get", "m00000", "m00001", "--db", &rocks, "--decode", "json"], "");
+    run(&["get", "m00000", "m00001", "--db", &rocks, "--decode=json", "--merge-operator=none"], "");
     run(&["keyspaces", "--drop", "users"], "");
     run(&["apply"], r#"{"op":"del_range","from":"y","to":"z"}"#);
     run(&["apply"], r#"{"op":"del_range","from_b64":"/A==","to_b64":"/Q=="}"#);
