@@ -4,7 +4,10 @@ mod browser_storage;
 #[cfg(feature = "server")]
 mod chromium_profile;
 mod detection;
+mod layouts;
 mod leveldb;
 mod logs;
+mod merge;
+mod replay;
 mod rocksdb;
 mod tables;
