@@ -17,6 +17,7 @@ mod lock;
 mod map;
 mod network;
 mod permissions;
+mod pipes;
 #[cfg(target_os = "linux")]
 mod shrink;
 
@@ -30,7 +31,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{AtFlags, CWD, Dev, Dir, FileType, Gid, Mode, OFlags, Uid, fstat, statat};
+use rustix::fs::{AtFlags, CWD, Dev, Dir, Gid, Mode, OFlags, Uid, fstat, statat};
 use rustix::io::Errno;
 
 use crate::error::{Error, Result};
@@ -101,7 +102,8 @@ impl OsVfs {
 
     fn open_at(&self, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
         let (dir, name) = self.resolve(path);
-        Ok(rustix::fs::openat(dir, name, flags | OFlags::CLOEXEC, Mode::empty())?)
+        let open = |flags| rustix::fs::openat(dir, name, flags, Mode::empty());
+        pipes::open_without_waiting(flags | OFlags::CLOEXEC, open)
     }
 
     fn create_at(&self, path: &Path) -> io::Result<OwnedFd> {
@@ -171,13 +173,13 @@ impl OsVfs {
 
     /// The names in a directory, sorted. A name that is not UTF-8 is not one of ours and is left out.
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in Dir::new(self.open_dir(dir)?)? {
+        let (mut names, mut entries) = (Vec::new(), Dir::new(self.open_dir(dir)?)?);
+        while let Some(entry) = entries.read() {
             let entry = entry?;
             match entry.file_name().to_str() {
                 Ok("." | "..") | Err(_) => {}
-                // Skip the Unix socket of a running server, which has no contents.
-                Ok(_) if entry.file_type() == FileType::Socket => {}
+                // Named pipes and the Unix socket of a running server have no contents.
+                Ok(_) if pipes::is_pipe_or_socket(&entries, &entry) => {}
                 Ok(name) => names.push(name.to_owned()),
             }
         }
@@ -359,7 +361,7 @@ fn read_full(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usiz
             Ok(0) => break,
             Ok(size) => done += size,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+            Err(error) => return Err(pipes::explain(error)),
         }
     }
     Ok(done)

@@ -51,6 +51,11 @@ pub(super) fn html(dump: &mut Dump<'_>, target: &Path, out: Option<&Path>) -> Cl
 #[allow(clippy::disallowed_methods, reason = "the user's HTML page is not part of a store")]
 fn write(path: &Path, page: &str, source: &Path) -> CliResult<()> {
     let could_not = CommandError::file("write", path);
+    // Opening a named pipe to check its content would wait forever.
+    #[cfg(unix)]
+    if path.metadata().is_ok_and(|it| std::os::unix::fs::FileTypeExt::is_fifo(&it.file_type())) {
+        return Err(could_not(std::io::Error::other("it is a pipe, not a regular file")));
+    }
     match std::fs::File::open(path) {
         Ok(file) => {
             let mut start = Vec::new();
