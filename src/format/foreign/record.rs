@@ -148,6 +148,26 @@ pub fn claimed_size(bytes: &[u8], log: u32) -> Option<usize> {
     (reader.u32()? == log).then_some(size.into())
 }
 
+/// The header of a record's fragment, whose checksum was not verified.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClaimedHeader {
+    /// The size of the header.
+    pub(crate) size: usize,
+    /// The size of the header and the payload.
+    pub(crate) fragment_size: usize,
+    pub(crate) is_first: bool,
+    pub(crate) is_last: bool,
+}
+
+/// Decodes the header at the start of `bytes`, if its type is that of a record's fragment.
+pub(crate) fn claimed_header(bytes: &[u8]) -> Option<ClaimedHeader> {
+    let [.., low, high, kind @ 1..=12] = *bytes.first_chunk::<HEADER_SIZE>()? else { return None };
+    let size = *headers(kind).last()?;
+    let fragment_size = size + usize::from(u16::from_le_bytes([low, high]));
+    let (is_first, is_last) = (matches!(kind % 4, 1 | 2), kind % 4 < 2);
+    Some(ClaimedHeader { size, fragment_size, is_first, is_last })
+}
+
 /// Repairs the fragment at the start of `bytes`, the rest of a block, if a single flipped bit made
 /// it invalid. Returns the byte and bit index of the flip.
 ///

@@ -4,6 +4,13 @@
 //! If a WAL's fragments carry its log number, the file may be recycled: the WAL's records may be
 //! followed by the remains of an older WAL. In such a file, bad bytes are reported as corruption
 //! only if they cannot be such remains.
+//!
+//! A running engine overwrites a recycled or preallocated file in place, which can imitate corruption
+//! in two ways. Both are ruled out before corruption is reported:
+//!
+//! - The writer overtakes the scan, which then sees old bytes followed by new records. The scan ends
+//!   at the old bytes, so it returns the WAL as it was at that moment.
+//! - The engine renames the open file and reuses it for a newer WAL. That is [`Error::Moved`].
 
 use super::{ForeignNotes, finding, none_if_malformed};
 use crate::error::{Error, Result};
@@ -88,7 +95,8 @@ impl RecordFile {
     /// Visits the parts in the first `size` bytes of the file, in their order.
     ///
     /// # Errors
-    /// The errors of `visit`; [`Error::Unsupported`]; [`Error::Io`].
+    /// The errors of `visit`; [`Error::Unsupported`]; [`Error::Io`]; [`Error::Moved`] if a running
+    /// engine has reused the file for a newer WAL.
     pub fn walk<E: From<Error>>(
         self,
         file: &dyn File,
@@ -98,7 +106,12 @@ impl RecordFile {
         let log = self.number.map(|number| number as u32);
         let at = WalkState { log, header: HEADER_SIZE, ..WalkState::default() };
         let mut walk = RecordWalk { file, source: self, size, visit, at };
-        (0..size).step_by(BLOCK_SIZE).try_for_each(|start| walk.block(start))?;
+        for start in (0..size).step_by(BLOCK_SIZE) {
+            walk.block(start)?;
+            if walk.at.is_overtaken {
+                return Ok(());
+            }
+        }
         walk.end()
     }
 }
@@ -176,6 +189,13 @@ struct WalkState {
     own: u64,
     /// The most severe anomaly since the last complete record.
     anomaly: WalkAnomaly,
+    /// The first offset since the last complete record at which a fragment of this WAL was expected
+    /// but not found.
+    gap: Option<u64>,
+    /// Whether a running writer has filled `gap` since it was read, which ends the scan.
+    is_overtaken: bool,
+    /// Whether a fragment of a newer WAL was seen.
+    has_newer: bool,
     /// The log number in the first fragment of an older WAL that was seen since the last complete
     /// record.
     older: Option<u32>,
@@ -188,6 +208,23 @@ struct WalkState {
     has_record: bool,
     unpacker: Unpacker,
     unpacked: Vec<u8>,
+}
+
+impl WalkState {
+    /// The log number that this WAL's fragments carry, if they carry any.
+    fn own_log(&self) -> Option<u32> {
+        self.log.filter(|_| self.header > HEADER_SIZE)
+    }
+
+    /// Records that no intact fragment of this WAL follows the fragment that ends at `end`.
+    fn note_gap(&mut self, end: u64) {
+        let next_block = end.next_multiple_of(BLOCK_SIZE as u64);
+        self.gap.get_or_insert(if next_block - end < self.header as u64 {
+            next_block
+        } else {
+            end
+        });
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -210,7 +247,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         // `is_due` is true if a fragment must start at `at`, and false while searching for the next
         // fragment.
         let (mut at, mut is_due, mut searches) = (0, true, 0);
-        while at < filled && at + self.at.header <= BLOCK_SIZE {
+        while at < filled && at + self.at.header <= BLOCK_SIZE && !self.at.is_overtaken {
             let (offset, rest) = (start + at as u64, &mut block[at..]);
             let found = if is_due { record::any_piece(rest) } else { record::piece(rest) };
             if let RecordPiece::Intact { role, header, log, data } = found {
@@ -246,6 +283,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
     /// contains only zeros from `filled` on.
     fn note_bad_fragment(&mut self, offset: u64, rest: &[u8], is_truncated: bool, filled: u64) {
         let at = &mut self.at;
+        at.note_gap(at.used);
         let claimed = at.log.and_then(|log| record::claimed_size(rest, log));
         let end = claimed.map(|size| offset + (at.header + size) as u64);
         let anomaly = match end {
@@ -291,8 +329,12 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         let padding = at.header.max(if part.is_some() { 0 } else { size }) as u64;
         let follows = at.used == offset
             || offset.is_multiple_of(BLOCK_SIZE as u64) && offset - at.used < padding;
+        if !follows || flipped.is_some() || log != at.own_log() {
+            at.note_gap(at.used);
+        }
         at.used = offset + size as u64;
-        if log != at.log.filter(|_| at.header > HEADER_SIZE) {
+        if log != at.own_log() {
+            at.has_newer |= log > at.log;
             (at.anomaly, at.older) = (at.anomaly.max(WalkAnomaly::Invalid), at.older.or(log));
             (at.begun, at.is_skipped) = (None, true);
             return Ok(());
@@ -330,6 +372,10 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         role: PieceRole,
         (offset, is_skipped): (u64, bool),
     ) -> Result<(), E> {
+        if self.is_overtaken()? {
+            self.at.is_overtaken = true;
+            return Ok(());
+        }
         let is_after_damage = std::mem::take(&mut self.at.anomaly) > WalkAnomaly::None;
         if is_after_damage {
             self.report(HoleClass::Hole, (self.at.done, offset))?;
@@ -338,7 +384,7 @@ impl<E: From<Error>> RecordWalk<'_, E> {
         at.flips.drain(..).try_for_each(|hole| visit(ForeignPart::Hole(Box::new(hole))))?;
         let is_first = !std::mem::replace(&mut at.has_record, true);
         (at.done, at.older) = (at.used, None);
-        let log = at.log.filter(|_| at.header > HEADER_SIZE);
+        let log = at.own_log();
         let record =
             ForeignRecord { bytes: &at.bytes, offset, size: at.used - offset, is_skipped, log };
         match role {
@@ -377,6 +423,9 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             HEADER_SIZE => (used, anomaly > WalkAnomaly::Truncated),
             _ => (own.clamp(done, used), anomaly == WalkAnomaly::Damage),
         };
+        if (is_damaged || self.at.has_newer) && self.is_overtaken()? {
+            return Ok(());
+        }
         if own > done {
             self.report(
                 if is_damaged { HoleClass::Hole } else { HoleClass::TornTail },
@@ -390,6 +439,26 @@ impl<E: From<Error>> RecordWalk<'_, E> {
             (self.visit)(ForeignPart::Unused(used, self.size - used))?;
         }
         Ok(())
+    }
+
+    /// Reads the pending gap again, and returns whether it now holds a fragment of this WAL.
+    ///
+    /// # Errors
+    /// [`Error::Moved`] if the file may have been reused for a newer WAL.
+    fn is_overtaken(&mut self) -> Result<bool> {
+        let Some(offset) = self.at.gap.take() else { return Ok(false) };
+        let header = super::read(self.file, offset, HEADER_SIZE as u64)?;
+        let size = record::claimed_header(&header).map_or(0, |it| it.fragment_size as u64);
+        let room = BLOCK_SIZE as u64 - offset % BLOCK_SIZE as u64;
+        let bytes = super::read(self.file, offset, size.min(room))?;
+        let own = self.at.own_log();
+        if matches!(record::piece(&bytes), RecordPiece::Intact { log, .. } if log == own) {
+            return Ok(true);
+        }
+        if own.is_some() && !self.file.is_in_place()? {
+            return Err(Error::Moved { path: self.file.path().to_owned() });
+        }
+        Ok(false)
     }
 
     fn report(&mut self, class: HoleClass, extent: (u64, u64)) -> Result<(), E> {
