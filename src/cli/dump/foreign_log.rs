@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::verdict;
 use crate::Error;
-use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, finding, quoted};
 use crate::inspect::foreign::journal::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::Hole;
@@ -17,7 +17,12 @@ use crate::vfs::os::OsVfs;
 pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
     let Some(found) = ForeignJournals::of(&OsVfs, path)? else { return Ok(()) };
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
-    let detail = format!("{engines} wrote it, and {what} works only on BeachDB's own files");
+    let mut detail = format!("{engines} wrote it, and {what} works only on BeachDB's own files");
+    if what == "salvage" {
+        let path = quoted(&path.to_string_lossy());
+        detail +=
+            &format!("; to print its corrupt records, run: beach-walDump --unverified {path}");
+    }
     let expected = if crate::inspect::live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
 }
@@ -83,6 +88,7 @@ impl Dump<'_> {
                 Err(CommandError::Engine(error)) => self.report_failure(error)?,
                 Err(failure) => return Err(failure),
             }
+            self.suggest_recovery()?;
         }
         Ok(true)
     }

@@ -8,6 +8,7 @@ mod foreign_log;
 mod manifest;
 mod store_option;
 mod table;
+mod unverified;
 mod wal;
 
 use std::ffi::OsString;
@@ -19,8 +20,8 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cli::{
-    ByteString, CliResult, CommandError, KeyFields, Output, Status, args, fields, finding, plural,
-    run_parsed, waiting,
+    ByteString, CliResult, CommandError, KeyFields, Output, Status, args, fields, finding,
+    path_advice, plural, run_parsed, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::live_files::{self, LiveFiles};
@@ -63,12 +64,14 @@ pub(crate) struct Dump<'o> {
     is_incomplete: bool,
     /// Findings about files that are not being dumped. They have yet to be printed.
     elsewhere: Vec<Finding>,
+    /// The command that prints the unverified entries of the current file, if it may have any.
+    recovery_command: Option<String>,
 }
 
 impl<'o> Dump<'o> {
     fn new(out: &'o mut Output) -> Dump<'o> {
         let (status, files, is_incomplete, elsewhere) = (Status::Done, 0, false, Vec::new());
-        Dump { out, vfs: OsVfs, status, files, is_incomplete, elsewhere }
+        Dump { out, vfs: OsVfs, status, files, is_incomplete, elsewhere, recovery_command: None }
     }
 
     /// Dumps each path. For a store directory, `pick` selects which of its live files to dump.
@@ -100,7 +103,10 @@ impl<'o> Dump<'o> {
         }
         for (file, extra) in targets {
             match file.map_err(CommandError::from).and_then(|file| dump_file(self, &*file, extra)) {
-                Ok(is_intact) => self.count_file(is_intact),
+                Ok(is_intact) => {
+                    self.count_file(is_intact);
+                    self.suggest_recovery()?;
+                }
                 Err(CommandError::Engine(error)) => self.report_failure(error)?,
                 Err(failure) => return Err(failure),
             }
@@ -166,12 +172,30 @@ impl<'o> Dump<'o> {
         }
     }
 
+    /// Remembers to suggest `--unverified` at the end of the file, if that helps with this finding.
+    fn note_recoverable(&mut self, found: &Finding) {
+        if self.recovery_command.is_none() {
+            self.recovery_command = finding::recovery_command(found);
+        }
+    }
+
+    fn suggest_recovery(&mut self) -> CliResult<()> {
+        if let Some(command) = self.recovery_command.take() {
+            self.out.flush_stdout()?;
+            self.out
+                .hint(format_args!("to print the readable part of the lost data, run: {command}"));
+        }
+        Ok(())
+    }
+
     /// Reports a file that could not be read to its end.
     fn report_failure(&mut self, error: Error) -> CliResult<()> {
         self.out.flush_stdout()?;
         self.status = self.status.combine(Status::of(&error));
         self.is_incomplete = true;
-        self.out.error(error);
+        if !path_advice::report(self.out, &error) {
+            self.out.error(error);
+        }
         Ok(())
     }
 

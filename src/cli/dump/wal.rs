@@ -82,6 +82,10 @@ pub(crate) struct WalArgs {
     /// Follow from the end, like `tail -f`: show only what is written from now on
     #[arg(long, conflicts_with_all = ["since", "until", "from_seq", "to_seq", "old"])]
     pub tail: bool,
+    /// Print only the readable part of truncated and corrupt records (LevelDB, RocksDB and Pebble)
+    #[arg(long, conflicts_with_all = ["ops", "pretty", "physical", "key", "follow", "tail"])]
+    #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq"])]
+    pub unverified: bool,
     #[command(subcommand)]
     pub verb: Option<WalVerb>,
     #[command(flatten)]
@@ -141,6 +145,9 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     }
     let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
     let paths = args.store.paths(&args.paths)?;
+    if args.unverified {
+        return super::unverified::logs(Dump::new(out), &paths);
+    }
     let mut printer = LogPrinter::new(args, key, out);
     if args.window.since.or(args.window.until).is_some() {
         paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;

@@ -75,12 +75,13 @@ impl ForeignStore {
 }
 
 /// Whether a file is an SSTable of another engine, judging by its footer or, if that is lost, by
-/// its first block.
+/// the extension `.ldb` or its first block.
 #[must_use]
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
     is_table(&**file)
         || identify(&**file).is_ok_and(|it| it == FileType::Unknown)
-            && standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false)
+            && (file.path().extension().is_some_and(|it| it == "ldb")
+                || standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false))
 }
 
 fn standalone_table(file: &Arc<dyn File>) -> Result<ForeignTable> {

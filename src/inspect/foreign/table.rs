@@ -39,12 +39,25 @@ pub(super) struct ForeignTable {
     /// The smallest and largest sequence number according to the manifest. An ingested SSTable gets
     /// its global sequence number from them.
     pub(super) seqnos: Option<(u64, u64)>,
+    /// Whether the keys of the column family end with a timestamp. `None` outside a store.
+    pub(super) family_has_timestamps: Option<bool>,
+    /// Whether the manifest records that the SSTable's keys were stored without timestamps.
+    pub(super) omits_timestamps: bool,
 }
 
 impl ForeignTable {
     pub(super) fn new(file: StoreTable) -> Result<ForeignTable> {
         let (size, keyspace) = (file.file.size()?, Keyspace::DEFAULT);
-        Ok(ForeignTable { file, size, keys: None, dialect: None, keyspace, seqnos: None })
+        Ok(ForeignTable {
+            file,
+            size,
+            keys: None,
+            dialect: None,
+            keyspace,
+            seqnos: None,
+            family_has_timestamps: None,
+            omits_timestamps: false,
+        })
     }
 
     /// Adopts the size and key range from the manifest. Returns a finding instead if the size shows
@@ -63,6 +76,18 @@ impl ForeignTable {
         }
         let what = format!("it has {} bytes, but the manifest records {}", self.size, named.size);
         Ok(Some(self.finding(Code::TableCut, what).of_keys(&keys.0, &keys.1)))
+    }
+
+    /// Whether each key must be padded with a zero timestamp. RocksDB can switch timestamps on or off
+    /// for an existing column family without rewriting its SSTables, so the comparator in an SSTable
+    /// may differ from that of its family.
+    fn needs_timestamp_padding(&self, head: &ForeignHead) -> bool {
+        let properties = &head.properties;
+        let stores_timestamps = match properties.comparator() {
+            Some(_) => properties.stores_timestamps(),
+            None => !self.omits_timestamps,
+        };
+        self.family_has_timestamps.unwrap_or(properties.has_timestamps()) && !stores_timestamps
     }
 
     /// Scans the whole SSTable. If it is in bytewise order, sets `keys` and returns the problems

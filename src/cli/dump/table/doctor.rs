@@ -30,6 +30,9 @@ pub(super) fn doctor(mut dump: Dump<'_>, paths: &[PathBuf], copy: Option<&Path>)
         }
         for diagnosis in &mut diagnoses {
             diagnosis.finding = diagnosis.finding.clone().in_level(level);
+            if diagnosis.cure.is_none() {
+                dump.note_recoverable(&diagnosis.finding);
+            }
             print_diagnosis(dump, diagnosis)?;
         }
         let patched = diagnoses.iter().filter(|diagnosis| diagnosis.cure.is_some()).count();

@@ -75,6 +75,7 @@ pub(super) fn parts(
 pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliResult<GetTotals> {
     let print_findings = |dump: &mut Dump<'_>, findings: &[Finding]| {
         findings.iter().try_for_each(|found| {
+            dump.note_recoverable(found);
             dump.finding(Some(found))?;
             dump.out.line(format!("{}{}", verdict(found), print::keys(dump, found)))
         })
@@ -130,6 +131,7 @@ pub(super) fn count(
 }
 
 fn report(dump: &mut Dump<'_>, findings: &[Finding], level: Option<Level>) -> CliResult<()> {
+    findings.iter().for_each(|found| dump.note_recoverable(found));
     findings.iter().try_for_each(|found| dump.finding(Some(&found.clone().in_level(level))))
 }
 
@@ -177,6 +179,9 @@ fn head(
     for found in findings {
         let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
         dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
+    }
+    if head.has_plain_keys {
+        dump.out.hint("this SSTable has plain keys, so it is not part of a store; each entry is shown as a put with sequence number 0");
     }
     if head.properties.ingested() == Some(0) && head.properties.family().is_none() {
         dump.out.hint("this SSTable was built for ingestion: its sequence number 0 is a placeholder, and the store's manifest holds the real one");

@@ -56,6 +56,9 @@ pub(crate) struct TableArgs {
     /// With --block, show an annotated hex dump
     #[arg(long, requires = "block")]
     pub hex: bool,
+    /// Print only the readable part of truncated and corrupt blocks (LevelDB, RocksDB and Pebble)
+    #[arg(long, conflicts_with_all = ["entries", "layout", "block", "pretty", "physical"])]
+    pub unverified: bool,
     #[command(flatten)]
     pub common: Common,
     #[command(subcommand)]
@@ -122,6 +125,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let Some(verb) = &args.verb else {
         let paths = args.store.paths(&args.paths)?;
         return match args.block {
+            _ if args.unverified => super::unverified::tables(dump, &paths),
             _ if args.layout => bytes::layout(dump, &paths),
             Some(name) => bytes::block(dump, &paths, name, args.hex),
             None if !args.entries && args.view.is_pretty(dump.out) => pretty::dump(dump, &paths),
@@ -129,7 +133,7 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
         };
     };
     let has_view = args.entries || args.layout || args.view.pretty || args.view.physical;
-    if !args.paths.is_empty() || has_view || args.block.is_some() {
+    if !args.paths.is_empty() || has_view || args.unverified || args.block.is_some() {
         return Err(CommandError::Usage(
             "FILE|DIR and dump options cannot be combined with a command".to_owned(),
         ));

@@ -12,7 +12,7 @@ use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
     Rows, Width, ellipsis, keyspace_names, print_labelled, print_wrapped, shorten,
 };
-use crate::cli::{CliResult, Dump, Output, plural, quoted, size};
+use crate::cli::{CliResult, Dump, Output, finding, plural, quoted, size};
 use crate::inspect::{Finding, live_files};
 use crate::text::encode::printable;
 
@@ -191,7 +191,7 @@ impl View {
             let text = format!("{word} {}{place}: {}{keys}", found.code, found.detail());
             print_wrapped(out, color, &text)?;
             if self.next_step.is_none() && found.is_damage() {
-                self.next_step = found.next_step();
+                self.next_step = finding::next_step(found);
             }
         }
         if summary.omitted_findings == 0 {

@@ -102,6 +102,7 @@ impl ForeignLogDump<'_> {
     }
 
     fn print_hole(&mut self, dump: &mut Dump<'_>, hole: &Hole) -> CliResult<()> {
+        dump.note_recoverable(&hole.finding);
         let Some(view) = &mut self.printer.view else {
             return dump.count_and_print_hole(hole, &mut self.totals);
         };

@@ -118,6 +118,11 @@ impl ForeignProperties {
             && self.has_timestamps()
     }
 
+    /// Whether the keys in the SSTable's blocks include their timestamps.
+    pub(crate) fn stores_timestamps(&self) -> bool {
+        self.has_timestamps() && !self.lacks_timestamps()
+    }
+
     /// Whether keys end with an eight-byte user-defined timestamp.
     #[must_use]
     pub fn has_timestamps(&self) -> bool {

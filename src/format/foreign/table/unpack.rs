@@ -1,5 +1,7 @@
 //! Decompresses the blocks of foreign SSTables.
 
+pub(crate) mod prefix;
+
 use std::fmt;
 
 use miniz_oxide::inflate;

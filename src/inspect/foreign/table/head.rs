@@ -41,6 +41,9 @@ pub struct ForeignHead {
     pub meta: ForeignProperties,
     /// The data blocks that a checksum search found. `None` if no search was needed.
     pub(super) found: Option<Vec<ForeignHandle>>,
+    /// Whether the keys have no sequence number and kind. Programs such as TensorFlow write such
+    /// files with LevelDB's table library, outside any store.
+    pub(crate) has_plain_keys: bool,
 }
 
 /// A range deletion from `from` (inclusive) to `to` (exclusive). Both bounds are keys in the
@@ -58,7 +61,7 @@ pub(in crate::inspect::foreign) struct ForeignRangeDeletion {
 impl ForeignHead {
     pub(super) fn new(format: ForeignFormat, footer: Option<ForeignFooter>) -> ForeignHead {
         let (properties, meta) = Default::default();
-        ForeignHead { format, footer, properties, meta, found: None }
+        ForeignHead { format, footer, properties, meta, found: None, has_plain_keys: false }
     }
 
     /// Returns the engine that wrote the SSTable, if the footer or the properties identify it.
@@ -127,7 +130,26 @@ impl ForeignTable {
             let what = "it was written without checksums, so corruption cannot be detected";
             notes.findings.push(self.finding(Code::TableUnchecked, what));
         }
+        head.has_plain_keys = self.has_plain_keys(&head)?;
         Ok(head)
+    }
+
+    /// Whether the SSTable is a standalone file in LevelDB's format, and its intact index has a key
+    /// that cannot be an internal key.
+    fn has_plain_keys(&self, head: &ForeignHead) -> Result<bool> {
+        let may_have = self.dialect.is_none() && head.format.dialect == Dialect::LevelDb;
+        let Some(index) = head.index().filter(|_| may_have) else { return Ok(false) };
+        // The scan reads the index again, and reports its problems.
+        let (part, ignored) = ((Code::IndexDamaged, "index"), &mut ForeignNotes::default());
+        let mut entries = ForeignBlocks::new(head.format)
+            .read_decoded((self, index), part, ForeignEntries::new, ignored)?
+            .unwrap_or_default();
+        while let Some((key, _)) = entries.advance() {
+            if split_key(key).is_none_or(|it| Dialect::RocksDb.kind(it.1.0 as u8).is_err()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn footer(&self, notes: &mut ForeignNotes) -> Result<Option<ForeignFooter>> {
@@ -203,7 +225,7 @@ impl ForeignTable {
         notes: &mut ForeignNotes,
     ) -> Result<Vec<ForeignRangeDeletion>> {
         let Some(block) = head.ranges() else { return Ok(Vec::new()) };
-        let time: &[u8] = if head.properties.lacks_timestamps() { &[0; 8] } else { &[] };
+        let time: &[u8] = if self.needs_timestamp_padding(head) { &[0; 8] } else { &[] };
         let stored = |key: &[u8]| self.keyspace.key([key, time].concat()).into_stored();
         let zero = self.global_seqno(head);
         let decode = |content| {

@@ -192,7 +192,7 @@ pub(super) struct KeyConverter {
 impl KeyConverter {
     pub(super) fn new(table: &ForeignTable, head: &ForeignHead) -> KeyConverter {
         let prefix = table.keyspace.key([]).into_stored();
-        KeyConverter { prefix, lacks_timestamps: head.properties.lacks_timestamps() }
+        KeyConverter { prefix, lacks_timestamps: table.needs_timestamp_padding(head) }
     }
 
     #[inline]
@@ -275,7 +275,8 @@ fn visit(
         let room = if head.format.dialect == Dialect::RocksDb { u64::MAX } else { 0 };
         let mut step = |entries: &mut ForeignEntries| {
             let (key, handle, _) = entries.advance_index(encoding)?;
-            let key = if encoding.is_user_key { key } else { split_key(key)?.0 };
+            let is_user_key = encoding.is_user_key || head.has_plain_keys;
+            let key = if is_user_key { key } else { split_key(key)?.0 };
             handle.offset.checked_sub(sums.end).filter(|it| *it <= room)?;
             sums.end =
                 Some(handle.end()).filter(|it| *it <= footer.meta.offset.min(part.offset))?;

@@ -4,14 +4,19 @@
 //! include a per-file context value. The search derives a candidate for that value from a block
 //! that decompresses to valid entries, and accepts the candidate if it also verifies the next
 //! block.
+//!
+//! Testing whether a block starts at an offset means checksumming all bytes up to the largest block
+//! size. To keep the cost linear, that work has a budget in proportion to the file's size, and most
+//! of the budget is reserved for offsets whose first bytes look like the start of a block.
 
 use super::ForeignTable;
-use super::head::{ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
+use super::head::{DICTIONARY, ForeignHead, PROPERTIES, RANGES, VALUE_INDEX, handles};
 use super::walk::version_of;
 use crate::error::Result;
 use crate::format::coding::{ByteReader, put_varint};
 use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
+use crate::format::foreign::partial;
 use crate::format::foreign::table::checksum::{self, BlockChecksum, ChecksumKind};
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
@@ -30,6 +35,12 @@ const GUESSED_SIZE_MAX: usize = 256 << 10;
 /// The search gives up after checksumming this many bytes without a match. The limit is small when
 /// fuzzing, where most SSTables are corrupt and the search would take nearly all the time.
 const GUESSED_MAX: usize = if cfg!(fuzzing) { 32 << 10 } else { 1 << 30 };
+/// The budget of a search for each byte of the SSTable, up to `GUESSED_MAX`.
+const GUESSED_PER_BYTE: u64 = 512;
+/// Offsets that do not look like the start of a block may use the budget divided by this number.
+const UNLIKELY_SHARE: usize = 32;
+/// The charge to the budget for examining the first bytes at an offset.
+const PROBE_COST: usize = 128;
 /// To infer the checksum type, blocks up to this size are tried first.
 const USUAL_SIZE_MAX: usize = 20 << 10;
 
@@ -42,7 +53,10 @@ struct ChecksumSearch {
     /// The candidate formats. The format that last decompressed a block comes first.
     formats: Vec<ForeignFormat>,
     unpacker: Unpacker,
+    /// The number of bytes that were checksummed without a match.
     guessed: usize,
+    /// The search gives up when `guessed` reaches this number.
+    budget: usize,
     data: Vec<ForeignHandle>,
     /// Whether a block other than a data block was seen. Data blocks come first in an SSTable.
     is_past_data: bool,
@@ -52,12 +66,13 @@ struct ChecksumSearch {
 }
 
 impl ForeignTable {
-    /// Whether the file begins with an intact block.
+    /// Whether the file begins with an intact block, or with a part of a Snappy block.
     pub(in crate::inspect::foreign) fn begins_with_block(&self) -> Result<bool> {
         let bytes = read(&*self.file.file, 0, self.size.min(2 * GUESSED_SIZE_MAX as u64))?;
         let mut search = ChecksumSearch::new(self, &ForeignHead::new(ForeignFormat::LEVELDB, None));
         let mut sizes = [USUAL_SIZE_MAX, bytes.len()].into_iter();
-        Ok(sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
+        Ok(partial::begins_like_snappy_block(&bytes)
+            || sizes.any(|size_max| search.checksum_at(&bytes, (0, size_max), None).is_some()))
     }
 
     /// Searches for blocks before offset `end`, and returns `head` with those blocks added.
@@ -74,12 +89,12 @@ impl ForeignTable {
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
             let found = search.infer_checksum(&bytes, head.footer.map(|_| checksum));
-            search.guessed = if found.is_some() { 0 } else { GUESSED_MAX };
+            search.guessed = if found.is_some() { 0 } else { search.budget };
             checksum = found.unwrap_or(checksum);
         }
         let mut gaps = Vec::new();
         let (mut at, mut done) = (0, 0);
-        while at < start + bytes.len() as u64 && search.guessed < GUESSED_MAX {
+        while at < start + bytes.len() as u64 && search.guessed < search.budget {
             if at - start > WINDOW_SIZE / 2 && start + WINDOW_SIZE < end {
                 drop(std::mem::take(&mut bytes));
                 start = at - TRAILER_SIZE;
@@ -88,7 +103,8 @@ impl ForeignTable {
             }
             let mut rest = &bytes[(at - start) as usize..];
             if at != done {
-                let may_begin = may_begin(&bytes, (at - start) as usize);
+                let may_begin = may_begin(&bytes, (at - start) as usize)
+                    && (head.meta.0.contains_key(DICTIONARY) || search.is_worth_trying(rest));
                 rest = &rest[..if may_begin { rest.len().min(GUESSED_SIZE_MAX) } else { 0 }];
             }
             let Some(size) = search.block_size(checksum, rest, at) else {
@@ -158,10 +174,20 @@ impl ChecksumSearch {
             formats: possible.iter().map(format).collect(),
             unpacker: Unpacker::default(),
             guessed: 0,
+            budget: table.size.saturating_mul(GUESSED_PER_BYTE).min(GUESSED_MAX as u64) as usize,
             data: Vec::new(),
             is_past_data: false,
             has_prefixes: None,
         }
+    }
+
+    /// Whether the budget allows a search for a block at the start of `bytes`.
+    fn is_worth_trying(&mut self, bytes: &[u8]) -> bool {
+        if self.guessed >= self.budget {
+            return false;
+        }
+        self.guessed += PROBE_COST;
+        self.guessed < self.budget / UNLIKELY_SHARE || partial::begins_like_block(bytes)
     }
 
     /// Infers the checksum from an intact block. Tries the first block, then blocks of a usual size
@@ -179,9 +205,12 @@ impl ChecksumSearch {
         ];
         let is_new = |it: &(usize, usize)| it.1 == USUAL_SIZE_MAX || bytes.len() > USUAL_SIZE_MAX;
         passes.into_iter().filter(is_new).find_map(|(starts, size_max)| {
-            self.guessed = if size_max == USUAL_SIZE_MAX { GUESSED_MAX / 4 * 3 } else { 0 };
+            self.guessed = 0;
             let mut starts = (0..starts).filter(|at| *at == 0 || may_begin(bytes, *at));
-            starts.find_map(|at| self.checksum_at(bytes, (at, size_max), likely))
+            starts.find_map(|at| {
+                let is_tried = self.is_worth_trying(&bytes[at..]);
+                is_tried.then(|| self.checksum_at(bytes, (at, size_max), likely))?
+            })
         })
     }
 
@@ -194,7 +223,7 @@ impl ChecksumSearch {
         likely: Option<BlockChecksum>,
     ) -> Option<BlockChecksum> {
         let from = |at: usize| &bytes[at..bytes.len().min(at + size_max)];
-        let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < GUESSED_MAX)?, at as u64);
+        let (rest, offset) = (Some(from(at)).filter(|_| self.guessed < self.budget)?, at as u64);
         let mut plain =
             likely.into_iter().chain(KINDS.map(|kind| BlockChecksum { kind, context: 0 }));
         // A compressed block begins with its uncompressed size, which exceeds the block's size.
@@ -204,7 +233,10 @@ impl ChecksumSearch {
             checksum::possible_sizes(&rest[..rest.len().min(GUESSED_SIZE_MAX)], true).find_map(
                 |size| {
                     let sealed = Some(&rest[..size + TRAILER])
-                        .filter(|it| may_end(size) && self.has_entries(it))?;
+                        .filter(|_| may_end(size))
+                        // Decompression is expensive, so first check that a block follows.
+                        .filter(|it| it[size] == 0 || self.is_worth_trying(from(at + it.len())))
+                        .filter(|it| self.has_entries(it))?;
                     let (kinds, next) =
                         (KINDS.into_iter().chain([ChecksumKind::None]), at + sealed.len());
                     let mut all =
@@ -235,11 +267,11 @@ impl ChecksumSearch {
     /// Whether these bytes decompress to a block with valid entries, regardless of their checksum.
     fn has_entries(&mut self, sealed: &[u8]) -> bool {
         let (block, trailer) = sealed.split_at(sealed.len() - TRAILER);
-        if self.guessed >= GUESSED_MAX || trailer[0] == 0 && !ForeignEntries::may_be(block) {
+        if self.guessed >= self.budget || trailer[0] == 0 && !ForeignEntries::may_be(block) {
             return false;
         }
-        // Most wrong guesses fail within their first bytes.
-        self.guessed += block.len() / 16;
+        // Decompressing a byte is cheaper than searching it for a checksum.
+        self.guessed += block.len() / 4;
         let content =
             self.unpack(sealed).ok().map(|it| it.1).filter(|it| ForeignEntries::may_be(it));
         let mut entries = content.and_then(ForeignEntries::new).unwrap_or_default();

@@ -21,6 +21,9 @@ use crate::inspect::foreign::{ForeignNotes, none_if_malformed};
 /// The flag that Pebble sets in an entry's kind byte if a newer version shadows the entry.
 const HIDDEN: u64 = 64;
 
+/// The trailer that is assumed for a plain key: a put with sequence number 0.
+const PLAIN_TRAILER: Trailer = Trailer(1);
+
 /// An iterator over the entries of an SSTable, excluding range deletions.
 #[derive(Debug)]
 pub(in crate::inspect::foreign) struct ForeignWalk {
@@ -209,7 +212,10 @@ impl ForeignWalk {
     #[inline]
     fn step(&mut self) -> Result<(), EntryError> {
         let invalid = EntryError::Invalid(Code::BlockMalformed, "an entry is invalid");
-        let version = self.entries.advance().map(|(key, _)| version_of(key, self.head.format));
+        let version = self.entries.advance().map(|(key, _)| match self.head.has_plain_keys {
+            true => Ok((key, PLAIN_TRAILER, ForeignKind::Value)),
+            false => version_of(key, self.head.format),
+        });
         let (user, trailer, kind) = match version {
             Some(Ok((_, _, ForeignKind::RangeDeletion)) | Err(ForeignDecodeError::Malformed))
             | None => {

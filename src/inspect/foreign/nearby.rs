@@ -1,0 +1,137 @@
+//! Searches a path that is not a store for the data that the user probably meant: stores in
+//! subdirectories, and single files under any name.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+
+use super::files::ForeignName;
+use super::journal::ForeignJournals;
+use super::{dialect_of, is_table, read};
+use crate::format::filename::{self, CURRENT};
+use crate::format::foreign::record::{self, BLOCK_SIZE, RecordPiece};
+use crate::format::foreign::{self, partial};
+use crate::inspect::{FileType, identify};
+use crate::vfs::{Access, Vfs};
+
+/// The deepest level of subdirectories that is searched. A browser nests its stores up to seven
+/// levels below its data directory.
+const DEPTH_MAX: usize = 8;
+
+/// The maximum number of directory entries that are examined.
+const ENTRIES_MAX: usize = 50_000;
+
+/// The names of a browser's cache directories, which hold many files and no stores.
+const CACHES: [&str; 3] = ["Cache_Data", "Code Cache", "CacheStorage"];
+
+/// The start of the schema that Chromium creates for an IndexedDB database in SQLite.
+const INDEXED_DB_SCHEMA: &[u8] = b"CREATE TABLE indexed_db_metadata";
+
+/// The kind of data at a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DataKind {
+    /// A store of BeachDB or of another engine.
+    Store,
+    Table,
+    Log,
+    Manifest,
+    /// An SQLite file in which Chromium keeps an IndexedDB database.
+    SqliteIndexedDb,
+}
+
+/// The result of a search.
+#[derive(Debug, Default)]
+pub(crate) struct NearbyData {
+    /// The stores and files, sorted by kind and path.
+    pub(crate) found: Vec<(DataKind, PathBuf)>,
+    /// Whether the search stopped at `ENTRIES_MAX`.
+    pub(crate) is_incomplete: bool,
+}
+
+/// Finds the stores below `root`, and the recognizable files directly in it. Finds nothing if `root`
+/// is a store itself.
+pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
+    let (mut data, mut entries_left) = (NearbyData::default(), ENTRIES_MAX);
+    let mut queue = VecDeque::from([(root.to_owned(), 0)]);
+    while let Some((path, depth)) = queue.pop_front() {
+        let Ok(names) = vfs.list(&path) else {
+            let is_in_indexed_db = path.iter().any(|name| name == "IndexedDB");
+            let kind = match depth {
+                0 | 1 => file_kind(vfs, &path),
+                _ => (is_in_indexed_db && is_sqlite_indexed_db(vfs, &path))
+                    .then_some(DataKind::SqliteIndexedDb),
+            };
+            data.found.extend(kind.map(|kind| (kind, path)));
+            continue;
+        };
+        // Even a store that has lost its CURRENT file gets a better error than a list of its files.
+        if depth == 0
+            && (is_store(&names)
+                || dialect_of(vfs, root).is_some()
+                || names.iter().any(|it| filename::parse(it).number().is_some()))
+        {
+            break;
+        }
+        if is_store(&names) {
+            data.found.push((DataKind::Store, path.clone()));
+            // Chromium nests stores. The only store inside a BeachDB store is its Raft log.
+            if dialect_of(vfs, &path).is_none() {
+                continue;
+            }
+        }
+        // Symbolic links may form a loop.
+        if depth == DEPTH_MAX || depth > 0 && path.is_symlink() {
+            continue;
+        }
+        let is_wanted = |name: &&String| {
+            let is_table = matches!(ForeignName::of(name), ForeignName::Table(_));
+            depth == 0 || !(is_table || CACHES.contains(&name.as_str()))
+        };
+        let mut wanted: Vec<_> = names.iter().filter(is_wanted).collect();
+        data.is_incomplete |= wanted.len() > entries_left;
+        wanted.truncate(entries_left);
+        entries_left -= wanted.len();
+        queue.extend(wanted.into_iter().map(|name| (path.join(name), depth + 1)));
+    }
+    data.found.sort_unstable();
+    data
+}
+
+/// Whether a directory with these entries is a store of any engine.
+pub(crate) fn is_store(names: &[String]) -> bool {
+    names.iter().any(|it| it == CURRENT || matches!(ForeignName::of(it), ForeignName::Marker(..)))
+}
+
+/// Identifies a file by its content.
+fn file_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
+    // Opening a device may have side effects.
+    if path.metadata().is_ok_and(|it| !it.is_file()) {
+        return None;
+    }
+    let file = vfs.open(path, Access::Read).ok()?;
+    let head = read(&*file, 0, BLOCK_SIZE as u64).ok()?;
+    match identify(&*file).ok()? {
+        FileType::Log => Some(DataKind::Log),
+        FileType::Manifest => Some(DataKind::Manifest),
+        FileType::Table => Some(DataKind::Table),
+        _ if is_table(&*file) || partial::begins_like_snappy_block(&head) => Some(DataKind::Table),
+        _ if matches!(record::piece(&head), RecordPiece::Intact { .. }) => {
+            let is_log = ForeignJournals::of(vfs, path).ok()??.files.first()?.source.is_log;
+            Some(if is_log { DataKind::Log } else { DataKind::Manifest })
+        }
+        _ => is_sqlite_indexed_db(vfs, path).then_some(DataKind::SqliteIndexedDb),
+    }
+}
+
+fn is_sqlite_indexed_db(vfs: &dyn Vfs, path: &Path) -> bool {
+    let head = |path: &Path, size| {
+        vfs.open(path, Access::Read).and_then(|file| read(&*file, 0, size)).unwrap_or_default()
+    };
+    let has_schema = |path: &Path| {
+        head(path, 256 << 10).windows(INDEXED_DB_SCHEMA.len()).any(|it| it == INDEXED_DB_SCHEMA)
+    };
+    // Until SQLite's first checkpoint, the schema is only in SQLite's own WAL.
+    let mut wal = path.as_os_str().to_owned();
+    wal.push("-wal");
+    head(path, foreign::HEAD_SIZE).starts_with(b"SQLite format 3\0")
+        && (has_schema(path) || has_schema(Path::new(&wal)))
+}
