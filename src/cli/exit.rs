@@ -8,7 +8,7 @@
 //! - Every failure is reported in one line that states what failed, where, why, and what to run
 //!   next.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fmt, io};
 
 use crate::inspect::check;
@@ -222,10 +222,6 @@ impl CommandError {
             Error::NoStore { path, .. } if is_vacant(path) => {
                 Some(format!("beach --db {} put KEY VALUE to make one", path.display()))
             }
-            Error::NoStore { path, .. } => {
-                let store = store_within(path)?;
-                Some(format!("the same command with --db {}", quoted(store.to_str()?)))
-            }
             _ => None,
         }
     }
@@ -303,19 +299,6 @@ fn open_failure_code(damage: &Corruption) -> Option<Code> {
     let is_in_table =
         damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
-}
-
-/// Finds a store one or two directories below `dir`, as in a web browser's profile directory. If
-/// there are several stores, such as backups, returns the last in name order.
-fn store_within(dir: &Path) -> Option<PathBuf> {
-    let below = |dir: &Path| {
-        let mut names = OsVfs.list(dir).unwrap_or_default();
-        names.sort_unstable();
-        names.iter().rev().take(100).map(|name| dir.join(name)).collect::<Vec<_>>()
-    };
-    let is_store = |dir: &PathBuf| OsVfs.exists(&dir.join("CURRENT")).unwrap_or(false);
-    let near = if is_store(&dir.to_owned()) { Vec::new() } else { below(dir) };
-    near.iter().cloned().chain(near.iter().flat_map(|dir| below(dir))).find(is_store)
 }
 
 /// Quotes a word for a shell, if necessary.

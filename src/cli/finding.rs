@@ -6,12 +6,30 @@ use serde::Serialize;
 
 use crate::SeqNo;
 use crate::cli::output::{RED, YELLOW};
-use crate::cli::{CliResult, Output, Status, fields, plural};
+use crate::cli::{CliResult, Output, Status, fields, plural, quoted};
+use crate::inspect::foreign::unverified;
 use crate::inspect::{Code, Finding, Severity};
+
+/// The smallest torn tail for which `--unverified` is suggested. Smaller ones are common after a
+/// crash, and hold little data.
+const RECOVERABLE_TAIL_SIZE_MIN: u64 = 256;
+
+/// Returns the command to run next, if there is a useful one.
+pub(crate) fn next_step(found: &Finding) -> Option<String> {
+    found.next_step().or_else(|| recovery_command(found))
+}
+
+/// Returns the command that prints the readable part of another engine's lost record or block.
+pub(crate) fn recovery_command(found: &Finding) -> Option<String> {
+    let (_, size) = unverified::region(found)?;
+    let tool = if found.code == Code::BlockDamaged { "beach-sstDump" } else { "beach-walDump" };
+    (found.is_damage() || size >= RECOVERABLE_TAIL_SIZE_MIN)
+        .then(|| format!("{tool} --unverified {}", quoted(&found.path.to_string_lossy())))
+}
 
 /// Prints a finding as NDJSON.
 pub(crate) fn report(out: &mut Output, found: &Finding) -> CliResult<()> {
-    out.report(fields!("finding", ..found, next: found.next_step()))
+    out.report(fields!("finding", ..found, next: next_step(found)))
 }
 
 /// Returns the JSON fields that describe corruption in a part of a file, to be included in that
@@ -31,7 +49,7 @@ pub(crate) fn line(out: &Output, found: &Finding) -> String {
     if let Some((first, last)) = &found.keys {
         line += &format!(" [\"{}\" .. \"{}\"]", out.key(first), out.key(last));
     }
-    if let Some(next) = found.next_step() {
+    if let Some(next) = next_step(found) {
         line += &format!("; run: {next}");
     }
     line

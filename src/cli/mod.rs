@@ -17,6 +17,7 @@ pub(crate) mod local_cluster;
 #[cfg(not(unix))]
 mod no_progress;
 pub(crate) mod output;
+mod path_advice;
 #[cfg(unix)]
 pub(crate) mod progress;
 #[cfg(feature = "server")]
@@ -91,7 +92,8 @@ fn finish_command(outcome: CliResult, out: &mut Output) -> u8 {
         (Ok(status), Ok(())) => return status.code(),
         (Err(failure), _) | (Ok(_), Err(failure)) => failure,
     };
-    if !failure.is_quiet() {
+    let is_reported = matches!(&failure, CommandError::Engine(it) if path_advice::report(out, it));
+    if !is_reported && !failure.is_quiet() {
         out.error(&failure);
     }
     failure.code()

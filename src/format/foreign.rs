@@ -10,6 +10,8 @@ pub mod dialect;
 #[cfg(feature = "cli")]
 pub mod edit;
 #[cfg(feature = "cli")]
+pub(crate) mod partial;
+#[cfg(feature = "cli")]
 pub mod record;
 #[cfg(feature = "cli")]
 pub mod table;

@@ -16,10 +16,12 @@ mod doctor;
 mod family;
 mod files;
 pub mod journal;
+pub(crate) mod nearby;
 pub mod parts;
 pub mod records;
 mod replay;
 mod table;
+pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
 
@@ -159,6 +161,11 @@ impl ForeignStore {
         if family.comparator.is_some() {
             placed.shape = family
                 .key_format(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+            // Timestamps may have been switched on or off since the SSTable was written.
+            let current = properties.family().and_then(|it| self.families.get(&it));
+            placed.shape.has_timestamps = properties.stores_timestamps()
+                || current.unwrap_or(&family).key_format(placed.shape.keyspace).has_timestamps;
+            placed.table.family_has_timestamps = Some(placed.shape.has_timestamps);
         }
         (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
         Ok(properties.family().zip(Some(family)))

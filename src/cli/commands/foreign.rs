@@ -151,6 +151,11 @@ impl PairReader {
                 let print_message = if found.is_damage() { Output::error } else { Output::warn };
                 let line = finding::line(out, &found);
                 print_message(out, line);
+            } else if finding::recovery_command(&found).is_some()
+                && self.reported.insert(found.clone())
+            {
+                out.flush_stdout()?;
+                out.hint(finding::line(out, &found));
             }
         }
         Ok(())

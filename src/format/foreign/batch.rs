@@ -8,7 +8,7 @@ use crate::format::coding::ByteReader;
 use crate::format::key::Trailer;
 
 /// Maps RocksDB's operation types that carry a column family to the equivalent types without one.
-const WITH_FAMILY: [(u8, u8); 8] =
+pub(super) const WITH_FAMILY: [(u8, u8); 8] =
     [(4, 0), (5, 1), (6, 2), (8, 7), (14, 15), (16, 17), (23, 22), (25, 24)];
 
 const SEQNO_END: u64 = 1 << 56;

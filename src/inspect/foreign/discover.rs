@@ -271,6 +271,7 @@ impl ForeignStore {
             let table = ForeignTable {
                 dialect: Some(dialect),
                 keyspace: shape.keyspace,
+                family_has_timestamps: Some(shape.has_timestamps),
                 ..ForeignTable::new(file)?
             };
             Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
@@ -293,6 +294,7 @@ impl ForeignStore {
             let wrong =
                 has_manifest.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
             it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
+            it.table.omits_timestamps = named.lacks_times;
             if wrong == Some(None) {
                 let shape = KeyFormat {
                     has_timestamps: it.shape.has_timestamps && !named.lacks_times,

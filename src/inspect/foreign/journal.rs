@@ -155,9 +155,11 @@ impl ForeignJournal {
             }
             Ok(())
         })?;
-        // A WAL that was just created has no complete record, so only its name identifies it.
+        // A WAL that was just created has no complete record, so only its name or its first
+        // fragment identifies it.
         let name = file.path().file_name().unwrap_or_default().to_string_lossy();
-        let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_));
+        let is_begun = !is_damaged && matches!(ForeignName::of(&name), ForeignName::Log(_))
+            || super::unverified::begins_with_batch(&*file)?;
         let is_log = is_log.or(is_begun.then_some(true));
         // RocksDB's reader accepts the fragments of all three engines.
         let dialect = if let [only] = engines[..] { only } else { RocksDb };

@@ -356,5 +356,5 @@ fn a_store_in_a_subdirectory_is_suggested() {
     place
         .run(["scan", "--db", profile])
         .expect(5)
-        .stderr_has(&format!("the same command with --db '{store}'"));
+        .stderr_has(&format!("run: beach --db '{store}' scan"));
 }
