@@ -21,6 +21,7 @@ pub mod parts;
 pub mod records;
 mod replay;
 mod table;
+mod timestamps;
 pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
@@ -99,6 +100,7 @@ impl ForeignStore {
     /// [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let mut store = ForeignStore::open_without_scan(vfs, dir)?;
+        store.find_switched_logs(vfs)?;
         for it in Arc::make_mut(&mut store.tables) {
             if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
                 store.findings.extend(it.table.find_order()?);
@@ -156,7 +158,7 @@ impl ForeignStore {
         let family = ColumnFamily {
             name: properties.family_name(),
             comparator: properties.comparator(),
-            log: 0,
+            ..ColumnFamily::default()
         };
         if family.comparator.is_some() {
             placed.shape = family

@@ -116,7 +116,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
     let families = state.families.iter().map(|(number, it)| {
         let (name, comparator) = (Some(it.name.clone()), it.comparator.clone());
-        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0) })
+        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0), ..Default::default() })
     });
     let mut store = ForeignStore {
         dialect,

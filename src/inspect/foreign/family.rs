@@ -2,7 +2,7 @@
 //! deletions.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::KeyRange;
@@ -30,6 +30,8 @@ pub(super) struct ColumnFamily {
     pub(super) comparator: Option<String>,
     /// The number of the first WAL whose operations are still live for this family.
     pub(super) log: u64,
+    /// The indexes of the WALs that were written before timestamps were switched on or off.
+    pub(super) switched_logs: BTreeSet<usize>,
 }
 
 impl ColumnFamily {

@@ -379,6 +379,8 @@ impl ForeignVersions {
         let notes = if is_first { notes } else { &mut ForeignNotes::default() };
         let mut unknown = BTreeMap::new();
         store.replay(query.dead_files, notes, &mut |op, at, dead| {
+            let mut buffers = Default::default();
+            let op = store.with_current_timestamps((op, at.log), &mut buffers);
             let (shape, seqno) = (store.key_format(op.family), op.trailer.seqno());
             if op.kind != ForeignKind::RangeDeletion {
                 let ((key, time), file) = (shape.split(op.key), store.tables.len() + at.log);
