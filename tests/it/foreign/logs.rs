@@ -17,11 +17,11 @@ use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 
 /// The type code of an unfragmented record, and the size of the fragment header.
-type FragmentLayout = (u8, usize);
+pub(super) type FragmentLayout = (u8, usize);
 
-const PLAIN: FragmentLayout = (1, 7);
-const NUMBERED: FragmentLayout = (5, 11);
-const SYNCED: FragmentLayout = (9, 19);
+pub(super) const PLAIN: FragmentLayout = (1, 7);
+pub(super) const NUMBERED: FragmentLayout = (5, 11);
+pub(super) const SYNCED: FragmentLayout = (9, 19);
 
 fn fragment((kind, header): FragmentLayout, log: u32, data: &[u8]) -> Vec<u8> {
     let head = [&[kind][..], &log.to_le_bytes(), &[0; 8]].concat();
@@ -31,7 +31,11 @@ fn fragment((kind, header): FragmentLayout, log: u32, data: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes the records as a log file in the block format of those engines.
-fn encode_log((whole, header): FragmentLayout, log: u32, records: &[Vec<u8>]) -> Vec<u8> {
+pub(super) fn encode_log(
+    (whole, header): FragmentLayout,
+    log: u32,
+    records: &[Vec<u8>],
+) -> Vec<u8> {
     let mut file = Vec::new();
     for record in records {
         let (mut rest, mut is_first) = (&record[..], true);
@@ -63,7 +67,7 @@ fn encoded(words: &str) -> Vec<u8> {
     bytes
 }
 
-fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
+pub(super) fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
     [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat()
 }
 

@@ -25,7 +25,7 @@ fn table(name: &str) -> Vec<u8> {
 }
 
 /// Returns the name and the bytes of every fixture in a supported format.
-fn tables() -> Vec<(String, Vec<u8>)> {
+pub(super) fn tables() -> Vec<(String, Vec<u8>)> {
     let all = fs::read_dir(fixture("rocksdb/tables")).expect("a directory");
     let names =
         all.map(|it| it.expect("an entry").file_name().to_string_lossy().replace(".sst", ""));
@@ -226,13 +226,13 @@ struct PebbleTableBuilder {
     index: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-fn varints(numbers: &[usize]) -> Vec<u8> {
+pub(super) fn varints(numbers: &[usize]) -> Vec<u8> {
     let mut bytes = Vec::new();
     numbers.iter().for_each(|it| put_varint(&mut bytes, *it as u64));
     bytes
 }
 
-fn internal_key(key: &str, seqno: u64, kind: u64) -> Vec<u8> {
+pub(super) fn internal_key(key: &str, seqno: u64, kind: u64) -> Vec<u8> {
     [key.as_bytes(), &(seqno << 8 | kind).to_le_bytes()].concat()
 }
 
@@ -388,4 +388,28 @@ fn the_tool_shows_a_table_of_any_engine() {
             &lines.join("\n"),
         );
     }
+}
+
+/// One key is too short for a sequence number, and the other has no valid kind.
+#[test]
+fn an_sstable_with_plain_keys_is_read() -> beachdb::Result<()> {
+    for key in [&b"a"[..], b"dense/kernel/weights"] {
+        let bytes = super::unverified::leveldb_table(key, b"value");
+        let read = Listing::of(&bytes, Some(key))?;
+        assert_eq!((read.lines(), read.damaged), (line(key, 0, "put", b"value"), 0));
+        let (status, _, said, _) = tool(&bytes, "it");
+        assert!(status == 0 && said.contains("plain keys"), "{said}");
+    }
+    Ok(())
+}
+
+/// In the corrupt region, every fourth offset follows a possible trailer. A search that checksums
+/// the rest of the file from each of those offsets uses up its budget before the intact blocks.
+#[test]
+fn blocks_are_found_after_a_large_corrupt_region() -> beachdb::Result<()> {
+    let sound = fs::read(fixture("leveldb/small/000005.ldb")).expect("a fixture");
+    let noise = b"\x01\xff\xff\xff".repeat(24_000);
+    let bytes = [&noise[..], b"\xff", &sound[..sound.len() - 48]].concat();
+    assert_eq!(Listing::of(&bytes, None)?.lines(), Listing::of(&sound, None)?.lines());
+    Ok(())
 }
