@@ -13,6 +13,8 @@ const KEY_SIZE_MAX: usize = 64 << 10;
 
 /// The number of bytes that are decompressed to test whether a block begins at an offset.
 const PROBE_SIZE: usize = 24;
+/// The number of bytes that are decompressed to examine the first key, if that test succeeds.
+const KEY_PROBE_SIZE: usize = 256;
 
 /// The prefixes of the first key in a properties block or a meta index.
 const META_PREFIXES: [&[u8]; 5] =
@@ -86,13 +88,21 @@ pub(crate) fn begins_like_snappy_block(bytes: &[u8]) -> bool {
 /// Only the first few bytes are examined. The test may miss a block that needs a dictionary.
 pub(crate) fn begins_like_block(bytes: &[u8]) -> bool {
     has_first_entry(bytes)
-        || prefix::candidates(bytes).any(|(compression, packed)| {
-            compression == ForeignCompression::Zstd
-                || matches!(
-                    prefix::decompress(compression, packed, PROBE_SIZE)[..],
-                    [0, 8..=255, _, _, ..]
-                )
+        || prefix::candidates(bytes).any(|(compression, packed)| match compression {
+            // The magic number is evidence enough.
+            ForeignCompression::Zstd => true,
+            _ => has_first_compressed_entry(|size| prefix::decompress(compression, packed, size)),
         })
+}
+
+/// Like `has_first_entry`, but asks `decompress` for no more bytes than it needs.
+fn has_first_compressed_entry(decompress: impl Fn(usize) -> Vec<u8>) -> bool {
+    match decompress(PROBE_SIZE)[..] {
+        [0, 8..=127, ..] => has_first_entry(&decompress(KEY_PROBE_SIZE)),
+        // The key is long, so it is enough that its beginning decompresses.
+        [0, 128..=255, ..] => decompress(KEY_PROBE_SIZE).len() > 128,
+        _ => false,
+    }
 }
 
 /// Whether `content` begins with an entry that has an internal key or the name of a property.

@@ -40,7 +40,7 @@ const GUESSED_PER_BYTE: u64 = 512;
 /// Offsets that do not look like the start of a block may use the budget divided by this number.
 const UNLIKELY_SHARE: usize = 32;
 /// The charge to the budget for examining the first bytes at an offset.
-const PROBE_COST: usize = 128;
+const PROBE_COST: usize = 64;
 /// To infer the checksum type, blocks up to this size are tried first.
 const USUAL_SIZE_MAX: usize = 20 << 10;
 
@@ -88,11 +88,14 @@ impl ForeignTable {
         // Otherwise the footer may be corrupt, so infer the type.
         let mut checksum = head.format.checksum;
         if head.meta.0.is_empty() && self.dialect != Some(Dialect::LevelDb) {
-            let found = search.infer_checksum(&bytes, head.footer.map(|_| checksum));
+            // The four passes of the inference share one budget.
+            let mut inference =
+                ChecksumSearch { budget: search.budget / 4, ..ChecksumSearch::new(self, &head) };
+            let found = inference.infer_checksum(&bytes, head.footer.map(|_| checksum));
             search.guessed = if found.is_some() { 0 } else { search.budget };
             checksum = found.unwrap_or(checksum);
         }
-        let mut gaps = Vec::new();
+        let (mut gaps, has_dictionary) = (Vec::new(), head.meta.0.contains_key(DICTIONARY));
         let (mut at, mut done) = (0, 0);
         while at < start + bytes.len() as u64 && search.guessed < search.budget {
             if at - start > WINDOW_SIZE / 2 && start + WINDOW_SIZE < end {
@@ -104,7 +107,7 @@ impl ForeignTable {
             let mut rest = &bytes[(at - start) as usize..];
             if at != done {
                 let may_begin = may_begin(&bytes, (at - start) as usize)
-                    && (head.meta.0.contains_key(DICTIONARY) || search.is_worth_trying(rest));
+                    && (has_dictionary || search.is_worth_trying(rest));
                 rest = &rest[..if may_begin { rest.len().min(GUESSED_SIZE_MAX) } else { 0 }];
             }
             let Some(size) = search.block_size(checksum, rest, at) else {
@@ -124,6 +127,13 @@ impl ForeignTable {
             // Each block that is found restores some budget, so that scattered corruption in a
             // large SSTable does not end the search.
             search.guessed = search.guessed.saturating_sub(size * 64);
+        }
+        // A block that needs a dictionary cannot be recognized by its first bytes, so the gaps may
+        // still contain such blocks.
+        if !has_dictionary && head.meta.0.contains_key(DICTIONARY) && !gaps.is_empty() {
+            drop(bytes);
+            head.format.checksum = checksum;
+            return self.search(head, end, notes);
         }
         let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
         gaps.extend((end - done > footer).then_some(done..end));
@@ -174,7 +184,11 @@ impl ChecksumSearch {
             formats: possible.iter().map(format).collect(),
             unpacker: Unpacker::default(),
             guessed: 0,
-            budget: table.size.saturating_mul(GUESSED_PER_BYTE).min(GUESSED_MAX as u64) as usize,
+            budget: table
+                .size
+                .max(USUAL_SIZE_MAX as u64)
+                .saturating_mul(GUESSED_PER_BYTE)
+                .min(GUESSED_MAX as u64) as usize,
             data: Vec::new(),
             is_past_data: false,
             has_prefixes: None,

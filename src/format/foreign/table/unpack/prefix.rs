@@ -49,6 +49,9 @@ pub(crate) fn decompress(
     let mut output = Output { bytes: Vec::new(), size_max };
     let inflated = |result: Result<Vec<u8>, inflate::DecompressError>| {
         result.unwrap_or_else(|mut error| {
+            if error.status == inflate::TINFLStatus::HasMoreOutput {
+                return error.output;
+            }
             // The library pads its output with zeros.
             let size = error.output.iter().rposition(|it| *it != 0).map_or(0, |last| last + 1);
             error.output.truncate(size);
