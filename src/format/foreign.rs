@@ -12,6 +12,8 @@ pub mod edit;
 #[cfg(feature = "cli")]
 pub(crate) mod indexeddb;
 #[cfg(feature = "cli")]
+pub(crate) mod partial;
+#[cfg(feature = "cli")]
 pub mod record;
 #[cfg(feature = "cli")]
 pub mod table;

@@ -20,6 +20,7 @@ mod files;
 pub(crate) mod indexeddb;
 pub mod journal;
 pub(crate) mod merge;
+pub(crate) mod nearby;
 mod options;
 pub mod parts;
 pub mod records;
@@ -28,6 +29,8 @@ mod segments;
 mod stray;
 mod sub_batches;
 mod table;
+mod timestamps;
+pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
 mod wal_dirs;
@@ -111,6 +114,7 @@ impl ForeignStore {
     /// [`Error::Io`].
     pub fn open(vfs: &dyn Vfs, dir: &Path) -> Result<ForeignStore> {
         let mut store = ForeignStore::open_without_scan(vfs, dir)?;
+        store.find_switched_logs(vfs)?;
         for it in Arc::make_mut(&mut store.tables) {
             if it.table.file.is_live && !it.is_ordered && it.shape.is_plain() {
                 store.findings.extend(it.table.find_order()?);
@@ -168,11 +172,16 @@ impl ForeignStore {
         let family = ColumnFamily {
             name: properties.family_name(),
             comparator: properties.comparator(),
-            log: 0,
+            ..ColumnFamily::default()
         };
         if family.comparator.is_some() {
             placed.shape = family
                 .key_format(properties.family().map_or(placed.shape.keyspace, family::keyspace));
+            // Timestamps may have been switched on or off since the SSTable was written.
+            let current = properties.family().and_then(|it| self.families.get(&it));
+            placed.shape.has_timestamps = properties.stores_timestamps()
+                || current.unwrap_or(&family).key_format(placed.shape.keyspace).has_timestamps;
+            placed.table.family_has_timestamps = Some(placed.shape.has_timestamps);
         }
         (placed.table.keyspace, placed.span) = (placed.shape.keyspace, placed.shape.all());
         Ok(properties.family().zip(Some(family)))

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::foreign;
 use super::inspection::Inspection;
-use super::records::RecordView;
 use super::merge::MergedValues;
+use super::records::RecordView;
 use super::store;
 use super::store_kind::StoreKind;
 use crate::Keyspace;

@@ -122,7 +122,7 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
     let (state, manifest) = manifest(vfs, dir, &live_files::list(vfs, dir)?, dialect, &mut notes)?;
     let families = state.families.iter().map(|(number, it)| {
         let (name, comparator) = (Some(it.name.clone()), it.comparator.clone());
-        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0) })
+        (*number, ColumnFamily { name, comparator, log: it.log.unwrap_or(0), ..Default::default() })
     });
     let mut store = ForeignStore {
         dialect,
@@ -365,6 +365,7 @@ impl ForeignStore {
             let table = ForeignTable {
                 dialect: Some(dialect),
                 keyspace: shape.keyspace,
+                family_has_timestamps: Some(shape.has_timestamps),
                 ..ForeignTable::new(file)?
             };
             Ok(PlacedTable { table, shape, span: KeyRange::default(), is_ordered: false })
@@ -387,6 +388,7 @@ impl ForeignStore {
             let wrong =
                 has_manifest.then(|| it.table.describe(named, it.shape.is_plain())).transpose()?;
             it.table.seqnos = named.seqnos.filter(|_| it.table.size == named.size);
+            it.table.omits_timestamps = named.lacks_times;
             if wrong == Some(None) {
                 let shape = KeyFormat {
                     has_timestamps: it.shape.has_timestamps && !named.lacks_times,

@@ -22,6 +22,8 @@ pub(super) struct StoreOptions {
     pub(super) number: u64,
     /// Whether the store is known not to use RocksDB's `TransactionDB`.
     pub(super) lacks_transactions: bool,
+    /// Whether a column family keeps timestamps out of its SSTables, and so may switch them on.
+    pub(super) may_switch_timestamps: bool,
     /// The standard merge operators, by the name of their column family.
     pub(super) merge: HashMap<String, MergeSettings>,
     dirs: HashMap<&'static str, String>,
@@ -64,6 +66,9 @@ impl StoreOptions {
             match (&line[..equals], &line[equals + 1..]) {
                 (_, []) => {}
                 (b"allow_2pc", value) => options.lacks_transactions = value == b"false",
+                (b"persist_user_defined_timestamps", b"false") => {
+                    options.may_switch_timestamps = true
+                }
                 (b"merge_operator" | b"merger", value) => {
                     // A column family has one operator, so its name is not needed again.
                     options.merge.insert(std::mem::take(&mut family), merge_settings(value));

@@ -8,6 +8,7 @@ use crate::format::coding::ByteReader;
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
+use crate::format::foreign::partial;
 use crate::format::foreign::record::{self, masked};
 use crate::format::foreign::table::checksum::{BlockChecksum, ChecksumKind};
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
@@ -37,6 +38,7 @@ pub(super) fn content(bytes: &[u8]) {
     let _ = (record::any_piece(bytes), record::repair_bit_flip(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
     let _ = ForeignFooter::decode(bytes, 1 << 20);
+    let _ = (partial::block_content(bytes), partial::batch_ops(bytes).count());
     for dialect in DIALECTS {
         let _ = ForeignEdit::decode(dialect, bytes).map(|edit| ForeignState::default().apply(edit));
         if let Ok(batch) = ForeignBatch::decode(dialect, bytes) {

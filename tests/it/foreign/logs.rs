@@ -17,11 +17,11 @@ use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 
 /// The type code of an unfragmented record, and the size of the fragment header.
-type FragmentLayout = (u8, usize);
+pub(super) type FragmentLayout = (u8, usize);
 
 pub(super) const PLAIN: FragmentLayout = (1, 7);
-const NUMBERED: FragmentLayout = (5, 11);
-const SYNCED: FragmentLayout = (9, 19);
+pub(super) const NUMBERED: FragmentLayout = (5, 11);
+pub(super) const SYNCED: FragmentLayout = (9, 19);
 
 fn fragment((kind, header): FragmentLayout, log: u32, data: &[u8]) -> Vec<u8> {
     let head = [&[kind][..], &log.to_le_bytes(), &[0; 8]].concat();
@@ -67,7 +67,7 @@ fn encoded(words: &str) -> Vec<u8> {
     bytes
 }
 
-fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
+pub(super) fn batch(first: u64, count: u32, items: &str) -> Vec<u8> {
     [&first.to_le_bytes()[..], &count.to_le_bytes(), &encoded(items)].concat()
 }
 
