@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""BeachDB beside RocksDB, fjall and LMDB, with the same keys and values, in rounds that take turns. As root, on Linux.
+"""BeachDB beside RocksDB, fjall and LMDB, with the same keys and values, in rounds that take turns. Linux only.
 
 usage: benches/peers.py SETTING [--rounds N] [--dir DIR]
 
-Build benches/peers first, with RocksDB's library where the linker finds it:
-    cargo build --release --manifest-path benches/peers/Cargo.toml
+The script builds benches/peers itself. It links against the RocksDB in $ROCKSDB_PREFIX. Without that variable, it
+installs RocksDB from conda-forge with micromamba. The settings with a memory limit need root.
 Prints the tables of docs/benchmarks.md: medians with least and most, and the median of the ratios within a round.
 """
 
@@ -17,12 +17,18 @@ import statistics
 import subprocess
 import tempfile
 
-PEERS = pathlib.Path(__file__).parent / "peers/target/release/peers"
-GROUP = pathlib.Path("/sys/fs/cgroup/memory/beachdb")
+PEERS = pathlib.Path(__file__).resolve().parent / "peers"
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
+# Version 1 of control groups has a directory for each controller.
+GROUP, LIMIT = (CGROUPS / "memory/beachdb", "memory.limit_in_bytes") if (CGROUPS / "memory").is_dir() else (CGROUPS / "beachdb", "memory.max")
+REALISTIC = {"fill": 2 * 10**6, "get": 10**6, "seek": 50_000, "cold-scan": 1, "cold-reverse": 1, "ycsb-a": 500_000, "ycsb-e": 50_000}
 
 # `memory` limits a control group, which counts the page cache too. All sizes in MiB, but that of values.
 Setting = collections.namedtuple("Setting", "engines keys size memory cache memtable workloads")
 SETTINGS = {
+    "orders": Setting("beachdb beachdb-zstd rocksdb rocksdb-zstd fjall", 2 * 10**6, "orders", None, 192, 64, REALISTIC),
+    "text": Setting("beachdb beachdb-zstd rocksdb rocksdb-zstd fjall", 2 * 10**6, "text", None, 192, 64, REALISTIC),
+    "scans": Setting("beachdb lmdb", 10**6, 100, None, 256, 64, {"fill": 10**6, "ycsb-a": 500_000, "ycsb-e": 200_000, "ycsb-e-deleted": 200_000}),
     "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 4000}),
     "memory": Setting("beachdb lmdb rocksdb fjall", 2 * 10**6, 100, None, 256, 64, {"fill": 2 * 10**6, "hot": 2 * 10**6, "hot100": 2 * 10**6}),
     "beyond": Setting("beachdb rocksdb", 36 * 10**6, 100, 512, 64, 16,
@@ -39,13 +45,33 @@ def forget(store):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def warm_up(store: pathlib.Path) -> None:
+    """Reads the store into the page cache, and waits for the writes of the engine before it."""
+    os.sync()
+    for path in filter(pathlib.Path.is_file, store.rglob("*")):
+        path.read_bytes()
+
+
+def build() -> pathlib.Path:
+    """Builds the program that runs one workload, and returns its path."""
+    target = PEERS / "target"
+    prefix = os.environ.get("ROCKSDB_PREFIX", str(target / "rocksdb"))
+    if "ROCKSDB_PREFIX" not in os.environ and not os.path.exists(prefix):
+        subprocess.run(["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", "rocksdb=11.8.1"], check=True)
+    subprocess.run(["cargo", "build", "--release", "--target-dir", target], cwd=PEERS, env=os.environ | {"ROCKSDB_PREFIX": prefix}, check=True)
+    return target / "release/peers"
+
+
 def run(program, engine, store, workload, setting):
     enter = None
     if setting.memory:
         GROUP.mkdir(exist_ok=True)
-        (GROUP / "memory.limit_in_bytes").write_text(str(setting.memory << 20))
+        (GROUP / LIMIT).write_text(str(setting.memory << 20))
         enter = lambda: (GROUP / "cgroup.procs").write_text(str(os.getpid()))
+    if setting.memory or workload.startswith("cold"):
         forget(store)
+    else:
+        warm_up(store)
     numbers = [setting.keys, setting.size, setting.workloads[workload], setting.cache, setting.memtable]
     words = [program, engine, store, workload, *map(str, numbers)]
     result = json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True, preexec_fn=enter).stdout)
@@ -54,6 +80,8 @@ def run(program, engine, store, workload, setting):
         figures[f"{workload}, seconds until settled"] = result["seconds"]
         figures[f"{workload}, MiB written"] = result["written"] >> 20
         figures[f"{workload}, MiB afterwards"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
+        tables = [path for path in store.rglob("*") if path.suffix == ".sst" or path.parent.name == "tables"]
+        figures[f"{workload}, MiB of SSTables"] = sum(path.stat().st_blocks for path in tables) >> 11
     return figures, result["seen"]
 
 
@@ -62,16 +90,19 @@ def main():
     parser.add_argument("setting", choices=SETTINGS)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--dir", default=".", help="on the disk to measure")
-    parser.add_argument("--program", default=PEERS)
+    parser.add_argument("--program", help="a build of benches/peers to use")
+    parser.add_argument("--engines", nargs="+", help="the engines to compare with beachdb")
+    parser.add_argument("--workloads", nargs="+", help="the workloads to run, beginning with fill")
     parser.add_argument("--before", help="another build of it, as one more engine")
     wanted = parser.parse_args()
     setting = SETTINGS[wanted.setting]
-    engines = {name: (wanted.program, name) for name in setting.engines.split()}
+    program = wanted.program or build()
+    engines = {name: (program, name) for name in ["beachdb", *(wanted.engines or setting.engines.split())]}
     engines |= {"before": (wanted.before, "beachdb")} if wanted.before else {}
     rows = collections.defaultdict(lambda: collections.defaultdict(list))
     for number in range(wanted.rounds):
         with tempfile.TemporaryDirectory(dir=wanted.dir) as home:
-            for workload in setting.workloads:
+            for workload in wanted.workloads or setting.workloads:
                 answers = set()
                 for name in list(engines)[:: -1 if number % 2 else 1]:
                     figures, seen = run(*engines[name], pathlib.Path(home, name), workload, setting)

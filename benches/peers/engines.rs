@@ -6,7 +6,12 @@ use beachdb::{Db, Durability, Options, WriteBatch};
 use fjall::PersistMode;
 use heed::types::Bytes;
 
+use crate::rocksdb::RocksDb;
 use crate::{Engine, Key, Seen};
+
+const ROCKSDB_ZSTD: &str = "bottommost_compression=kZSTD;";
+const ROCKSDB_DICTIONARY: &str =
+    "bottommost_compression_opts={enabled=true;max_dict_bytes=16384;zstd_max_train_bytes=1048576};";
 
 pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine> {
     match name {
@@ -14,7 +19,12 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
             let options = Options::new().cache_size(cache).memtable_size(memtable);
             Box::new(options.memory_size(cache + 3 * memtable + (48 << 20)).open(dir).unwrap())
         }
-        "rocksdb" => Box::new(crate::rocksdb::RocksDb::open(dir, cache, memtable)),
+        "rocksdb" => Box::new(RocksDb::open(dir, cache, memtable, "")),
+        "rocksdb-zstd" => Box::new(RocksDb::open(dir, cache, memtable, ROCKSDB_ZSTD)),
+        "rocksdb-dictionary" => {
+            let options = format!("{ROCKSDB_ZSTD}{ROCKSDB_DICTIONARY}");
+            Box::new(RocksDb::open(dir, cache, memtable, &options))
+        }
         "fjall" => {
             let db = fjall::Database::builder(dir).cache_size(cache).open().unwrap();
             let options = || fjall::KeyspaceCreateOptions::default().max_memtable_size(memtable);
@@ -39,9 +49,26 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
 impl Engine for Db {
     fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
         let mut batch = WriteBatch::new();
-        batch.put(key, value);
+        batch.put(&key[..], value);
         let durability = if is_durable { Durability::Sync } else { Durability::Buffered };
         self.write(batch, durability).unwrap();
+    }
+
+    fn delete(&self, key: &Key) {
+        let mut batch = WriteBatch::new();
+        batch.delete(&key[..]);
+        self.write(batch, Durability::Buffered).unwrap();
+    }
+
+    fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
+        let (mut cursor, mut count) = (self.cursor(), 0);
+        if is_forward { cursor.first() } else { cursor.last() }.unwrap();
+        while cursor.valid() {
+            seen.add(cursor.value());
+            if is_forward { cursor.next() } else { cursor.prev() }.unwrap();
+            count += 1;
+        }
+        count
     }
 
     fn settle(&self) {
@@ -49,17 +76,17 @@ impl Engine for Db {
     }
 
     fn get(&self, key: &Key, seen: &mut Seen) {
-        self.get_with(key, |value| seen.add(value)).unwrap();
+        self.get_with(&key[..], |value| seen.add(value)).unwrap();
     }
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
-        self.multi_get(keys).unwrap().iter().flatten().for_each(|value| seen.add(value));
+        self.multi_get(keys.iter().map(|key| &key[..])).unwrap().iter().flatten().for_each(|value| seen.add(value));
     }
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
         let mut cursor = self.cursor();
         for key in keys {
-            cursor.seek(key).unwrap();
+            cursor.seek(&key[..]).unwrap();
             for _ in 0..count {
                 if cursor.valid() {
                     seen.add(cursor.value());
@@ -74,10 +101,19 @@ struct Fjall(fjall::Keyspace, fjall::Database);
 
 impl Engine for Fjall {
     fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
-        self.0.insert(key, value).unwrap();
+        self.0.insert(&key[..], value).unwrap();
         if is_durable {
             self.1.persist(PersistMode::SyncData).unwrap();
         }
+    }
+
+    fn delete(&self, key: &Key) {
+        self.0.remove(&key[..]).unwrap();
+    }
+
+    fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
+        let values = self.0.iter().map(|pair| pair.value().unwrap());
+        if is_forward { seen.add_all(values) } else { seen.add_all(values.rev()) }
     }
 
     fn settle(&self) {
@@ -88,12 +124,12 @@ impl Engine for Fjall {
     }
 
     fn get(&self, key: &Key, seen: &mut Seen) {
-        self.0.get(key).unwrap().inspect(|value| seen.add(value));
+        self.0.get(&key[..]).unwrap().inspect(|value| seen.add(value));
     }
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {
         for key in keys {
-            self.0.range(key..).take(count).for_each(|pair| seen.add(&pair.value().unwrap()));
+            self.0.range(&key[..]..).take(count).for_each(|pair| seen.add(&pair.value().unwrap()));
         }
     }
 }
@@ -107,6 +143,20 @@ impl Engine for Lmdb {
         writing.commit().unwrap();
         if is_durable {
             self.settle();
+        }
+    }
+
+    fn delete(&self, key: &Key) {
+        let mut writing = self.1.write_txn().unwrap();
+        self.0.delete(&mut writing, key).unwrap();
+        writing.commit().unwrap();
+    }
+
+    fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
+        let reading = self.1.read_txn().unwrap();
+        match is_forward {
+            true => seen.add_all(self.0.iter(&reading).unwrap().map(|pair| pair.unwrap().1)),
+            false => seen.add_all(self.0.rev_iter(&reading).unwrap().map(|pair| pair.unwrap().1)),
         }
     }
 

@@ -24,13 +24,14 @@ unsafe extern "C" {
     fn rocksdb_put(
         db: Handle,
         _: Handle,
-        key: &Key,
+        key: *const u8,
         _: usize,
         value: *const u8,
         _: usize,
         _: Error,
     );
-    fn rocksdb_get_pinned(db: Handle, _: Handle, key: &Key, _: usize, _: Error) -> Handle;
+    fn rocksdb_delete(db: Handle, _: Handle, key: *const u8, _: usize, _: Error);
+    fn rocksdb_get_pinned(db: Handle, _: Handle, key: *const u8, _: usize, _: Error) -> Handle;
     fn rocksdb_pinnableslice_value(value: Handle, size: &mut usize) -> *const u8;
     fn rocksdb_pinnableslice_destroy(value: Handle);
     fn rocksdb_get_default_column_family_handle(db: Handle) -> Handle;
@@ -40,16 +41,19 @@ unsafe extern "C" {
         _: Handle,
         family: Handle,
         count: usize,
-        keys: *const &Key,
+        keys: *const *const u8,
         sizes: *const usize,
         values: *mut Handle,
         _: Error,
         is_sorted: bool,
     );
     fn rocksdb_create_iterator(db: Handle, options: Handle) -> Handle;
-    fn rocksdb_iter_seek(iter: Handle, key: &Key, size: usize);
+    fn rocksdb_iter_seek(iter: Handle, key: *const u8, size: usize);
     fn rocksdb_iter_valid(iter: Handle) -> u8;
     fn rocksdb_iter_value(iter: Handle, size: &mut usize) -> *const u8;
+    fn rocksdb_iter_seek_to_first(iter: Handle);
+    fn rocksdb_iter_seek_to_last(iter: Handle);
+    fn rocksdb_iter_prev(iter: Handle);
     fn rocksdb_iter_next(iter: Handle);
     fn rocksdb_iter_destroy(iter: Handle);
 }
@@ -81,9 +85,9 @@ unsafe fn take(value: Handle, seen: &mut Seen) {
 }
 
 impl RocksDb {
-    pub fn open(dir: &Path, cache: u64, memtable: u64) -> RocksDb {
+    pub fn open(dir: &Path, cache: u64, memtable: u64, more_options: &str) -> RocksDb {
         let text = format!(
-            "create_if_missing=true;compression=kLZ4Compression;write_buffer_size={memtable};max_write_buffer_number=3;\
+            "{more_options}create_if_missing=true;compression=kLZ4Compression;write_buffer_size={memtable};max_write_buffer_number=3;\
              max_background_jobs=2;block_based_table_factory={{block_cache={cache};filter_policy=bloomfilter:10:false}}"
         );
         let [text, dir] = [&*text, dir.to_str().unwrap()].map(|it| CString::new(it).unwrap());
@@ -109,8 +113,32 @@ impl Engine for RocksDb {
     fn put(&self, key: &Key, value: &[u8], is_durable: bool) {
         let (options, bytes) = (self.write[usize::from(is_durable)], value.as_ptr());
         checked(|error| unsafe {
-            rocksdb_put(self.db, options, key, 16, bytes, value.len(), error)
+            rocksdb_put(self.db, options, key.as_ptr(), key.len(), bytes, value.len(), error)
         });
+    }
+
+    fn delete(&self, key: &Key) {
+        checked(|it| unsafe { rocksdb_delete(self.db, self.write[0], key.as_ptr(), key.len(), it) });
+    }
+
+    fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
+        let [start, step]: [unsafe extern "C" fn(Handle); 2] = match is_forward {
+            true => [rocksdb_iter_seek_to_first, rocksdb_iter_next],
+            false => [rocksdb_iter_seek_to_last, rocksdb_iter_prev],
+        };
+        let (mut count, mut size) = (0, 0);
+        unsafe {
+            let iter = rocksdb_create_iterator(self.db, self.read);
+            start(iter);
+            while rocksdb_iter_valid(iter) != 0 {
+                let bytes = rocksdb_iter_value(iter, &mut size);
+                seen.add(std::slice::from_raw_parts(bytes, size));
+                step(iter);
+                count += 1;
+            }
+            rocksdb_iter_destroy(iter);
+        }
+        count
     }
 
     fn settle(&self) {
@@ -122,12 +150,12 @@ impl Engine for RocksDb {
     }
 
     fn get(&self, key: &Key, seen: &mut Seen) {
-        unsafe { take(checked(|it| rocksdb_get_pinned(self.db, self.read, key, 16, it)), seen) }
+        unsafe { take(checked(|it| rocksdb_get_pinned(self.db, self.read, key.as_ptr(), key.len(), it)), seen) }
     }
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
         let (count, RocksDb { db, family, read, .. }) = (keys.len(), self);
-        let (keys, sizes): (Vec<_>, Vec<_>) = keys.iter().map(|key| (key, key.len())).unzip();
+        let (keys, sizes): (Vec<_>, Vec<_>) = keys.iter().map(|key| (key.as_ptr(), key.len())).unzip();
         let (mut values, mut errors) = (vec![null_mut(); count], vec![null_mut(); count]);
         let (keys, sizes, into) = (keys.as_ptr(), sizes.as_ptr(), values.as_mut_ptr());
         unsafe {
@@ -143,7 +171,7 @@ impl Engine for RocksDb {
         unsafe {
             let (iter, mut size) = (rocksdb_create_iterator(self.db, self.read), 0);
             for key in keys {
-                rocksdb_iter_seek(iter, &key, 16);
+                rocksdb_iter_seek(iter, key.as_ptr(), key.len());
                 for _ in 0..count {
                     if rocksdb_iter_valid(iter) != 0 {
                         let bytes = rocksdb_iter_value(iter, &mut size);

@@ -1,7 +1,8 @@
 //! One workload on one engine, with the same keys and values for all; `benches/peers.py` runs it in rounds.
 //!
-//! usage: peers ENGINE DIR WORKLOAD KEYS VALUE_SIZE OPERATIONS CACHE_MIB MEMTABLE_MIB
+//! usage: peers ENGINE DIR WORKLOAD KEYS DATA_SET OPERATIONS CACHE_MIB MEMTABLE_MIB
 
+mod data;
 mod engines;
 mod rocksdb;
 
@@ -10,11 +11,12 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Instant;
 
-type Key = [u8; 16];
+use data::{DataSet, Key, Rng};
 
 /// What all engines are asked. Reads return the sum of one byte of each value found, and their number.
 trait Engine {
     fn put(&self, key: &Key, value: &[u8], is_durable: bool);
+    fn delete(&self, key: &Key);
     /// Flushes, and waits until nothing is left to merge.
     fn settle(&self);
     fn get(&self, key: &Key, seen: &mut Seen);
@@ -23,6 +25,8 @@ trait Engine {
     }
     /// Reads `count` pairs from each of these keys on.
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen);
+    /// Reads all pairs, and returns their number.
+    fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64;
 }
 
 /// What was read: it must be the same for all engines.
@@ -33,31 +37,11 @@ impl Seen {
     fn add(&mut self, value: &[u8]) {
         self.0 += 1000 + u64::from(value[value.len() / 2]);
     }
-}
 
-struct Dice(u64);
-
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ mixed >> 31
+    /// Adds the values, and returns their number.
+    fn add_all(&mut self, values: impl Iterator<Item = impl AsRef<[u8]>>) -> u64 {
+        values.inspect(|value| self.add(value.as_ref())).count() as u64
     }
-
-    /// As in `db_bench`: a number in eight bytes, big-endian, then `0`.
-    fn key(&mut self, keys: u64) -> Key {
-        let mut key = [b'0'; 16];
-        key[..8].copy_from_slice(&(self.next() % keys).to_be_bytes());
-        key
-    }
-}
-
-/// As in `db_bench`: pieces of 100 bytes, whose second half repeats the first.
-fn values() -> Vec<u8> {
-    let mut dice = Dice(1);
-    let mut half = || (0..50).map(|_| b' ' + (dice.next() % 95) as u8).collect::<Vec<_>>();
-    (0..40_000).flat_map(|_| half().repeat(2)).collect()
 }
 
 /// Reads 4 KiB at random places of the store's tables, in 32 threads that do nothing else.
@@ -71,9 +55,9 @@ fn disk(dir: &Path, operations: u64) {
         pages.extend((0..file.metadata().unwrap().len() / 4096).map(|page| (file, page)));
     }
     let read = |seed: u64| {
-        let mut dice = Dice(seed << 32);
+        let mut rng = Rng(seed << 32);
         for _ in 0..operations / 32 {
-            let (file, page) = pages[dice.next() as usize % pages.len()];
+            let (file, page) = pages[rng.next() as usize % pages.len()];
             file.read_exact_at(&mut [0; 4096], page * 4096).unwrap();
         }
     };
@@ -88,30 +72,49 @@ fn io(name: &str) -> u64 {
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let [engine, dir, workload, numbers @ ..] = &words[..] else { panic!("see benches/peers.py") };
-    let [keys, size, operations, cache, memtable] =
-        [0, 1, 2, 3, 4].map(|at| numbers[at].parse::<u64>().unwrap());
-    let (values, mut seen) = (values(), Seen::default());
-    let (dir, size) = (Path::new(dir), size as usize);
-    // With the opening: one engine reads filters and indexes then, another when they are needed.
+    let [keys, mut operations, cache, memtable] =
+        [0, 2, 3, 4].map(|at| numbers[at].parse::<u64>().unwrap());
+    let (dir, data, workload) = (Path::new(dir), DataSet::named(&numbers[1]), workload.as_str());
+    let mut rng = Rng(workload.bytes().map(u64::from).sum::<u64>() << 40);
+    let writes =
+        matches!(workload, "fill" | "overwrite" | "durable") || workload.starts_with("ycsb");
+    let values = data.values(if writes { operations } else { 0 }, &mut rng);
+    let (mut values, mut seen) = (values.cycle(), Seen::default());
+    let mut uniform = Rng(rng.next());
+    let mut random_key = || data.key(uniform.below(keys));
+    // The workloads that run under a memory limit are timed with the opening of the store, because
+    // some engines read their Bloom filters and indexes then, and others when they need them.
     let mut began = Instant::now();
     let store = engines::open(engine, dir, cache << 20, memtable << 20);
-    let mut dice = Dice(workload.bytes().map(u64::from).sum::<u64>() << 40);
-    if workload.starts_with("hot") {
-        (0..2 * operations).for_each(|_| store.get(&dice.key(keys), &mut seen));
+    let mut put = |key: Key| store.put(&key, values.next().unwrap(), workload == "durable");
+    match workload {
+        "hot" | "hot100" => (0..2 * operations).for_each(|_| store.get(&random_key(), &mut seen)),
+        "ycsb-e-deleted" => (0..keys / 2).for_each(|_| store.delete(&random_key())),
+        _ => {}
     }
-    if matches!(&**workload, "hot" | "hot100" | "durable" | "disk") {
+    let is_synthetic = matches!(data, DataSet::Synthetic(_));
+    if !(is_synthetic && matches!(workload, "fill" | "overwrite" | "get" | "many" | "seek")) {
         began = Instant::now();
     }
-    match &**workload {
-        "fill" | "overwrite" | "durable" => (0..operations as usize).for_each(|number| {
-            let value = &values[number * size % (values.len() - size)..][..size];
-            store.put(&dice.key(keys), value, workload == "durable");
-        }),
-        "get" | "hot" => (0..operations).for_each(|_| store.get(&dice.key(keys), &mut seen)),
+    match workload {
+        "fill" | "overwrite" | "durable" => (0..operations).for_each(|_| put(random_key())),
+        "get" | "hot" => (0..operations).for_each(|_| store.get(&random_key(), &mut seen)),
         "many" | "hot100" => (0..operations / 100).for_each(|_| {
-            store.get_many(&[(); 100].map(|()| dice.key(keys)), &mut seen);
+            store.get_many(&[(); 100].map(|()| random_key()), &mut seen);
         }),
-        "seek" => store.seek(&mut (0..operations).map(|_| dice.key(keys)), 50, &mut seen),
+        "seek" => store.seek(&mut (0..operations).map(|_| random_key()), 50, &mut seen),
+        "ycsb-a" => (0..operations).for_each(|_| match (data.key(rng.zipf(keys)), rng.below(2)) {
+            (key, 0) => put(key),
+            (key, _) => store.get(&key, &mut seen),
+        }),
+        "ycsb-e" | "ycsb-e-deleted" => (0..operations).for_each(|_| match rng.below(20) {
+            0 => put(random_key()),
+            _ => {
+                let (key, count) = (data.key(rng.zipf(keys)), 1 + rng.below(100) as usize);
+                store.seek(&mut std::iter::once(key), count, &mut seen);
+            }
+        }),
+        "cold-scan" | "cold-reverse" => operations = store.scan(workload == "cold-scan", &mut seen),
         "disk" => disk(dir, operations),
         _ => panic!("no workload {workload}"),
     }
