@@ -119,8 +119,6 @@ pub use engine::{
 #[doc(inline)]
 pub use error::{Corruption, Error, Result};
 #[doc(inline)]
-pub use format::FORMAT_VERSION;
-#[doc(inline)]
 pub use format::attributes::Attributes;
 #[doc(inline)]
 pub use format::batch::{Op, WriteBatch};
@@ -130,6 +128,8 @@ pub use format::key::{KEY_SIZE_MAX, VALUE_SIZE_MAX};
 pub use format::keyspace::{Key, KeyRef, Keyspace, StoredKey};
 #[doc(inline)]
 pub use format::tuple::{KeyReader, KeyWriter};
+#[doc(inline)]
+pub use format::{BottomCompression, FORMAT_VERSION};
 #[doc(hidden)]
 pub use keyspace::FromPair;
 pub use keyspace::{

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use beachdb::{Db, Durability, Options, WriteBatch};
+use beachdb::{BottomCompression, Db, Durability, Options, WriteBatch};
 use fjall::PersistMode;
 use heed::types::Bytes;
 
@@ -15,8 +15,11 @@ const ROCKSDB_DICTIONARY: &str =
 
 pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine> {
     match name {
-        "beachdb" => {
-            let options = Options::new().cache_size(cache).memtable_size(memtable);
+        "beachdb" | "beachdb-zstd" => {
+            let mut options = Options::new().cache_size(cache).memtable_size(memtable);
+            if name == "beachdb-zstd" {
+                options = options.bottom_compression(BottomCompression::Zstd);
+            }
             Box::new(options.memory_size(cache + 3 * memtable + (48 << 20)).open(dir).unwrap())
         }
         "rocksdb" => Box::new(RocksDb::open(dir, cache, memtable, "")),

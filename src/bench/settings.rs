@@ -101,6 +101,8 @@ pub(crate) enum CompressionName {
     /// LZ4
     #[default]
     Lz4,
+    /// Zstandard in the bottom level, and LZ4 above it
+    Zstd,
     /// No compression
     None,
 }
@@ -162,6 +164,9 @@ impl Settings {
         if let Some(bytes) = self.memory {
             options = options.memory_size(bytes);
         }
+        if self.compression == CompressionName::Zstd {
+            options = options.bottom_compression(crate::BottomCompression::Zstd);
+        }
         options
             .strategy(match self.strategy {
                 StrategyName::Hybrid => Strategy::Hybrid,
@@ -169,7 +174,7 @@ impl Settings {
                 StrategyName::Tiered => Strategy::SizeTiered,
             })
             .compression(match self.compression {
-                CompressionName::Lz4 => Compression::Lz4,
+                CompressionName::Lz4 | CompressionName::Zstd => Compression::Lz4,
                 CompressionName::None => Compression::None,
             })
     }

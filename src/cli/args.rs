@@ -4,6 +4,7 @@
 //! not be UTF-8, and are taken literally unless `--enc` is given. Each help text ends with
 //! examples, and a test runs every example.
 
+mod compression;
 #[cfg(feature = "server")]
 pub(crate) mod config;
 mod data;
@@ -32,6 +33,7 @@ use crate::vfs::os::OsVfs;
 use crate::{FORMAT_VERSION, Keyspace};
 use dump_programs::DumpProgram;
 
+pub(crate) use compression::CompressionArgs;
 pub(crate) use data::*;
 pub(crate) use verbs::*;
 
@@ -431,7 +433,7 @@ mod tests {
         for line in [&["--help"][..], &["-h"], &["--version"], &["put", "--help"]] {
             assert_eq!(error_code(line), 0, "{line:?}");
         }
-        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 3"));
+        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 4"));
     }
 
     /// The error names the argument and the position of the invalid byte.

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use super::compaction::Strategy;
 use super::events::{Events, Listener};
+use crate::format::BottomCompression;
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::table::Compression;
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
 
-/// Settings of an open store. None of them is stored on disk: each open may choose differently.
+/// Settings of an open store. Each open may choose differently, and the store remembers only
+/// [`bottom_compression`](Options::bottom_compression).
 ///
 /// ```
 /// # fn main() -> beachdb::Result<()> {
@@ -29,6 +31,7 @@ pub struct Options {
     pub(crate) cache_size: Option<u64>,
     pub(crate) open_files_max: usize,
     pub(crate) compression: Compression,
+    pub(crate) bottom_compression: Option<BottomCompression>,
     pub(crate) strategy: Strategy,
     pub(crate) table_size: u64,
     pub(crate) filters: bool,
@@ -50,6 +53,7 @@ impl Default for Options {
             cache_size: None,
             open_files_max: 1000,
             compression: Compression::Lz4,
+            bottom_compression: None,
             strategy: Strategy::default(),
             table_size: 32 << 20,
             filters: true,
@@ -130,6 +134,20 @@ impl Options {
     #[must_use]
     pub fn compression(mut self, compression: Compression) -> Options {
         self.compression = compression;
+        self
+    }
+
+    /// How the bottom level is compressed. The store remembers this setting, so the default is the
+    /// last choice. A new store starts with [`BottomCompression::Inherit`].
+    ///
+    /// After a change, the bottom level is rewritten in the background, or at once by
+    /// [`Db::compact_all`](crate::Db::compact_all). Zstandard raises the store to format version 4.
+    /// A build without the `zstd` feature reads Zstandard and keeps the setting, but writes new
+    /// SSTables with [`compression`](Options::compression).
+    #[must_use]
+    #[doc(alias("bottommost_compression", "zstd", "zstandard"))]
+    pub fn bottom_compression(mut self, compression: BottomCompression) -> Options {
+        self.bottom_compression = Some(compression);
         self
     }
 

@@ -22,12 +22,54 @@ pub mod table;
 pub mod timeline;
 pub mod tuple;
 
-/// The format version this code writes, and the newest it reads.
-pub const FORMAT_VERSION: u16 = 3;
+/// The newest format version that this code reads and writes. A store gets this version only if it
+/// uses [`BottomCompression::Zstd`]. Every other store is written in version 3.
+pub const FORMAT_VERSION: u16 = 4;
 
-/// The SSTable version this code writes, and the newest it reads. It is the format version in which
-/// the SSTable layout last changed.
+/// The format version of WALs, and of stores that do not use Zstandard.
+pub(crate) const BASE_VERSION: u16 = 3;
+
+/// The version of SSTables that do not use Zstandard. It is the format version in which their
+/// layout last changed.
 pub const TABLE_VERSION: u16 = 2;
+
+/// The version of the manifests and SSTables that use Zstandard.
+pub(crate) const ZSTD_VERSION: u16 = 4;
+
+/// Whether this code can read SSTables of this version. No SSTable has version 3.
+pub(crate) fn is_known_table_version(version: u16) -> bool {
+    version <= TABLE_VERSION || version == ZSTD_VERSION
+}
+
+/// The compression of the bottom level, which holds most of a store's data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BottomCompression {
+    /// The same compression as in the other levels, which is LZ4 by default.
+    #[default]
+    Inherit,
+    /// Zstandard, with a dictionary for each SSTable. Compared with LZ4, it needs less disk space,
+    /// and more processor time for compactions and for reads that miss the block cache.
+    Zstd,
+}
+
+impl BottomCompression {
+    /// Returns a store's setting. The manifest records it as the store's format version.
+    pub(crate) fn of(state: &state::State) -> BottomCompression {
+        match &state.store {
+            Some(store) if store.format_version == ZSTD_VERSION => BottomCompression::Zstd,
+            _ => BottomCompression::Inherit,
+        }
+    }
+
+    /// Returns the format version of a store with this setting.
+    pub(crate) fn format_version(self) -> u16 {
+        match self {
+            BottomCompression::Inherit => BASE_VERSION,
+            BottomCompression::Zstd => ZSTD_VERSION,
+        }
+    }
+}
 
 // These earlier names keep existing programs compiling.
 #[doc(hidden)]

@@ -16,7 +16,7 @@ use super::frames::{FileExpectation, FileHeader};
 use super::live_files::number_of;
 use super::wal::{LogFrame, LogItem, LogRecord, LogTotals, read_log};
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
+use crate::format::BASE_VERSION;
 use crate::format::frame::{self, BatchPayload, ClosePayload, EndPayload, FrameKind, GapPayload};
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::types::{FileId, SeqNo, StoreId};
@@ -166,7 +166,7 @@ impl Salvage<'_> {
         self.salvaged.is_header_lost = report.header.is_none();
         let header = report.header.unwrap_or_else(|| Header {
             kind: FileKind::Wal,
-            version: FORMAT_VERSION,
+            version: BASE_VERSION,
             id: report.id.unwrap_or_default(),
             store: StoreId(0),
             number: number_of(self.bad.path()),

@@ -2,9 +2,9 @@
 
 use super::nonblocking::{check_inline_size, may_hold, read_at};
 use crate::error::{Error, Result};
-use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind};
 use crate::format::coding;
+use crate::format::is_known_table_version;
 use crate::format::table::{COMPARATOR, FOOTER_SIZE, Footer, Handle, Properties};
 use crate::types::FileId;
 use crate::vfs::File;
@@ -34,7 +34,7 @@ pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
         return not_ours(format!("it ends in \"{}\" instead of \"BEACHSST\"", end.escape_ascii()));
     }
     let footer = Footer::decode(&bytes, offset).map_err(damaged)?;
-    if footer.version > TABLE_VERSION {
+    if !is_known_table_version(footer.version) {
         let what = format!("format version {}", footer.version);
         return Err(Error::Unsupported { path: file.path().to_owned(), what });
     }
@@ -57,7 +57,7 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
     content.map_err(|reason| Error::corruption(file.path(), handle.offset, reason))
 }
 
-fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
+pub(super) fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     check_inline_size(handle.size.into())?;
     let mut bytes = vec![0; handle.size as usize];
     let read = read_at(file, &mut bytes, handle.offset, handle.size as usize)?;

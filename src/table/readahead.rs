@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use super::cache::CachedBlock;
 use super::leaf::Leaf;
-use super::nonblocking::{from_memory, is_from_memory, may_hold};
+use super::nonblocking::{from_memory, is_from_memory};
 use super::reader::Table;
 use super::window::BlockWindow;
-use crate::error::{Error, Result};
-use crate::format::block::{Block, BlockKind, HUGE_SIZE, stated_size, unseal_into};
+use crate::error::Result;
+use crate::format::block::{Block, HUGE_SIZE};
 
 /// After this many cache misses on consecutive blocks, a scan reads ahead synchronously instead of
 /// only prefetching in the background.
@@ -77,11 +77,8 @@ impl ReadAhead {
         let Some(sealed) = self.window.sealed(handle) else {
             return table.read_data_block(leaf, position);
         };
-        may_hold(stated_size(sealed).into())?;
-        table.count_read(1, u64::from(handle.size));
         let mut content = Vec::new();
-        unseal_into(BlockKind::Data, sealed, table.meta().id, handle.offset, &mut content)
-            .map_err(|reason| Error::corruption(table.path(), handle.offset, reason))?;
+        table.unpack(sealed, handle.offset, &mut content)?;
         table.validate_data_block(leaf, position, content)
     }
 }

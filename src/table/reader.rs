@@ -1,6 +1,7 @@
 //! Opens an SSTable and looks up single keys.
 
 mod loading;
+mod unpack;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +23,7 @@ use super::parts::{damaged, read_block, read_footer, read_partition, read_proper
 use super::stats::{HeldPart, TableAccount, TableCounter, TableStats};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
+use crate::format::block::zstd::Dictionary;
 use crate::format::block::{Block, BlockKind};
 use crate::format::identity;
 use crate::format::key::Trailer;
@@ -57,6 +59,8 @@ pub struct Table {
     /// The data blocks that were too large for the cache: maps each block's index to its memory
     /// size.
     oversized: Mutex<BTreeMap<usize, u64>>,
+    /// The Zstandard dictionary, once a block has needed it.
+    dictionary: OnceLock<Dictionary>,
     /// Accounts for this SSTable's memory and reads.
     account: TableAccount,
 }
@@ -182,8 +186,20 @@ impl Table {
         let slots = leaves.as_ref().map_or(0, TableBlocks::size);
         let size = slots + root.as_ref().map_or(0, TableRoot::size) + filter.size();
         account.hold(HeldPart::Index, size, true);
-        let (leaf_reads, oversized) = Default::default();
-        Ok(Table { file, meta, filter, index, root, leaves, leaf_reads, cache, oversized, account })
+        let (leaf_reads, oversized, dictionary) = Default::default();
+        Ok(Table {
+            file,
+            meta,
+            filter,
+            index,
+            root,
+            leaves,
+            leaf_reads,
+            cache,
+            oversized,
+            dictionary,
+            account,
+        })
     }
 
     /// Makes the SSTable record its reads and memory use in `stats`.
@@ -505,13 +521,6 @@ impl Table {
             return Ok(entry);
         }
         Err(self.damaged(leaf.handle(position), "keys out of order"))
-    }
-
-    pub(super) fn read_data_block(&self, leaf: &Leaf, position: usize) -> Result<Block> {
-        let handle = leaf.handle(position);
-        let content = read_block(&*self.file, self.meta.id, BlockKind::Data, handle)?;
-        self.count_read(1, u64::from(handle.size));
-        self.validate_data_block(leaf, position, content)
     }
 
     pub(super) fn count_read(&self, blocks: u64, bytes: u64) {

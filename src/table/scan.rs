@@ -11,7 +11,7 @@ use super::leaf::Leaf;
 use super::reader::Table;
 use super::window::BlockWindow;
 use crate::error::{Error, Result};
-use crate::format::block::{self, Block, BlockKind, Compression, HUGE_SIZE, TRAILER_SIZE};
+use crate::format::block::{self, Block, Codec, Compression, HUGE_SIZE, TRAILER_SIZE};
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
 use crate::types::FileId;
@@ -31,7 +31,7 @@ pub struct TableScan {
     block: Option<Block>,
     /// The index of the next block in the SSTable.
     next: usize,
-    compression: Compression,
+    codec: Codec,
     /// Whether any block so far was stored compressed. If so, the writer tried to compress every
     /// block.
     compressing: bool,
@@ -71,7 +71,7 @@ impl TableScan {
             window: BlockWindow::default(),
             block: None,
             next: 0,
-            compression: Compression::None,
+            codec: Codec::None,
             compressing: false,
             entry: 0,
             content: Vec::new(),
@@ -107,7 +107,8 @@ impl TableScan {
         self.entry().map_or(Trailer::LAST, |(block, entry)| block.trailer(entry))
     }
 
-    /// Returns the current block in its on-disk form, or `None` if it is huge and uncompressed.
+    /// Returns the current block in its on-disk form. Returns `None` if it is huge and
+    /// uncompressed, or if it uses Zstandard, whose dictionary belongs to this SSTable.
     #[must_use]
     pub fn stored(&self) -> Option<RawBlock<'_>> {
         let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
@@ -115,8 +116,8 @@ impl TableScan {
         Some(RawBlock {
             block,
             sealed: self.window.sealed(leaf.handle(position))?,
-            compression: self.compression,
-            incompressible: self.compressing && self.compression == Compression::None,
+            compression: self.codec.compression()?,
+            incompressible: self.compressing && self.codec == Codec::None,
             place: (self.table.meta().id, leaf.handle(position).offset),
         })
     }
@@ -198,17 +199,13 @@ impl TableScan {
         if self.window.sealed(handle).is_none() {
             self.window.read(&self.table, handle, WINDOW_SIZE)?;
         }
-        self.table.count_read(1, u64::from(handle.size));
         let mut content = std::mem::take(&mut self.content);
         let Some(sealed) = self.window.sealed(handle) else {
             let detail = "data block: the file ends within it";
             return Err(Error::corruption(self.table.path(), handle.offset, detail));
         };
-        let id = self.table.meta().id;
-        let stored = block::unseal_into(BlockKind::Data, sealed, id, handle.offset, &mut content);
-        self.compression =
-            stored.map_err(|reason| Error::corruption(self.table.path(), handle.offset, reason))?;
-        self.compressing |= self.compression != Compression::None;
+        self.codec = self.table.unpack(sealed, handle.offset, &mut content)?;
+        self.compressing |= self.codec != Codec::None;
         self.table.validate_data_block(leaf, position, content)
     }
 

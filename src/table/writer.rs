@@ -1,6 +1,7 @@
 //! Writes an SSTable.
 
 mod blocks;
+mod sample;
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -101,6 +102,14 @@ impl TableOrigin {
     }
 }
 
+/// The facts about a data block that its index entry is made from.
+#[derive(Debug)]
+struct BlockBounds {
+    first: Vec<u8>,
+    last: InternalKey,
+    expires_ms: Option<u64>,
+}
+
 /// Writes ascending entries to a new SSTable file.
 ///
 /// After an error, or if the writer is dropped unfinished, the file is unusable and the caller must
@@ -112,6 +121,7 @@ pub struct TableWriter {
     /// The SSTable's origin, and the counts so far.
     pub(super) properties: Properties,
     sealer: Sealer,
+    sample: Option<sample::Sample>,
     /// The data block being filled.
     block: Builder,
     /// The index of the finished data blocks.
@@ -173,6 +183,7 @@ impl TableWriter {
                 comparator: COMPARATOR.to_owned(),
                 ..Properties::default()
             },
+            sample: None,
             block: Builder::new(),
             index: IndexBuilder::default(),
             hashes: Vec::new(),
@@ -217,6 +228,7 @@ impl TableWriter {
         let is_huge = value.len() >= HUGE_SIZE;
         if is_huge {
             self.finish_block()?;
+            self.finish_sample()?;
         } else if !self.block.add_within(target, user, trailer, value)
             && !self.block.add_within(self.block_size_before(user), user, trailer, value)
         {
@@ -246,7 +258,8 @@ impl TableWriter {
         let [head, rest, trailer] = self.sealer.seal_huge(head, value, offset);
         self.buffer.extend_from_slice(&head);
         self.put_chunks(rest.chunks(BUFFER_SIZE).chain([&*trailer]))?;
-        self.add_to_index(user, Handle { offset, size: (self.offset() - offset) as u32 })
+        let bounds = self.take_bounds(user.to_vec());
+        self.add_to_index(bounds, Handle { offset, size: (self.offset() - offset) as u32 })
     }
 
     fn put_chunks<'p>(&mut self, mut chunks: impl Iterator<Item = &'p [u8]>) -> Result<()> {
@@ -291,10 +304,11 @@ impl TableWriter {
         }
     }
 
-    /// Size of the SSTable so far, in bytes, counting the current block uncompressed.
+    /// Size of the SSTable so far, in bytes, counting the blocks that are not written yet uncompressed.
     #[must_use]
     pub fn written_bytes(&self) -> u64 {
-        self.offset() + if self.block.is_empty() { 0 } else { self.block.size() }
+        let held_back = self.sample.as_ref().map_or(0, |sample| sample.size);
+        self.offset() + held_back + if self.block.is_empty() { 0 } else { self.block.size() }
     }
 
     /// Returns the size to compare with the target size of an SSTable: the bytes written so far, or
@@ -320,6 +334,7 @@ impl TableWriter {
             return Err(Error::InvalidArgument("an SSTable needs at least one entry".to_owned()));
         };
         self.finish_block()?;
+        self.finish_sample()?;
         let tombstones = std::mem::take(&mut self.ranges).into();
         let properties = Properties {
             smallest,
@@ -351,7 +366,7 @@ impl TableWriter {
             filter,
             properties: properties_handle,
             index,
-            version: TABLE_VERSION,
+            version: properties.format_version,
         };
         let offset = self.offset();
         footer.encode(&mut self.buffer, offset);
@@ -367,22 +382,30 @@ impl TableWriter {
         let mut content = std::mem::take(&mut self.content);
         content.clear();
         self.block.finish(&mut content);
+        let bounds = self.take_bounds(first);
+        if let Some(sample) = &mut self.sample {
+            return if sample.add(content, bounds) { self.finish_sample() } else { Ok(()) };
+        }
         let handle = self.put_block(BlockKind::Data, &content);
         self.content = content;
-        self.add_to_index(&first, handle?)
+        self.add_to_index(bounds, handle?)
     }
 
-    /// Adds a data block to the index. The block must end with the last key added.
-    fn add_to_index(&mut self, first: &[u8], handle: Handle) -> Result<()> {
+    /// Returns the bounds of the data block that ends with the last key added.
+    fn take_bounds(&mut self, first: Vec<u8>) -> BlockBounds {
+        let last = InternalKey { user: self.user.clone(), trailer: self.trailer };
+        BlockBounds { first, last, expires_ms: self.block_expires_ms.replace(0) }
+    }
+
+    fn add_to_index(&mut self, bounds: BlockBounds, handle: Handle) -> Result<()> {
         if self.index.size() > INDEX_SIZE_MAX {
             return self.fail(Error::InvalidArgument(format!(
                 "{}: the SSTable is too large for one index; divide its keys among several SSTables",
                 self.file.path().display()
             )));
         }
-        let last = InternalKey { user: self.user.clone(), trailer: self.trailer };
-        let expires_ms = self.block_expires_ms.replace(0);
-        self.index.add(first, last, BlockPlace { handle, expires_ms });
+        let BlockBounds { first, last, expires_ms } = bounds;
+        self.index.add(&first, last, BlockPlace { handle, expires_ms });
         self.properties.data_blocks += 1;
         self.write_if_full()
     }

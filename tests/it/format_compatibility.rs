@@ -12,17 +12,20 @@ use std::sync::Arc;
 
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
-use beachdb::{Attributes, Db, Durability, Error, Keyspace, Options, Strategy, WriteBatch};
+use beachdb::{
+    Attributes, BottomCompression, Db, Durability, Error, Keyspace, Options, Strategy, WriteBatch,
+};
 
 use crate::history::DIR;
 use crate::support::by_tier;
 use crate::support::skips::{Need, skip};
 
 /// The names of the fixture stores for each format version.
-const FIXTURE_STORES: [(&str, &[&str]); 3] = [
+const FIXTURE_STORES: [(&str, &[&str]); 4] = [
     ("v1", &["fresh", "levels", "crashed", "checkpoint", "reserved", "keyspaces"]),
     ("v2", &["fresh", "levels", "crashed", "checkpoint", "keyspaces"]),
     ("v3", &["fresh", "crashed", "checkpoint"]),
+    ("v4", &["zstd"]),
 ];
 
 fn stores() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -47,6 +50,18 @@ fn make(name: &str) -> SimVfs {
         .manifest_size(2 << 10)
         .vfs(Arc::new(vfs.clone()))
         .runtime(runtime);
+    if name == "zstd" {
+        // The first SSTable has a dictionary, and the second is too small for one.
+        let options = options.memtable_size(8 << 20).table_size(160 << 10);
+        let db = options.bottom_compression(BottomCompression::Zstd).open(DIR).expect("open");
+        for numbers in [0..500, 900..905] {
+            crate::zstd::put_orders(&db, numbers);
+            db.compact_all().expect("compact");
+        }
+        db.put("tide", "low").expect("put");
+        db.close().expect("close");
+        return vfs;
+    }
     if name == "leaves" {
         // Write an SSTable with a partitioned index, in whose last partition every entry has a TTL.
         let db = options.memtable_size(8 << 20).table_size(8 << 20).open(DIR).expect("open");
@@ -185,7 +200,7 @@ fn dump(dir: &Path) -> Vec<u8> {
 #[test]
 fn the_fixture_stores_are_never_changed() {
     let expected: [_; FIXTURE_STORES.len()] =
-        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812)];
+        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812), (0, 0)];
     for ((version, names), expected) in FIXTURE_STORES.into_iter().zip(expected) {
         let mut files: Vec<PathBuf> = names
             .iter()
@@ -240,7 +255,8 @@ fn stores_of_all_formats_can_be_read_and_written() {
         let tables = fs::read_dir(&copy).expect("the copy").map(|it| it.expect("an entry").path());
         for path in tables.filter(|path| path.extension() == Some("sst".as_ref())) {
             let bytes = fs::read(path).expect("a table");
-            assert_eq!(bytes[bytes.len() - 20], 2, "it was merged, and is not of version 2");
+            let version = if name == "zstd" { 4 } else { 2 };
+            assert_eq!(bytes[bytes.len() - 20], version, "the version of a merged SSTable");
         }
         // The Python reader is slow, and another test covers it in the quick tier.
         if cfg!(feature = "full-tests") {
@@ -302,6 +318,9 @@ fn check_python_reader(store: &Path, dump: &[u8]) {
         lines.filter(|line: &serde_json::Value| line["t"] == "entry").collect()
     };
     let why = String::from_utf8_lossy(&output.stderr);
+    if why.contains("No module named 'zstandard'") {
+        return skip(Need::PythonClients);
+    }
     let is_same = output.status.success() && entries(&output.stdout) == entries(dump);
     assert!(is_same, "{}: {why}", store.display());
 }

@@ -46,3 +46,4 @@ mod tidy;
 mod tools;
 mod transactions;
 mod walk;
+mod zstd;

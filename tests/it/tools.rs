@@ -39,6 +39,8 @@ mod user_text;
 mod views;
 mod wal_history;
 mod watch;
+#[cfg(feature = "zstd")]
+mod zstd;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

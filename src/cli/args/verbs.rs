@@ -133,7 +133,12 @@ pub(crate) enum Verb {
     /// completed compactions are kept. If a server has the store open, the server runs the
     /// compaction, and continues even if this command is interrupted.
     #[cfg_attr(not(unix), command(skip))]
-    Compact(RangeArgs),
+    Compact {
+        #[command(flatten)]
+        range: RangeArgs,
+        #[command(flatten)]
+        compression: super::CompressionArgs,
+    },
     /// Show the LSM tree, level by level
     ///
     /// Prints a row for each level, then a row for each SSTable. With --from or --to, lists only

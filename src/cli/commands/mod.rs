@@ -134,7 +134,7 @@ fn dispatch(
         Verb::Checkpoint(destination) => admin::checkpoint(args, destination.path(), out),
         Verb::Backup(options) => backup::back_up(args, options, out),
         Verb::Restore { backup } => backup::restore(args, backup, out),
-        Verb::Compact(options) => admin::compact(args, options, out),
+        Verb::Compact { range, compression } => admin::compact(args, range, *compression, out),
         Verb::Rewind(options) => rewind::rewind(args, options, out),
         Verb::Repair(options) => repair::repair(args, options, out),
         #[cfg(unix)]
@@ -165,7 +165,7 @@ fn dispatch(
 /// Whether a command works on keys, and so on a single keyspace.
 fn takes_keyspace(verb: &Verb) -> bool {
     match verb {
-        Verb::Dump(_) | Verb::Compact(_) | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
+        Verb::Dump(_) | Verb::Compact { .. } | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
         Verb::Rewind(_) => true,
         Verb::Explain(explain) => explain.verb.is_some(),
         _ => shares_store(verb),

@@ -12,6 +12,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::store;
+use crate::cli::args::CompressionArgs;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
 use crate::cli::{
@@ -58,6 +59,8 @@ pub(crate) struct ServeArgs {
     /// like 512M
     #[arg(long, env = "BEACH_MEMORY", value_name = "SIZE", default_value = "256M", value_parser = parse_size)]
     pub memory: u64,
+    #[command(flatten)]
+    pub compression: CompressionArgs,
     /// Serve HTTP too [default address: 127.0.0.1:7380]
     #[arg(long, env = "BEACH_HTTP", value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:7380", value_parser = parse_address)]
     pub http: Option<SocketAddr>,
@@ -187,6 +190,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
             MEMORY_SIZE_MIN >> 20
         )
     });
+    serve_args.compression.warning().into_iter().for_each(|warning| out.warn(warning));
     if serve_args.check_config {
         if let Some(what) = &memory_warning {
             out.warn(what);
@@ -202,7 +206,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let set = |it: Options| {
         let memtable_size = (serve_args.memory / 4).min(MEMTABLE_SIZE_MAX);
         let it = it.memory_size(serve_args.memory).memtable_size(memtable_size).clock(clock);
-        it.listener(Arc::clone(&listener))
+        serve_args.compression.apply(it).listener(Arc::clone(&listener))
     };
     let db = store::open_writer_silently(args, true, set)?;
     match serve_args.log {

@@ -218,10 +218,21 @@ pub(super) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(K
 
 /// Opens the store for writing, and waits for its lock. In a script, the next command uses the same handle.
 pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
-    let dir = args.store.dir()?;
-    if let Some(db) = kept(dir) {
-        return Ok(db);
+    match kept(args.store.dir()?) {
+        Some(db) => Ok(db),
+        None => reopen_writer(args, create, out, |options| options),
     }
+}
+
+/// Like [`open_writer`], but first closes the store if a script keeps it open. `set` adjusts the
+/// engine options.
+pub(super) fn reopen_writer(
+    args: &Args,
+    create: bool,
+    out: &mut Output,
+    set: impl Fn(Options) -> Options,
+) -> CliResult<Rc<Db>> {
+    let dir = args.store.dir()?;
     release()?;
     #[cfg(feature = "server")]
     if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
@@ -231,7 +242,7 @@ pub(super) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliRes
         );
         return Err(CommandError::Usage(what));
     }
-    let db = Rc::new(open_writer_with(args, create, out, |options| options)?);
+    let db = Rc::new(open_writer_with(args, create, out, set)?);
     if STDIN_IS_SCRIPT.get() {
         KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
     }

@@ -120,6 +120,8 @@ pub enum Cause {
     Deleted,
     /// A level has many small adjacent SSTables.
     SmallTables,
+    /// An SSTable in the bottom level does not have the compression that is set for that level.
+    Recompression,
 }
 
 impl fmt::Display for Cause {
@@ -132,6 +134,7 @@ impl fmt::Display for Cause {
             Cause::Expired => f.write_str("expired"),
             Cause::Deleted => f.write_str("deleted"),
             Cause::SmallTables => f.write_str("small tables"),
+            Cause::Recompression => f.write_str("recompression"),
         }
     }
 }

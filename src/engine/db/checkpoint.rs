@@ -29,7 +29,6 @@ use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::manifest::Manifest;
 use crate::engine::write::wal::Wal;
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
 use crate::format::batch::WriteBatch;
 use crate::format::edit::{Edit, Reason, StoreInfo};
 use crate::format::filename::{self, FileName};
@@ -256,7 +255,7 @@ impl CheckpointBuilder<'_> {
             store: Some(StoreInfo {
                 id: files.store,
                 comparator: order.to_owned(),
-                format_version: FORMAT_VERSION,
+                format_version: self.superversion.version.bottom_compression.format_version(),
             }),
             last_seqno: Some(self.checkpoint.last_seqno),
             logs_added: vec![log.0],

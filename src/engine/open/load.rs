@@ -19,7 +19,7 @@ use crate::format::header::{FileKind, Header};
 use crate::format::keyspace::{Keyspace, STORE_ORDER};
 use crate::format::state::State;
 use crate::format::table::COMPARATOR;
-use crate::format::{FORMAT_VERSION, batch, identity};
+use crate::format::{BASE_VERSION, batch, identity};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::is_desktop_metadata;
@@ -83,14 +83,14 @@ impl LoadedStore {
 
     /// Whether older versions of this program can still open the store.
     pub(super) fn is_of_older_format(&self) -> bool {
-        self.predates_keyspaces() || self.manifest_header.version < FORMAT_VERSION
+        self.predates_keyspaces() || self.manifest_header.version < BASE_VERSION
     }
 
     /// Whether writing can continue in the last WAL: it was closed cleanly and has the current
     /// format version.
     pub(super) fn can_continue(&self) -> bool {
         self.is_clean()
-            && self.logs.last().is_some_and(|log| log.facts.scan.header.version == FORMAT_VERSION)
+            && self.logs.last().is_some_and(|log| log.facts.scan.header.version == BASE_VERSION)
     }
 
     /// Whether the store predates keyspaces and has keys that would be mistaken for

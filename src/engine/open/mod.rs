@@ -45,7 +45,7 @@ use crate::format::keyspace::STORE_ORDER;
 use crate::format::origin::Origin;
 use crate::format::state::State;
 use crate::format::table::TableMeta;
-use crate::format::{FORMAT_VERSION, filename};
+use crate::format::{BottomCompression, filename};
 use crate::record;
 use crate::runtime::{Priority, Step};
 use crate::types::{FileNumber, SeqNo, StoreId};
@@ -193,7 +193,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
         store: Some(StoreInfo {
             id: store,
             comparator: STORE_ORDER.to_owned(),
-            format_version: FORMAT_VERSION,
+            format_version: options.bottom_compression.unwrap_or_default().format_version(),
         }),
         last_seqno: Some(SeqNo::ZERO),
         logs_added: vec![log.0],
@@ -215,7 +215,7 @@ fn create(held: StoreDir<'_>, options: Options, lock: Box<dyn Lock>) -> Result<S
     let own = Some((lock, &write_state.wal));
     let recovery = Recovery::created();
     let reader =
-        new_reader(options, files, counters, own, memtable, (&State::default(), false), recovery)?;
+        new_reader(options, files, counters, own, memtable, (manifest.state(), false), recovery)?;
     Ok(StoreWriter::new(reader, manifest, write_state))
 }
 
@@ -234,8 +234,12 @@ fn resume(
     let clean = loaded.is_clean();
     let recovery = Recovery::of(&loaded, clean);
     let mut state = loaded.state.clone();
-    if let Some(store) = state.store.as_mut().filter(|_| loaded.is_of_older_format()) {
-        (store.comparator, store.format_version) = (STORE_ORDER.to_owned(), FORMAT_VERSION);
+    let remembered = BottomCompression::of(&state);
+    let compression = options.bottom_compression.unwrap_or(remembered);
+    let changes_format = loaded.is_of_older_format() || compression != remembered;
+    if let Some(store) = state.store.as_mut().filter(|_| changes_format) {
+        (store.comparator, store.format_version) =
+            (STORE_ORDER.to_owned(), compression.format_version());
     }
     let mut manifest = Manifest::resume(
         &files,
@@ -245,7 +249,7 @@ fn resume(
         loaded.manifest_end,
         options.manifest_size,
     );
-    if loaded.is_of_older_format() {
+    if changes_format {
         // Older versions of BeachDB would accept the existing manifest, but cannot read the data
         // written from now on. Start a new manifest first, so that older versions refuse to open
         // the store.
@@ -380,7 +384,8 @@ fn start_workers(writer: &Arc<StoreWriter>) {
     // Even without new writes, expiring values and range tombstones can make a compaction due.
     let has_work =
         |table: &TableMeta| table.expiry.half_ms < u64::MAX || !table.ranges.tombstones.is_empty();
-    if writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
+    let may_recompress = writer.options.bottom_compression == Some(BottomCompression::Zstd);
+    if may_recompress || writer.superversion.load().version.tables().any(|it| has_work(&it.meta)) {
         writer.wake_compactor();
     }
     if writer.superversion.load().memtable.ranges().is_some() {

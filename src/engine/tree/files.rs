@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::edit::LogMeta;
 use crate::format::header::{FileKind, HEADER_SIZE, Header};
 use crate::format::table::Origin;
-use crate::format::{FORMAT_VERSION, filename};
+use crate::format::{BASE_VERSION, filename};
 use crate::record::WrittenFrame;
 use crate::runtime::Runtime;
 use crate::table::{TableOrigin, TableWriter, WriterOptions};
@@ -162,7 +162,7 @@ impl FileManager {
 
     fn header(&self, kind: FileKind, number: FileNumber, id: FileId) -> Header {
         let created_ms = self.runtime.now_ms();
-        Header { kind, version: FORMAT_VERSION, id, store: self.store, number, created_ms }
+        Header { kind, version: BASE_VERSION, id, store: self.store, number, created_ms }
     }
 
     /// Creates an empty WAL, and syncs both the file and the directory. The manifest does not
@@ -198,11 +198,14 @@ impl FileManager {
     }
 
     /// Creates a manifest with only its header, not yet synced.
-    pub(crate) fn create_manifest(&self) -> Result<(FileNumber, FileId, Arc<dyn File>)> {
+    pub(crate) fn create_manifest(
+        &self,
+        version: u16,
+    ) -> Result<(FileNumber, FileId, Arc<dyn File>)> {
         let (number, id) = (self.new_number(), self.new_id());
         let path = self.path(filename::manifest(number));
         let file = self.vfs.create(&path)?;
-        let header = self.header(FileKind::Manifest, number, id).encode();
+        let header = Header { version, ..self.header(FileKind::Manifest, number, id) }.encode();
         // Remove the file on failure, as in `create_log`.
         file.write_at(&header, 0).inspect_err(|_| drop(self.vfs.remove(&path)))?;
         Ok((number, id, file))

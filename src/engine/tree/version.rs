@@ -11,6 +11,7 @@ use super::table_cache::{TableCache, TableFile};
 use crate::engine::compaction::{Debt, TreeShape};
 use crate::engine::tournament;
 use crate::error::Result;
+use crate::format::BottomCompression;
 use crate::format::edit::Edit;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::state::{State, TablePosition};
@@ -28,6 +29,7 @@ pub(crate) struct Version {
     pub(crate) levels: [Tables; Level::COUNT],
     /// The times at which the entries of the SSTables were written.
     pub(crate) timeline: Arc<Timeline>,
+    pub(crate) bottom_compression: BottomCompression,
     /// The SSTables grouped into sorted runs. Computed on first use; the levels never change after
     /// that.
     runs: OnceLock<Runs>,
@@ -66,8 +68,11 @@ impl Version {
             Some(table) => Ok(Arc::clone(table)),
             None => TableFile::new(meta.clone(), Arc::clone(table_cache)).map(Arc::new),
         };
-        let mut version =
-            Version { timeline: Arc::new(state.timeline.clone()), ..Version::default() };
+        let mut version = Version {
+            timeline: Arc::new(state.timeline.clone()),
+            bottom_compression: BottomCompression::of(state),
+            ..Version::default()
+        };
         for (level, tables) in (0u8..).map(Level).zip(&mut version.levels) {
             *tables = state.tree.level(level).map(table).collect::<Result<_>>()?;
         }
@@ -109,7 +114,12 @@ impl Version {
         if let new @ [_, ..] = edit.timeline.stretches() {
             Arc::make_mut(&mut timeline).add(new);
         }
-        let version = Version { levels, timeline, ..Version::default() };
+        let version = Version {
+            levels,
+            timeline,
+            bottom_compression: self.bottom_compression,
+            ..Version::default()
+        };
         let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
         if gone.is_empty() && edit.tables_added.iter().all(has_none) {
             // Only SSTables without range tombstones were added, so the set of needed tombstones is

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 
 use crate::engine::tree::files::{FIRST_FRAME, FileManager, WriteFailure, check_not_replaced};
 use crate::error::{Error, Result};
+use crate::format::BottomCompression;
 use crate::format::edit::{Edit, Lineage, Reason};
 use crate::format::filename::{self, FileName};
 use crate::format::frame::FrameKind;
@@ -215,7 +216,8 @@ fn write_new_manifest(
 ) -> Result<Manifest> {
     let mut state = State::default();
     state.apply(first).map_err(|reason| contradiction(files, &reason))?;
-    let (number, id, file) = files.create_manifest()?;
+    let (number, id, file) =
+        files.create_manifest(BottomCompression::of(&state).format_version())?;
     let written = write_first(files, (id, &file), state, (first, hints));
     if written.is_err() {
         remove_uninstalled(files, number);

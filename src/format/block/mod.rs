@@ -10,18 +10,21 @@
 //! opened only at its own offset in its own file, and as its own kind.
 
 mod build;
+mod codec;
 mod columns;
 mod content;
 mod seal;
+pub(crate) mod zstd;
 
 pub use build::Builder;
+pub(crate) use codec::Codec;
 pub use columns::origin;
 pub use content::{Block, PrefixPlace};
 pub use seal::{
     BlockKind, Compression, Sealed, Sealer, TRAILER_SIZE, check, compression_of, unseal,
     unseal_into,
 };
-pub(crate) use seal::{mix_of, stated_size};
+pub(crate) use seal::{Verified, mix_of, stated_size, verify, verify_kind};
 
 /// Largest content of a block, in bytes: 1 GiB. A larger size in a file is corruption.
 pub const CONTENT_SIZE_MAX: u32 = 1 << 30;
@@ -29,6 +32,10 @@ pub const CONTENT_SIZE_MAX: u32 = 1 << 30;
 /// Size in bytes from which a value counts as huge. The engine avoids copying huge values and
 /// holding them in memory while it processes other entries.
 pub(crate) const HUGE_SIZE: usize = 2 << 20;
+
+/// A block holds at most this many bytes of content for each stored byte, which is the limit of
+/// LZ4. A trailer that claims a higher ratio is corrupt, and is rejected before memory is allocated.
+const RATIO_MAX: usize = 256;
 
 /// Size of the header of a data or index block's content, before the common prefix.
 const HEADER_SIZE: usize = 8;

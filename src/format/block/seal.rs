@@ -10,16 +10,13 @@ use lz4_flex::block::{
 use serde::Serialize;
 use strum::FromRepr;
 
-use super::{CONTENT_SIZE_MAX, columns};
+use super::zstd::{self, Dictionary};
+use super::{CONTENT_SIZE_MAX, Codec, RATIO_MAX, columns};
 use crate::format::coding::{self, ByteReader};
 use crate::types::FileId;
 
 /// Size of the trailer of each block: kind, compression, content size, checksum.
 pub const TRAILER_SIZE: usize = 12;
-
-/// LZ4 cannot compress more than this many bytes of content into one byte. A trailer that claims a
-/// higher ratio is corrupt, and is rejected before any memory is allocated.
-const LZ4_RATIO_MAX: u64 = 256;
 
 /// The kind of a block. The numbers are stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, FromRepr)]
@@ -52,10 +49,6 @@ pub enum Compression {
     Lz4 = 1,
 }
 
-/// The compression code that a trailer stores instead of [`Compression::Lz4`] if the columns were
-/// rearranged before compression.
-const LZ4_OF_COLUMNS: u8 = 2;
-
 /// The number of samples that are compressed to test whether a huge value is compressible.
 const SAMPLES: usize = 16;
 /// The maximum size of each sample of a huge value, in bytes.
@@ -70,13 +63,23 @@ pub struct Sealer {
     table: CompressTable,
     /// Reusable buffer for the content with rearranged columns.
     arranged: Vec<u8>,
+    /// If this encoder is set, it is tried before `compression`.
+    #[cfg(feature = "zstd")]
+    pub(crate) zstd: Option<zstd::Encoder>,
 }
 
 impl Sealer {
     /// Creates a sealer for the file `id`. It tries to compress data blocks with `compression`.
     #[must_use]
     pub fn new(id: FileId, compression: Compression) -> Sealer {
-        Sealer { id, compression, table: CompressTable::default(), arranged: Vec::new() }
+        Sealer {
+            id,
+            compression,
+            table: CompressTable::default(),
+            arranged: Vec::new(),
+            #[cfg(feature = "zstd")]
+            zstd: None,
+        }
     }
 
     /// Appends the stored form of a block for `offset` in the file, and returns its size including the trailer.
@@ -90,8 +93,7 @@ impl Sealer {
             content.len()
         );
         let start = out.len();
-        let try_lz4 = kind == BlockKind::Data && self.compression == Compression::Lz4;
-        let compressed = if try_lz4 { self.compress(out, content) } else { None };
+        let compressed = if kind == BlockKind::Data { self.compress(out, content) } else { None };
         let compression = compressed.unwrap_or_else(|| {
             out.extend_from_slice(content);
             Compression::None as u8
@@ -168,6 +170,13 @@ impl Sealer {
     /// Appends the compressed content and returns its compression code. If compression saves too
     /// little, leaves `out` unchanged and returns `None`.
     fn compress(&mut self, out: &mut Vec<u8>, content: &[u8]) -> Option<u8> {
+        #[cfg(feature = "zstd")]
+        if let Some(codec) = self.zstd.as_mut().and_then(|zstd| zstd.compress(out, content)) {
+            return Some(codec as u8);
+        }
+        if self.compression == Compression::None {
+            return None;
+        }
         self.arranged.clear();
         self.arranged.extend_from_slice(content);
         let is_arranged = columns::arrange(&mut self.arranged);
@@ -176,7 +185,7 @@ impl Sealer {
         let size = compress_into_with_table(&self.arranged, &mut out[start..], &mut self.table);
         let size = size.ok().filter(|size| *size <= content.len() - content.len() / 8);
         out.truncate(start + size.unwrap_or(0));
-        size.map(|_| if is_arranged { LZ4_OF_COLUMNS } else { Compression::Lz4 as u8 })
+        size.map(|_| if is_arranged { Codec::Lz4Columns } else { Codec::Lz4 } as u8)
     }
 }
 
@@ -221,12 +230,29 @@ pub struct Sealed<'a> {
     pub stored: &'a [u8],
 }
 
+/// Like [`Sealed`], for every codec.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Verified<'a> {
+    kind: BlockKind,
+    pub(crate) codec: Codec,
+    pub(crate) content_size: u32,
+    stored: &'a [u8],
+}
+
 /// Verifies a block, including its trailer, that was read at `offset` in the file `id`.
 ///
 /// # Errors
-/// The checksum or the trailer is invalid. The checksum is verified first, because no other field
-/// can be trusted until then.
+/// The checksum or the trailer is invalid, or the block uses Zstandard, which [`Compression`]
+/// cannot express.
 pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String> {
+    let block @ Verified { kind, codec, content_size, stored } = verify(bytes, id, offset)?;
+    let (compression, is_arranged) = (block.compression()?, codec.is_arranged());
+    Ok(Sealed { kind, compression, is_arranged, content_size, stored })
+}
+
+/// Like [`check`], for every codec. The checksum is verified first, because no other field can be
+/// trusted until then.
+pub(crate) fn verify(bytes: &[u8], id: FileId, offset: u64) -> Result<Verified<'_>, String> {
     let Some((stored, trailer)) = bytes.split_last_chunk::<TRAILER_SIZE>() else {
         return Err(format!("the block has {} bytes, less than a block's trailer", bytes.len()));
     };
@@ -239,23 +265,23 @@ pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String
     }
     let [kind, compression, reserved @ .., s0, s1, s2, s3, _, _, _, _] = *trailer;
     let kind = BlockKind::from_repr(kind).ok_or_else(|| format!("unknown block kind {kind}"))?;
-    let (compression, is_arranged) =
-        compression_of(compression).ok_or_else(|| format!("unknown compression {compression}"))?;
+    let codec = Codec::from_repr(compression)
+        .ok_or_else(|| format!("unknown compression {compression}"))?;
     if reserved != [0, 0] {
         return Err("reserved bytes of the trailer are not zero".to_owned());
     }
     let content_size = u32::from_le_bytes([s0, s1, s2, s3]);
-    let plausible = match compression {
-        Compression::None => u64::from(content_size) == stored.len() as u64,
-        Compression::Lz4 => u64::from(content_size) <= stored.len() as u64 * LZ4_RATIO_MAX,
+    let plausible = match codec {
+        Codec::None => u64::from(content_size) == stored.len() as u64,
+        _ => u64::from(content_size) <= stored.len() as u64 * RATIO_MAX as u64,
     };
     if content_size > CONTENT_SIZE_MAX || !plausible {
         let size = stored.len();
         return Err(format!(
-            "{size} stored bytes cannot hold {content_size} bytes of content (compression: {compression})"
+            "{size} stored bytes cannot hold {content_size} bytes of content (compression: {codec})"
         ));
     }
-    Ok(Sealed { kind, compression, is_arranged, content_size, stored })
+    Ok(Verified { kind, codec, content_size, stored })
 }
 
 /// A block's checksum is XORed with a value that binds it to a file and an offset (see
@@ -271,44 +297,38 @@ pub(crate) fn stated_size(bytes: &[u8]) -> u32 {
 }
 
 /// Decodes a trailer's compression code into the compression and whether the columns were
-/// rearranged.
+/// rearranged. Returns `None` for an unknown code and for Zstandard.
 #[must_use]
 pub fn compression_of(code: u8) -> Option<(Compression, bool)> {
-    match code {
-        LZ4_OF_COLUMNS => Some((Compression::Lz4, true)),
-        _ => Compression::from_repr(code).map(|compression| (compression, false)),
-    }
+    let codec = Codec::from_repr(code)?;
+    Some((codec.compression()?, codec.is_arranged()))
 }
 
 /// Verifies a block like [`check`] and returns its content.
 ///
 /// # Errors
-/// The block is corrupt or not of the `expected` kind. The message begins with the expected kind.
+/// The block is corrupt, is not of the `expected` kind, or needs its SSTable's dictionary. The
+/// message begins with the expected kind.
 pub fn unseal(
     expected: BlockKind,
     mut bytes: Vec<u8>,
     id: FileId,
     offset: u64,
 ) -> Result<Vec<u8>, String> {
-    let sealed = check_kind(expected, &bytes, id, offset)?;
-    match sealed.compression {
-        Compression::None => {
-            bytes.truncate(bytes.len() - TRAILER_SIZE);
-            Ok(bytes)
-        }
-        Compression::Lz4 => {
-            let mut content = Vec::new();
-            decompress(expected, &sealed, &mut content)?;
-            Ok(content)
-        }
+    let block = verify_kind(expected, &bytes, id, offset)?;
+    if block.codec == Codec::None {
+        bytes.truncate(bytes.len() - TRAILER_SIZE);
+        return Ok(bytes);
     }
+    let mut content = Vec::new();
+    block.unpack(None, &mut content).map(|()| content)
 }
 
 /// Like [`unseal`], but borrows the bytes and reuses the memory of `content`, which is overwritten.
 /// Returns how the block was compressed.
 ///
 /// # Errors
-/// The same errors as [`unseal`]. After an error, `content` is unspecified.
+/// The same errors as [`unseal`] and [`check`]. After an error, `content` is unspecified.
 pub fn unseal_into(
     expected: BlockKind,
     bytes: &[u8],
@@ -316,49 +336,79 @@ pub fn unseal_into(
     offset: u64,
     content: &mut Vec<u8>,
 ) -> Result<Compression, String> {
-    let sealed = check_kind(expected, bytes, id, offset)?;
-    match sealed.compression {
-        Compression::None => {
-            content.clear();
-            content.extend_from_slice(sealed.stored);
-        }
-        Compression::Lz4 => decompress(expected, &sealed, content)?,
-    }
-    Ok(sealed.compression)
+    let block = verify_kind(expected, bytes, id, offset)?;
+    block.unpack(None, content)?;
+    block.compression()
 }
 
-/// Like [`check`], and also verifies that the block is of the `expected` kind.
-fn check_kind(
+/// Like [`verify`], and also checks that the block is of the `expected` kind.
+pub(crate) fn verify_kind(
     expected: BlockKind,
     bytes: &[u8],
     id: FileId,
     offset: u64,
-) -> Result<Sealed<'_>, String> {
+) -> Result<Verified<'_>, String> {
     let sealed =
-        check(bytes, id, offset).map_err(|reason| format!("{expected} block: {reason}"))?;
+        verify(bytes, id, offset).map_err(|reason| format!("{expected} block: {reason}"))?;
     if sealed.kind != expected {
         return Err(format!("{expected} block: this is a block of kind {}", sealed.kind));
     }
     Ok(sealed)
 }
 
-/// Decompresses the stored bytes of a block into `content`, which is resized.
-fn decompress(
-    expected: BlockKind,
-    sealed: &Sealed<'_>,
-    content: &mut Vec<u8>,
-) -> Result<(), String> {
-    // Resize without clearing first: the old bytes are overwritten, so they need not be zeroed.
-    content.resize(sealed.content_size as usize, 0);
-    match decompress_into(sealed.stored, content) {
-        Ok(size) if size == content.len() => match sealed.is_arranged && !columns::restore(content)
-        {
-            true => Err(format!("{expected} block: its columns do not fit into it")),
-            false => Ok(()),
-        },
-        Ok(size) => {
-            Err(format!("{expected} block: {size} bytes decompressed, expected {}", content.len()))
+impl Verified<'_> {
+    fn compression(&self) -> Result<Compression, String> {
+        let error = || format!("{} block: it uses Zstandard; read it through `Table`", self.kind);
+        self.codec.compression().ok_or_else(error)
+    }
+
+    /// Returns the SSTable's dictionary, if this block carries a valid copy.
+    pub(crate) fn carried_dictionary(&self) -> Option<Dictionary> {
+        let stored = Some(self.stored).filter(|_| self.codec == Codec::ZstdCarrier)?;
+        Dictionary::new(zstd::split_carrier(stored)?.0)
+    }
+
+    /// Replaces `content` by the block's content. Only [`Codec::ZstdDictionary`] needs the
+    /// SSTable's `dictionary`.
+    pub(crate) fn unpack(
+        &self,
+        dictionary: Option<&Dictionary>,
+        content: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let kind = self.kind;
+        // Resize without clearing first: the old bytes are overwritten, so they need not be zeroed.
+        content.resize(self.content_size as usize, 0);
+        match self.decompress(dictionary, content) {
+            Ok(size) if size != content.len() => {
+                Err(format!("{kind} block: {size} bytes decompressed, expected {}", content.len()))
+            }
+            Ok(_) if self.codec.is_arranged() && !columns::restore(content) => {
+                Err(format!("{kind} block: its columns do not fit into it"))
+            }
+            Ok(_) => Ok(()),
+            Err(error) => Err(format!("{kind} block: could not be decompressed: {error}")),
         }
-        Err(error) => Err(format!("{expected} block: could not be decompressed: {error}")),
+    }
+
+    fn decompress(&self, dictionary: Option<&Dictionary>, out: &mut [u8]) -> Result<usize, String> {
+        match self.codec {
+            Codec::None => {
+                out.copy_from_slice(self.stored);
+                Ok(out.len())
+            }
+            Codec::Lz4 | Codec::Lz4Columns => {
+                decompress_into(self.stored, out).map_err(|error| error.to_string())
+            }
+            Codec::Zstd => zstd::decompress(self.stored, None, out),
+            Codec::ZstdDictionary => {
+                let dictionary = dictionary.ok_or("no intact copy of the dictionary was found")?;
+                zstd::decompress(self.stored, Some(dictionary), out)
+            }
+            Codec::ZstdCarrier => {
+                let parts = self.carried_dictionary().zip(zstd::split_carrier(self.stored));
+                let (dictionary, (_, frame)) = parts.ok_or("its dictionary is malformed")?;
+                zstd::decompress(frame, Some(&dictionary), out)
+            }
+        }
     }
 }

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::format::TABLE_VERSION;
 use crate::format::block::{CONTENT_SIZE_MAX, TRAILER_SIZE};
 use crate::format::coding::{self, ByteReader};
+use crate::format::is_known_table_version;
 use crate::types::FileId;
 
 /// Size of the footer, in bytes.
@@ -102,7 +102,7 @@ impl Footer {
 
     /// Decodes a footer from the last [`FOOTER_SIZE`] bytes of a file, which begin at `offset`.
     ///
-    /// A version later than [`TABLE_VERSION`] is not an error here. In such a footer only the id
+    /// An unknown version is not an error here. In such a footer only the id
     /// and the version are meaningful; they are at the same place in all versions.
     ///
     /// # Errors
@@ -127,7 +127,7 @@ impl Footer {
         if footer.version == 0 {
             return Err("footer: invalid format version 0".to_owned());
         }
-        if footer.version <= TABLE_VERSION && reserved != [0; 6] {
+        if is_known_table_version(footer.version) && reserved != [0; 6] {
             return Err("footer: reserved bytes are not zero".to_owned());
         }
         Ok(footer)

@@ -11,7 +11,6 @@ use super::lost_keys::{self, LostRange};
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
 use crate::error::{Error, Result};
-use crate::format::FORMAT_VERSION;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
 use crate::format::filename;
 use crate::format::frame::{self, ClosePayload, FrameKind, MarkPayload, frame_size};
@@ -21,11 +20,12 @@ use crate::format::keyspace::STORE_ORDER;
 use crate::format::range_tombstone::RangeTombstone;
 use crate::format::state::State;
 use crate::format::table::{COMPARATOR, Origin, TableMeta};
+use crate::format::{BASE_VERSION, BottomCompression, ZSTD_VERSION};
 use crate::inspect::table::doctor::copy_checked;
 use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, Versions};
 use crate::inspect::view::StoreTable;
 use crate::runtime::Runtime;
-use crate::table::{TableOrigin, TableWriter, WriterOptions};
+use crate::table::{TableOrigin, TableWriter, WriterOptions, read_footer};
 use crate::types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
 use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, Fill, Vfs};
@@ -47,8 +47,15 @@ pub(super) fn build<E: From<Error>>(
     let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
     let store = StoreId(runtime.random_u64());
-    let mut build =
-        StoreBuilder { vfs, out, runtime, store, next: plan.next_file.0, tables: Vec::new() };
+    let mut build = StoreBuilder {
+        vfs,
+        out,
+        runtime,
+        store,
+        compression: bottom_compression(plan),
+        next: plan.next_file.0,
+        tables: Vec::new(),
+    };
     for unit in &plan.units {
         if unit.is_copy() {
             build.copy(unit)?;
@@ -70,6 +77,17 @@ pub(super) fn build<E: From<Error>>(
         entries: added.map(|table| table.entries).sum(),
         last_seqno,
     })
+}
+
+/// Returns the store's compression setting. If the manifest is lost, the SSTables reveal it.
+fn bottom_compression(plan: &BuildPlan) -> BottomCompression {
+    let tables = plan.units.iter().flat_map(|unit| &unit.tables);
+    let mut footers = tables.filter_map(|it| read_footer(&*it.table.file).ok());
+    match plan.view.as_ref().and_then(|view| view.state.as_ref()) {
+        Some(state) => BottomCompression::of(state),
+        None if footers.any(|(it, _)| it.version == ZSTD_VERSION) => BottomCompression::Zstd,
+        None => BottomCompression::Inherit,
+    }
 }
 
 /// Checks that `out` is empty or creates it, and writes the marker file of an unfinished repair.
@@ -94,6 +112,7 @@ struct StoreBuilder<'b> {
     out: &'b Path,
     runtime: &'b dyn Runtime,
     store: StoreId,
+    compression: BottomCompression,
     next: u64,
     tables: Vec<(Level, TableMeta)>,
 }
@@ -275,7 +294,7 @@ impl StoreBuilder<'_> {
             store: Some(StoreInfo {
                 id: self.store,
                 comparator: order.to_owned(),
-                format_version: FORMAT_VERSION,
+                format_version: self.compression.format_version(),
             }),
             next_file: Some(FileNumber(self.next)),
             last_seqno: Some(last_seqno),
@@ -306,7 +325,9 @@ impl StoreBuilder<'_> {
     }
 
     fn header(&self, kind: FileKind, id: FileId, number: FileNumber) -> Vec<u8> {
-        let (version, store, created_ms) = (FORMAT_VERSION, self.store, self.runtime.now_ms());
+        let is_manifest = kind == FileKind::Manifest;
+        let version = if is_manifest { self.compression.format_version() } else { BASE_VERSION };
+        let (store, created_ms) = (self.store, self.runtime.now_ms());
         Header { kind, version, id, store, number, created_ms }.encode().to_vec()
     }
 

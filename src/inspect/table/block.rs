@@ -6,8 +6,10 @@
 use std::ops::Deref;
 use std::path::Path;
 
+use super::dictionary::LazyDictionary;
 use crate::error::Result;
-use crate::format::block::{self, Block, BlockKind, Compression, TRAILER_SIZE};
+use crate::format::block::zstd::Dictionary;
+use crate::format::block::{self, Block, BlockKind, Codec, TRAILER_SIZE, Verified};
 use crate::format::bloom_filter::Filter;
 use crate::format::coding::{self, mix};
 use crate::format::table::{Handle, Properties, Root, leaves};
@@ -31,32 +33,32 @@ pub(super) struct StoredBlock {
 }
 
 impl StoredBlock {
-    /// Decodes a block that should be of this kind.
-    pub(super) fn of(bytes: Vec<u8>, id: FileId, kind: BlockKind, handle: Handle) -> StoredBlock {
-        let open = |bytes: &[u8]| {
-            let content = block::unseal(kind, bytes.to_vec(), id, handle.offset)?;
-            let accepted = match kind {
-                BlockKind::Data => Block::new(content.clone()).map(drop),
-                BlockKind::Index => leaves(&content).map(drop),
-                BlockKind::Filter => Filter::decode(&content).map(drop),
-                BlockKind::Properties => Properties::decode(&content).map(drop),
-                BlockKind::Root => Root::decode(&content).map(drop),
-            };
-            accepted.map_err(|reason| format!("{kind} block: {reason}"))?;
-            Ok(content)
+    /// Reads and decodes a block that should be of this kind.
+    pub(super) fn read(
+        file: &dyn File,
+        id: FileId,
+        (kind, handle): (BlockKind, Handle),
+        dictionary: &LazyDictionary,
+    ) -> Result<StoredBlock> {
+        let open = |bytes: &[u8]| -> Result<Result<Vec<u8>, String>> {
+            Ok(match block::verify_kind(kind, bytes, id, handle.offset) {
+                Ok(block) => decode(kind, &block, dictionary.get(file, id, block.codec)?),
+                Err(reason) => Err(reason),
+            })
         };
-        let opened: Result<Vec<u8>, String> = open(&bytes);
+        let bytes = read_part(file, handle)?;
+        let opened = open(&bytes)?;
         let error = opened.as_ref().err().cloned();
         let stored = StoredBlock { id, kind, handle, bytes, error, flipped: None, content: None };
         if let Ok(content) = opened {
-            return StoredBlock { content: Some(content), ..stored };
+            return Ok(StoredBlock { content: Some(content), ..stored });
         }
         let flipped = flipped_bit(&stored.bytes, id, handle.offset);
         let corrected = StoredBlock { flipped, ..stored };
-        match open(&corrected.sealed()) {
+        Ok(match open(&corrected.sealed())? {
             Ok(content) => StoredBlock { content: Some(content), ..corrected },
             Err(_) => StoredBlock { flipped: None, ..corrected },
-        }
+        })
     }
 
     /// Returns the stored bytes with the flipped bit corrected.
@@ -66,16 +68,9 @@ impl StoredBlock {
         bytes
     }
 
-    /// Returns the block's compression, if its checksum verifies.
-    pub(super) fn compression(&self) -> Option<Compression> {
-        let sealed = self.sealed();
-        block::check(&sealed, self.id, self.handle.offset).ok().map(|sealed| sealed.compression)
-    }
-
-    /// Whether the block's content was rearranged by columns before it was compressed.
-    pub(super) fn is_arranged(&self) -> bool {
-        let sealed = self.sealed();
-        block::check(&sealed, self.id, self.handle.offset).is_ok_and(|sealed| sealed.is_arranged)
+    /// Returns the block's codec, if its checksum verifies.
+    pub(super) fn codec(&self) -> Option<Codec> {
+        block::verify(&self.sealed(), self.id, self.handle.offset).ok().map(|block| block.codec)
     }
 
     pub(super) fn finding(&self, path: &Path) -> Option<Finding> {
@@ -83,6 +78,24 @@ impl StoredBlock {
             Finding::new(code(self.kind), path, self.error.clone()?).at_block(self.handle);
         Some(finding.because(self.flipped.map_or(String::new(), explain)))
     }
+}
+
+/// Returns a block's content, if it is well-formed.
+fn decode(
+    kind: BlockKind,
+    block: &Verified<'_>,
+    dictionary: Option<&Dictionary>,
+) -> Result<Vec<u8>, String> {
+    let mut content = Vec::new();
+    block.unpack(dictionary, &mut content)?;
+    let accepted = match kind {
+        BlockKind::Data => Block::new(content.clone()).map(drop),
+        BlockKind::Index => leaves(&content).map(drop),
+        BlockKind::Filter => Filter::decode(&content).map(drop),
+        BlockKind::Properties => Properties::decode(&content).map(drop),
+        BlockKind::Root => Root::decode(&content).map(drop),
+    };
+    accepted.map(|()| content).map_err(|reason| format!("{kind} block: {reason}"))
 }
 
 /// Returns the finding code for a corrupt block of this kind.
@@ -110,7 +123,7 @@ pub(super) fn read_part(file: &dyn File, handle: Handle) -> Result<Vec<u8>> {
 /// The probability of a false match is eight times the block's size divided by 2³². That matters
 /// for a long block, so the caller also checks that the corrected block can be decoded.
 fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
-    if sealed.len() <= TRAILER_SIZE || block::check(sealed, id, offset).is_ok() {
+    if sealed.len() <= TRAILER_SIZE || block::verify(sealed, id, offset).is_ok() {
         return None;
     }
     let (found, size) = (block::mix_of(sealed)?, sealed.len() - size_of::<u32>());
@@ -148,10 +161,6 @@ impl<F: Deref<Target: File>> WindowReader<F> {
     /// Creates a reader that never reads at or beyond `limit`.
     pub(super) fn new(file: F, limit: u64) -> WindowReader<F> {
         WindowReader { file, bytes: Vec::new(), start: 0, limit }
-    }
-
-    pub(super) fn file(&self) -> &F::Target {
-        &self.file
     }
 
     /// Returns `size` bytes starting at `offset`, or fewer if the end of the file or the limit

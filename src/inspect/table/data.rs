@@ -4,9 +4,10 @@
 use std::ops::Deref;
 
 use super::block::{StoredBlock, WindowReader, explain};
+use super::dictionary::LazyDictionary;
 use super::parts::check_data_block;
 use crate::error::Result;
-use crate::format::block::{Block, BlockKind, Compression, unseal_into};
+use crate::format::block::{Block, BlockKind, Compression, verify_kind};
 use crate::format::key::InternalKey;
 use crate::format::table::Handle;
 use crate::inspect::finding::{Code, Finding};
@@ -17,7 +18,9 @@ use crate::vfs::File;
 /// Reads the data blocks of a table.
 #[derive(Debug)]
 pub(super) struct DataReader<F> {
+    file: F,
     window: WindowReader<F>,
+    dictionary: LazyDictionary,
     id: FileId,
     /// A reused buffer for the next block's content.
     content: Vec<u8>,
@@ -26,16 +29,17 @@ pub(super) struct DataReader<F> {
 /// A data block, if it is readable, and the findings about it.
 #[derive(Debug)]
 pub(super) struct DataBlock {
-    /// The block's compression and uncompressed size, if its checksum is correct.
+    /// See [`BlockReport::stored`](super::BlockReport::stored).
     pub(super) stored: Option<(Compression, u32)>,
     pub(super) block: Option<Block>,
     pub(super) findings: Vec<Finding>,
 }
 
-impl<F: Deref<Target: File>> DataReader<F> {
+impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
     /// A reader for the data blocks, which end at `limit`.
     pub(super) fn new(file: F, id: FileId, limit: u64) -> DataReader<F> {
-        DataReader { window: WindowReader::new(file, limit), id, content: Vec::new() }
+        let window = WindowReader::new(file.clone(), limit);
+        DataReader { file, window, dictionary: LazyDictionary::default(), id, content: Vec::new() }
     }
 
     /// Reads the block at `handle`, and checks its keys. `place` holds the SSTable's index and the
@@ -48,8 +52,8 @@ impl<F: Deref<Target: File>> DataReader<F> {
         before: Option<&InternalKey>,
     ) -> Result<DataBlock> {
         let mut content = std::mem::take(&mut self.content);
-        let path = self.window.file().path().to_owned();
-        let finding = |(code, what)| Finding::new(code, &path, what).at_block(handle);
+        let (file, id) = (&*self.file, self.id);
+        let finding = |(code, what)| Finding::new(code, file.path(), what).at_block(handle);
         let lost = |stored, finding| DataBlock { stored, block: None, findings: vec![finding] };
         let bytes = self.window.get(handle.offset, u64::from(handle.size))?;
         if bytes.len() < handle.size as usize {
@@ -57,16 +61,23 @@ impl<F: Deref<Target: File>> DataReader<F> {
             let what = format!("data block: the file ends after {present} of {size} bytes");
             return Ok(lost(None, finding((Code::BlockDamaged, what))));
         }
-        let unsealed = unseal_into(BlockKind::Data, bytes, self.id, handle.offset, &mut content);
-        let compression = match unsealed {
-            Ok(compression) => compression,
+        let unsealed = match verify_kind(BlockKind::Data, bytes, id, handle.offset) {
+            Ok(block) => {
+                let dictionary = self.dictionary.get(file, id, block.codec)?;
+                block.unpack(dictionary, &mut content).map(|()| block.codec)
+            }
+            Err(reason) => Err(reason),
+        };
+        let codec = match unsealed {
+            Ok(codec) => codec,
             Err(what) => {
-                let block = StoredBlock::of(bytes.to_vec(), self.id, BlockKind::Data, handle);
+                let block =
+                    StoredBlock::read(file, id, (BlockKind::Data, handle), &self.dictionary)?;
                 let why = block.flipped.map_or(String::new(), explain);
                 return Ok(lost(None, finding((Code::BlockDamaged, what)).because(why)));
             }
         };
-        let stored = Some((compression, content.len() as u32));
+        let stored = codec.compression().map(|it| (it, content.len() as u32));
         Ok(match Block::new(content) {
             Ok(block) => {
                 let findings =

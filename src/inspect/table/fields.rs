@@ -2,7 +2,7 @@
 
 use super::block::StoredBlock;
 use crate::error::Error;
-use crate::format::block::{Block, BlockKind, Compression, TRAILER_SIZE, compression_of};
+use crate::format::block::{Block, BlockKind, Codec, TRAILER_SIZE, zstd};
 use crate::format::coding::ByteReader;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, FOOTER_SIZE, Footer, LeafPlace, PIECE_LINES, Root, leaves};
@@ -44,16 +44,25 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     /// regions of a compressed block's content.
     pub(super) fn block(&mut self, block: &StoredBlock, unpack: bool) -> Result<(), E> {
         let sealed = block.sealed();
-        let compression = block.compression();
-        let (Some(content), Some(compression)) = (&block.content, compression) else {
+        let (Some(content), Some(codec)) = (&block.content, block.codec()) else {
             let reason = block.error.clone().unwrap_or_default();
             return self.damaged(u64::from(block.handle.size), &reason);
         };
-        match compression {
-            Compression::None => self.content(block.kind, content)?,
-            Compression::Lz4 => {
+        match codec {
+            Codec::None => self.content(block.kind, content)?,
+            _ => {
+                let mut stored = &sealed[..sealed.len() - TRAILER_SIZE];
+                if codec == Codec::ZstdCarrier
+                    && let Some((dictionary, frame)) = zstd::split_carrier(stored)
+                {
+                    self.field(size_of::<u16>(), "dictionary size", dictionary.len())?;
+                    self.field(dictionary.len(), "Zstandard dictionary", "one of two copies")?;
+                    stored = frame;
+                }
+                let name =
+                    if codec.compression().is_some() { "LZ4 bytes" } else { "Zstandard frame" };
                 let size = format!("{} bytes of content", content.len());
-                self.field(sealed.len() - TRAILER_SIZE, "LZ4 bytes", size)?;
+                self.field(stored.len(), name, size)?;
                 if unpack {
                     let trailer = std::mem::replace(&mut self.at, 0);
                     self.is_packed = true;
@@ -71,11 +80,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         };
         let name = BlockKind::from_repr(kind).map_or(String::new(), |kind| format!(" ({kind})"));
         self.field(1, "kind", format!("{kind}{name}"))?;
-        let name = match compression_of(compression) {
-            Some((compression, true)) => format!(" ({compression} of columns)"),
-            Some((compression, false)) => format!(" ({compression})"),
-            None => String::new(),
-        };
+        let name = Codec::from_repr(compression).map_or(String::new(), |it| format!(" ({it})"));
         self.field(1, "compression", format!("{compression}{name}"))?;
         self.reserved(2)?;
         self.field(4, "content size", u32::from_le_bytes([s0, s1, s2, s3]))?;

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use super::block::{explain, read_part};
 use super::search::{BlockTrailer, folded_id, trailer};
 use crate::error::{Error, Result};
-use crate::format::TABLE_VERSION;
 use crate::format::block::{self, BlockKind, TRAILER_SIZE};
 use crate::format::coding::mix;
+use crate::format::is_known_table_version;
 use crate::format::table::{FOOTER_SIZE, Footer, Handle, MAGIC, Properties};
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
@@ -67,7 +67,7 @@ pub(super) fn read(file: &dyn File) -> Result<FooterReport> {
         damage,
     };
     let reason = match Footer::decode(bytes, offset) {
-        Ok(footer) if footer.version > TABLE_VERSION => {
+        Ok(footer) if !is_known_table_version(footer.version) => {
             let what = format!("format version {}", footer.version);
             return Err(Error::Unsupported { path: report.path, what });
         }
@@ -163,7 +163,8 @@ fn recover(
 fn correct_flipped_bit(bytes: &[u8], offset: u64, size: u64) -> Option<(Footer, (u64, u8))> {
     let (footer, (byte, bit)) = with_a_bit_flipped(bytes, |bytes| {
         let footer = Footer::decode(bytes, offset).ok()?;
-        (footer.version <= TABLE_VERSION && footer.check_places(size).is_ok()).then_some(footer)
+        (is_known_table_version(footer.version) && footer.check_places(size).is_ok())
+            .then_some(footer)
     })?;
     Some((footer, (offset + byte as u64, bit)))
 }
@@ -177,7 +178,7 @@ fn find_before_appended_bytes(file: &dyn File, size: u64) -> Result<Option<(Foot
         let is_footer = Footer::has_magic(window);
         let footer = is_footer.then(|| Footer::decode(window, offset).ok()).flatten()?;
         let fits = footer.check_places(offset + FOOTER_SIZE as u64).is_ok();
-        (fits && footer.version <= TABLE_VERSION).then_some((footer, offset))
+        (fits && is_known_table_version(footer.version)).then_some((footer, offset))
     }))
 }
 
@@ -230,7 +231,7 @@ fn rebuild_footer_at(file: &dyn File, end: u64) -> Result<Option<Footer>> {
     let fits = mixes.into_iter().filter(|(handle, found)| mix(id, handle.offset) == *found).count();
     // Two matching checksums suffice, since one of the three blocks may itself be corrupt.
     let has_its_root = root.is_some() == (version > 1);
-    Ok((version <= TABLE_VERSION && has_its_root && fits >= 2).then_some(footer))
+    Ok((is_known_table_version(version) && has_its_root && fits >= 2).then_some(footer))
 }
 
 /// Finds the uncompressed block of this kind that ends at `end`, using its trailer. Returns the

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::EntryReport;
 use super::parts::{PartName, Parts};
 use crate::error::{Error, Result};
-use crate::format::block::{Block, Compression};
+use crate::format::block::{Block, Codec};
 use crate::format::bloom_filter;
 use crate::format::key::Trailer;
 use crate::format::table::Handle;
@@ -140,7 +140,7 @@ fn search_block<E: From<Error>>(
         totals.damaged += 1;
         visit(GetItem::Damage(finding))?;
     }
-    let is_plain = stored.compression() == Some(Compression::None);
+    let is_plain = stored.codec() == Some(Codec::None);
     let Some(Ok(block)) = stored.content.map(Block::new) else { return Ok(()) };
     let first = block.lower_bound(user, Trailer::FIRST);
     let count = (first..block.count()).take_while(|entry| block.key_is(*entry, user)).count();

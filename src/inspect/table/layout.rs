@@ -7,7 +7,7 @@ use super::parts::{PartName, Parts};
 use super::search::ScannedRegion;
 use super::{FooterReport, lz4};
 use crate::error::{Error, Result};
-use crate::format::block::{Block, BlockKind, Compression, TRAILER_SIZE, origin};
+use crate::format::block::{Block, BlockKind, Codec, TRAILER_SIZE, origin};
 use crate::format::key::InternalKey;
 use crate::format::table::Handle;
 use crate::inspect::finding::Finding;
@@ -143,8 +143,8 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
     RegionWriter::begin(name.to_string(), handle.offset, &mut push).block(&block, true)?;
     let (packed, regions) = regions.into_iter().partition(|region: &Region| region.is_packed);
     let finding = parts.finding_of(name, &block);
-    let is_packed = block.compression() == Some(Compression::Lz4);
-    let is_arranged = block.is_arranged();
+    let is_packed = block.codec().is_some_and(|codec| codec != Codec::None);
+    let is_arranged = block.codec().is_some_and(Codec::is_arranged);
     let StoredBlock { bytes, flipped, content, .. } = block;
     let content = content.filter(|_| is_packed).map(|content| (content, packed));
     Ok(Some(PartBytes { is_arranged, name, handle, bytes, regions, content, finding, flipped }))

@@ -9,6 +9,7 @@
 
 mod block;
 mod data;
+mod dictionary;
 pub mod doctor;
 mod fields;
 mod footer;
@@ -23,11 +24,12 @@ mod walk;
 
 use super::finding::Finding;
 use crate::error::Result;
-use crate::format::block::Compression;
+use crate::format::block::{Compression, stated_size};
 use crate::format::bloom_filter::Filter;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{Handle, Properties};
 use crate::types::SeqNo;
+use crate::vfs::File;
 
 pub use footer::FooterReport;
 pub(super) use get::filter_of;
@@ -79,7 +81,8 @@ pub struct BlockReport {
     pub position: u64,
     /// The block's location.
     pub handle: Handle,
-    /// The block's compression and uncompressed size; `None` if its checksum is wrong.
+    /// The block's compression and uncompressed size. It is `None` if the checksum is wrong, and
+    /// for Zstandard, which [`Compression`] cannot express; see [`BlockReport::storage`].
     pub stored: Option<(Compression, u32)>,
     /// Number of entries; 0 if it is unreadable.
     pub entries: u64,
@@ -87,6 +90,20 @@ pub struct BlockReport {
     pub bounds: Option<(InternalKey, InternalKey)>,
     /// The problem with the block, if any.
     pub damage: Option<Finding>,
+}
+
+impl BlockReport {
+    /// Returns the name of the block's compression and its uncompressed size, if the block is
+    /// readable. `file` is the SSTable that the report is about.
+    ///
+    /// # Errors
+    /// [`crate::Error::Io`].
+    pub fn storage(&self, file: &dyn File) -> Result<Option<(String, u32)>> {
+        if self.stored.is_some() || self.bounds.is_none() {
+            return Ok(self.stored.map(|(compression, size)| (compression.to_string(), size)));
+        }
+        Ok(Some(("zstd".to_owned(), stated_size(&block::read_part(file, self.handle)?))))
+    }
 }
 
 /// An entry.

@@ -6,7 +6,8 @@
 use std::str::FromStr;
 
 use super::FooterReport;
-use super::block::{StoredBlock, read_part};
+use super::block::StoredBlock;
+use super::dictionary::LazyDictionary;
 use super::search::{BlockSearch, ScannedRegion};
 use crate::error::Result;
 use crate::format::block::{Block, BlockKind};
@@ -89,16 +90,17 @@ pub(super) struct Parts<'f> {
     pub(super) filter: Part<Filter>,
     pub(super) index: Part<Index>,
     pub(super) root: Part<Root>,
+    dictionary: LazyDictionary,
 }
 
 impl<'f> Parts<'f> {
     /// Reads the footer and the parts that it lists.
     pub(super) fn read(file: &'f dyn File) -> Result<Parts<'f>> {
-        let report = super::footer::read(file)?;
+        let (report, dictionary) = (super::footer::read(file)?, LazyDictionary::default());
         let Some(footer) = report.footer else {
             let (properties, filter) = (Part::absent(), Part::absent());
             let (index, root) = (Part::absent(), Part::absent());
-            return Ok(Parts { file, report, properties, filter, index, root });
+            return Ok(Parts { file, report, properties, filter, index, root, dictionary });
         };
         let (id, data_end) = (footer.id, footer.filter.offset);
         let properties =
@@ -110,7 +112,7 @@ impl<'f> Parts<'f> {
             Some(place) => open(file, id, BlockKind::Root, place, Root::decode)?,
             None => Part::absent(),
         };
-        Ok(Parts { file, report, properties, filter, index, root })
+        Ok(Parts { file, report, properties, filter, index, root, dictionary })
     }
 
     /// Checks that the root block matches the Bloom filter and the index. Skipped if any of the
@@ -145,7 +147,7 @@ impl<'f> Parts<'f> {
     /// to verify the block with.
     pub(super) fn block(&self, name: PartName, handle: Handle) -> Result<Option<StoredBlock>> {
         let Some((id, kind)) = self.report.id.zip(name.kind()) else { return Ok(None) };
-        Ok(Some(StoredBlock::of(read_part(self.file, handle)?, id, kind, handle)))
+        StoredBlock::read(self.file, id, (kind, handle), &self.dictionary).map(Some)
     }
 
     /// Returns the content of the named block at `handle`, if it is readable.
@@ -266,7 +268,7 @@ pub(super) fn open<T>(
     handle: Handle,
     decode: impl Fn(&[u8]) -> Result<T, String>,
 ) -> Result<Part<T>> {
-    let mut block = StoredBlock::of(read_part(file, handle)?, id, kind, handle);
+    let mut block = StoredBlock::read(file, id, (kind, handle), &LazyDictionary::default())?;
     let decoded = block.content.as_deref().map(decode).transpose();
     let value = decoded.unwrap_or_else(|reason| {
         block.error.get_or_insert(format!("{kind} block: {reason}"));

@@ -7,7 +7,9 @@
 use super::block::WindowReader;
 use super::data::{DataBlock, DataReader};
 use crate::error::Result;
-use crate::format::block::{Block, BlockKind, CONTENT_SIZE_MAX, TRAILER_SIZE, mix_of, unseal};
+use crate::format::block::{
+    Block, BlockKind, CONTENT_SIZE_MAX, Codec, TRAILER_SIZE, mix_of, unseal,
+};
 use crate::format::coding::mix;
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, IndexBuilder, IndexForm};
@@ -235,8 +237,9 @@ impl BlockTrailer {
 }
 
 pub(super) fn trailer(bytes: &[u8]) -> Option<BlockTrailer> {
-    let [kind, compression @ 0..=2, 0, 0, s0, s1, s2, s3, ..] = *bytes else { return None };
+    let [kind, compression, 0, 0, s0, s1, s2, s3, ..] = *bytes else { return None };
     let size = u32::from_le_bytes([s0, s1, s2, s3]);
     let kind = BlockKind::from_repr(kind)?;
+    Codec::from_repr(compression)?;
     (size > 0 && size <= CONTENT_SIZE_MAX).then_some(BlockTrailer(kind, compression > 0, size))
 }

@@ -112,9 +112,10 @@ pub(super) fn sealed_block(bytes: &[u8]) {
         for kind in 1..=4 {
             let Some(kind) = block::BlockKind::from_repr(kind) else { continue };
             let whole = block::unseal(kind, bytes.to_vec(), ID, 0);
-            match block::unseal_into(kind, bytes, ID, 0, &mut content) {
-                Ok(_) => assert_eq!(whole.as_ref(), Ok(&content)),
-                Err(_) => assert!(whole.is_err(), "`unseal` and `unseal_into` disagree"),
+            let verified = block::verify_kind(kind, bytes, ID, 0);
+            match verified.and_then(|block| block.unpack(None, &mut content)) {
+                Ok(()) => assert_eq!(whole.as_ref(), Ok(&content)),
+                Err(_) => assert!(whole.is_err(), "`unseal` and `unpack` disagree"),
             }
         }
     }

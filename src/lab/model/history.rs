@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::rng::SeededRng;
-use crate::{Clock, Compression, Keyspace, Options, Strategy};
+use crate::{BottomCompression, Clock, Compression, Keyspace, Options, Strategy};
 
 /// One test case: the store's thresholds, and the steps to perform on the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -300,6 +300,17 @@ impl HistoryStep {
 }
 
 impl TestCase {
+    /// Returns the two compressions of the bottom level that the store is opened with in turn. Of
+    /// the compressed histories, a quarter use Zstandard, and another quarter switch at every open.
+    pub(crate) fn bottom_compressions(&self) -> [BottomCompression; 2] {
+        use BottomCompression::{Inherit, Zstd};
+        match (self.shape.compressed, self.seed % 4) {
+            (true, 2) => [Zstd, Zstd],
+            (true, 3) => [Zstd, Inherit],
+            _ => [Inherit, Inherit],
+        }
+    }
+
     /// Generates a general-purpose history of 6 to 25 steps: writes, syncs, background work,
     /// snapshots, checkpoints and restarts.
     #[must_use]

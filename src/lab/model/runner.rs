@@ -17,8 +17,8 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{
-    Attributes, Db, Durability, IngestWriter, Iter, Keyspace, Options, SeqNo, Snapshot, StoredKey,
-    Transaction, WriteBatch,
+    Attributes, BottomCompression, Db, Durability, IngestWriter, Iter, Keyspace, Options, SeqNo,
+    Snapshot, StoredKey, Transaction, WriteBatch,
 };
 
 /// The store's directory on the simulated disk.
@@ -181,6 +181,8 @@ type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
 /// Runs the steps of a history against a store, and checks the results with an oracle.
 pub struct HistoryRunner {
     shape: Thresholds,
+    /// The compression of the bottom level at the next open, and at the open after that.
+    compressions: [BottomCompression; 2],
     /// The disk.
     pub vfs: SimVfs,
     /// Runs the background work.
@@ -204,6 +206,7 @@ impl HistoryRunner {
     pub fn new(setup: &TestCase) -> HistoryRunner {
         HistoryRunner {
             shape: setup.shape,
+            compressions: setup.bottom_compressions(),
             vfs: SimVfs::new(),
             runtime: InlineRuntime::new(setup.seed),
             oracle: Arc::new(Mutex::new(Oracle::new(setup.shape.forgets()))),
@@ -246,6 +249,8 @@ impl HistoryRunner {
     /// When the store does not open.
     pub fn open(&mut self) -> Result<(), Violation> {
         let options = self.shape.on(self.vfs.clone(), &self.runtime);
+        let options = options.bottom_compression(self.compressions[0]);
+        self.compressions.reverse();
         self.db = Some(expect_ok("opening the store", options.open(Path::new(DIR)))?);
         Ok(())
     }

@@ -220,7 +220,11 @@ impl<'s> FaultyRun<'s> {
 
     /// Opens the store and records its state; false if it cannot be opened.
     fn open(&mut self) -> Result<bool, Violation> {
-        let mut options = self.setup.shape.on(self.vfs.clone(), &self.runtime);
+        let mut options = self
+            .setup
+            .shape
+            .on(self.vfs.clone(), &self.runtime)
+            .bottom_compression(self.setup.bottom_compressions()[0]);
         if self.disables_wal_retention {
             options = options.old_logs_size(0);
         }

@@ -24,7 +24,7 @@ impl TableWriter {
         let (target, size) = (self.options.block_size, block.size());
         let good_size = block.count() == 1 || (target / 2..=target + target / 2).contains(&size);
         let same_form = stored.compression == self.options.compression || stored.incompressible;
-        if !good_size || !same_form {
+        if !good_size || !same_form || self.uses_zstd() {
             self.add_entries(block).map(|()| false)
         } else if self.block.is_empty() || block.is_huge() || self.block.size() >= target as u64 / 2
         {
@@ -50,7 +50,8 @@ impl TableWriter {
         let (bytes, checksum) = self.sealer.relocate(stored.sealed, stored.place, offset);
         self.put_chunks(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
         let size = stored.sealed.len() as u32;
-        self.add_to_index(&stored.block.user_key(0), Handle { offset, size })
+        let bounds = self.take_bounds(stored.block.user_key(0));
+        self.add_to_index(bounds, Handle { offset, size })
     }
 
     /// Appends the entries to the block being built, and then finishes that block, even if it

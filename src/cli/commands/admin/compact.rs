@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use super::lsm;
-use crate::cli::args::RangeArgs;
+use crate::cli::args::{CompressionArgs, RangeArgs};
 use crate::cli::commands::{range, store};
 use crate::cli::{
     Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, size,
@@ -19,14 +19,23 @@ const TICK: Duration = Duration::from_millis(20);
 pub(in crate::cli::commands) fn compact(
     args: &Args,
     options: &RangeArgs,
+    compression: CompressionArgs,
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(args, options, None)?;
     #[cfg(feature = "server")]
     if store::is_served(args.store.dir()?) {
+        if compression.is_given() {
+            let what = "a server has the store open; to change the compression, restart the server with --compression";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
         return compact_via_server(args, &range, out);
     }
-    let db = store::open_writer(args, false, out)?;
+    compression.warning().into_iter().for_each(|warning| out.warn(warning));
+    let db = match compression.is_given() {
+        true => store::reopen_writer(args, false, out, |options| compression.apply(options))?,
+        false => store::open_writer(args, false, out)?,
+    };
     store::hint_if_unknown_keyspace(args, &db, out);
     let range = range::within(args, store::existing_keyspace(args, &db)?, range);
     // From here on, a signal cancels the running compaction and closes the store cleanly.

@@ -185,7 +185,7 @@ fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult
         let totals = if let Some(file) = foreign::open(dump, file) {
             foreign::parts(dump, &file, (level, with_entries))?
         } else {
-            let mut printer = Printer::new(level);
+            let mut printer = Printer::new(file, level);
             let mut progress = dump.out.reading_bar("read", Some(file.size()?));
             read_table(file, with_entries, &mut |item| {
                 if let TableItem::Block(report) = &item {

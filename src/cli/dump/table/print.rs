@@ -7,11 +7,13 @@ use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::{BlockReport, EntryReport, FooterReport, TableItem};
 use crate::inspect::{Filter, Finding, Handle, Properties, utc};
+use crate::vfs::File;
 use crate::{Attributes, FileNumber, Level, ValueKind};
 
 /// Prints the parts of one SSTable.
-#[derive(Debug, Default)]
-pub(super) struct Printer {
+#[derive(Debug)]
+pub(super) struct Printer<'f> {
+    file: &'f dyn File,
     level: Option<Level>,
     /// The offset of the last reported corruption. If the next part starts at the same offset, it
     /// is the corrupt part, which the reader has corrected in memory.
@@ -20,9 +22,9 @@ pub(super) struct Printer {
     line: Vec<u8>,
 }
 
-impl Printer {
-    pub(super) fn new(level: Option<Level>) -> Printer {
-        Printer { level, ..Printer::default() }
+impl<'f> Printer<'f> {
+    pub(super) fn new(file: &'f dyn File, level: Option<Level>) -> Printer<'f> {
+        Printer { file, level, last_damage_offset: None, line: Vec::new() }
     }
 
     /// Prints one part of an SSTable. In NDJSON mode, also prints the part's finding, if it has
@@ -59,7 +61,7 @@ impl Printer {
                 let (place, parts) = (self.place(*handle, "root"), plural(*leaves, "part"));
                 dump.out.line(format!("{place}  {parts} of the index"))
             }
-            TableItem::Block(report) => block(dump, report),
+            TableItem::Block(report) => block(dump, report, report.storage(self.file)?),
             TableItem::Entry(_) => Ok(()),
             TableItem::Damage(damage) => {
                 self.last_damage_offset = damage.offset;
@@ -163,13 +165,17 @@ fn footer(dump: &mut Dump<'_>, report: &FooterReport) -> CliResult<()> {
     dump.out.line(format!("{offset:#010x} {:>8} footer      {verdict}", report.end - offset))
 }
 
-fn block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
+fn block(
+    dump: &mut Dump<'_>,
+    report: &BlockReport,
+    storage: Option<(String, u32)>,
+) -> CliResult<()> {
     if dump.out.is_json() {
-        return report_block(dump, report);
+        return report_block(dump, report, storage);
     }
     let word = if report.damage.is_some() { "DAMAGED" } else { "ok" };
     let mut line = place(report.handle, &format!("block {}", report.position), word);
-    if let Some((compression, size)) = report.stored {
+    if let Some((compression, size)) = storage {
         line += &format!("  {compression}, {size} bytes of content");
     }
     if let Some((first, last)) = &report.bounds {
@@ -185,14 +191,18 @@ fn block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
     dump.out.line(line)
 }
 
-fn report_block(dump: &mut Dump<'_>, report: &BlockReport) -> CliResult<()> {
+fn report_block(
+    dump: &mut Dump<'_>,
+    report: &BlockReport,
+    storage: Option<(String, u32)>,
+) -> CliResult<()> {
     let bounds = report.bounds.as_ref();
     dump.out.report(fields!(
         "block",
         block: report.position,
         ..handle: report.handle,
-        compression: report.stored.map(|(compression, _)| compression),
-        content_size: report.stored.map(|(_, size)| size),
+        compression: storage.as_ref().map(|(compression, _)| compression),
+        content_size: storage.as_ref().map(|(_, size)| size),
         entries: bounds.map(|_| report.entries),
         first: bounds.map(|(first, _)| first),
         last: bounds.map(|(_, last)| last),

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::slice::{BOTTOM, Slice};
-use super::tombstones::{REWRITE_RATIO_MAX, predates_snapshots};
+use super::tombstones::{REWRITE_RATIO_MAX, predates_snapshots, rewrite};
 use crate::engine::compaction::{Cause, Job, PickerInputs, TreeShape};
 use crate::format::table::TableMeta;
 use crate::types::{FileNumber, SeqNo};
@@ -24,6 +24,8 @@ pub(crate) struct TableGarbage {
     pub(crate) deleted: u64,
     /// The sequence number of the newest range tombstone that the scan considered.
     pub(crate) ranges_upto: SeqNo,
+    /// Whether the SSTable lacks the compression that is set for the bottom level.
+    pub(crate) has_other_compression: bool,
 }
 
 /// The garbage estimates of the SSTables that have been scanned.
@@ -52,6 +54,20 @@ pub(crate) fn pick(
     Some(slice?.job(Cause::Deleted))
 }
 
+/// Picks a job that rewrites an SSTable of the bottom level with that level's compression. Such an
+/// SSTable was moved or ingested there, or was written before the setting changed.
+pub(super) fn pick_recompression(
+    shape: &TreeShape<'_>,
+    estimates: &GarbageEstimates,
+    is_included: impl Fn(&TableMeta) -> bool,
+) -> Option<Job> {
+    let is_due = |table: &&&TableMeta| {
+        is_included(table)
+            && estimates.get(&table.number).is_some_and(|it| it.has_other_compression)
+    };
+    Some(rewrite(shape.levels[BOTTOM].iter().find(is_due)?, Cause::Recompression))
+}
+
 /// Returns the number of shadowed versions that a compaction of this SSTable is known to drop.
 pub(crate) fn shadowed_versions(
     table: &TableMeta,
@@ -78,16 +94,14 @@ pub(crate) fn tables_to_scan(
     shape.levels.iter().flatten().filter(needs_scan).map(|table| table.number)
 }
 
-/// Returns the SSTables that must be scanned for shadowed versions before a manual compaction is
-/// complete.
+/// Returns the SSTables of the bottom level whose shadowed versions and compression are unknown.
 pub(super) fn tables_to_scan_within(
     shape: &TreeShape<'_>,
     estimates: &GarbageEstimates,
     is_included: impl Fn(&TableMeta) -> bool,
 ) -> impl Iterator<Item = FileNumber> {
-    let needs_scan = move |table: &&&TableMeta| {
-        is_included(table) && may_have_shadowed(table) && !estimates.contains_key(&table.number)
-    };
+    let needs_scan =
+        move |table: &&&TableMeta| is_included(table) && !estimates.contains_key(&table.number);
     shape.levels[BOTTOM].iter().filter(needs_scan).map(|table| table.number)
 }
 

@@ -3,11 +3,11 @@
 //!
 //! The compaction terminates even while writes continue. An SSTable is included only if it has
 //! entries up to the target's sequence number, and those entries only move down. An SSTable in the
-//! bottom level is rewritten only if that drops something.
+//! bottom level is rewritten only if that drops something or changes its compression.
 
 use super::common::{STEP_TABLES, l0_slice};
 use super::delete_only::has_range_garbage;
-use super::garbage::{GarbageEstimates, shadowed_versions};
+use super::garbage::{GarbageEstimates, pick_recompression, shadowed_versions};
 use super::slice::{BOTTOM, KeySpan, Slice};
 use super::small_tables;
 use super::tombstones::{point_tombstones, predates_snapshots, rewrite};
@@ -49,6 +49,7 @@ pub(crate) fn pick(
                 |growth| small_tables::pick(shape, limits, growth, |table| target.includes(table));
             growths.into_iter().find_map(join)
         })
+        .or_else(|| pick_recompression(shape, estimates, |table| target.includes(table)))
 }
 
 /// Picks a single job for all L0 SSTables that the manual compaction covers, because each L0

@@ -61,8 +61,14 @@ pub(crate) fn pick_optional(
         || small_tables::pick(shape, limits, small_tables::GROWTH, |_| true).map(Pick::Job);
     let garbage = || garbage::pick(shape, limits, estimates).map(Pick::Job);
     let unknown = || garbage_scan(garbage::tables_to_scan(shape, limits, estimates));
+    let recompression = || {
+        let job = garbage::pick_recompression(shape, estimates, |_| true).map(Pick::Job);
+        job.or_else(|| garbage_scan(garbage::tables_to_scan_within(shape, estimates, |_| true)))
+    };
     match strategy {
-        Strategy::Hybrid | Strategy::Leveled => joined().or_else(garbage).or_else(unknown),
+        Strategy::Hybrid | Strategy::Leveled => {
+            joined().or_else(garbage).or_else(unknown).or_else(recompression)
+        }
         Strategy::SizeTiered => joined(),
         Strategy::Fifo { .. } => None,
     }

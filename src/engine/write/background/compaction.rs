@@ -312,6 +312,12 @@ impl StoreWriter {
             let origin = (Origin::Compaction, id);
             let mut table = self.files.create_table(origin, job.output, &inputs, writer.clone())?;
             table.1.timeline = Arc::clone(&self.superversion.load().version.timeline);
+            #[cfg(feature = "zstd")]
+            if job.output == Level::MAX
+                && version.bottom_compression == crate::format::BottomCompression::Zstd
+            {
+                table.1.use_zstd(self.options.table_size);
+            }
             outputs.push(table.0);
             Ok(table.1)
         };

@@ -11,6 +11,8 @@ use crate::error::{Error, Result};
 use crate::format::block::BlockKind;
 use crate::format::range_tombstone::RangeTombstones;
 use crate::format::table::Properties;
+use crate::format::{BottomCompression, ZSTD_VERSION};
+use crate::record::none_if_damaged;
 use crate::runtime::Step;
 use crate::table::read_block;
 use crate::types::{FileNumber, SeqNo};
@@ -33,8 +35,11 @@ impl StoreWriter {
             let newest = newest_pending_range_tombstone(&shape, &limits, &file.meta);
             let ranges = version.ranges().filter(|_| newest.is_some());
             let deleted = ranges.map(|ranges| deleted_bytes(file, ranges, limits.oldest_snapshot));
+            let properties = none_if_damaged(read_properties(file))?;
             let waste = TableGarbage {
-                shadowed: zero_if_corrupt(older_versions(file))?,
+                shadowed: properties.as_ref().map_or(0, older_versions),
+                has_other_compression: properties
+                    .is_some_and(|it| has_other_compression(&it, version.bottom_compression)),
                 deleted: deleted.map_or(Ok(0), zero_if_corrupt)?,
                 ranges_upto: newest.unwrap_or_default(),
             };
@@ -57,15 +62,27 @@ fn zero_if_corrupt(waste: Result<u64>) -> Result<u64> {
     }
 }
 
-/// Returns a lower bound on the number of entries that a newer version of the same key hides.
-fn older_versions(file: &TableFile) -> Result<u64> {
+fn read_properties(file: &TableFile) -> Result<Properties> {
     let meta = &file.meta;
     let content = read_block(&*file.open_file()?, meta.id, BlockKind::Properties, meta.properties)?;
-    let properties = Properties::decode(&content)
-        .map_err(|reason| Error::corruption(file.path(), meta.properties.offset, reason))?;
+    Properties::decode(&content)
+        .map_err(|reason| Error::corruption(file.path(), meta.properties.offset, reason))
+}
+
+/// Returns a lower bound on the number of entries that a newer version of the same key hides.
+fn older_versions(table: &Properties) -> u64 {
     // Range tombstones are not versions of a key, so leave them out.
-    let versions = meta.entries.saturating_sub(meta.ranges.tombstones.len() as u64);
-    Ok(versions.saturating_sub(properties.distinct_keys))
+    let versions = table.entries.saturating_sub(table.ranges.tombstones.len() as u64);
+    versions.saturating_sub(table.distinct_keys)
+}
+
+/// Whether the SSTable lacks the wanted compression, and this build could write that compression.
+fn has_other_compression(table: &Properties, wanted: BottomCompression) -> bool {
+    let is_zstd = table.format_version == ZSTD_VERSION;
+    match wanted {
+        BottomCompression::Inherit => is_zstd,
+        BottomCompression::Zstd => !is_zstd && cfg!(feature = "zstd"),
+    }
 }
 
 /// Estimates how many bytes of this SSTable are deleted by range tombstones. Adds up the sizes of

@@ -1,0 +1,85 @@
+//! Turns the stored bytes of a data block into its content, with the SSTable's dictionary if the
+//! block needs it.
+
+use super::Table;
+use crate::error::{Error, Result};
+use crate::format::block::zstd::{CARRIER_OFFSET_MAX, Dictionary};
+use crate::format::block::{Block, BlockKind, Codec, unseal, verify, verify_kind};
+use crate::table::leaf::Leaf;
+use crate::table::nonblocking::may_hold;
+use crate::table::parts::read_bytes;
+use crate::table::stats::HeldPart;
+
+impl Table {
+    /// Reads the data block at `position` from the file.
+    pub(in crate::table) fn read_data_block(&self, leaf: &Leaf, position: usize) -> Result<Block> {
+        let handle = leaf.handle(position);
+        may_hold(handle.size.into())?;
+        let sealed = read_bytes(self.file(), BlockKind::Data, handle)?;
+        let mut content = Vec::new();
+        if Codec::stated_in(&sealed) == Some(Codec::None) {
+            // An uncompressed block keeps the buffer that it was read into.
+            content = unseal(BlockKind::Data, sealed, self.meta.id, handle.offset)
+                .map_err(|reason| Error::corruption(self.path(), handle.offset, reason))?;
+            self.count_read(1, handle.size.into());
+        } else {
+            self.unpack(&sealed, handle.offset, &mut content)?;
+        }
+        self.validate_data_block(leaf, position, content)
+    }
+
+    /// Verifies the data block that was read at `offset`, and replaces `content` by its content.
+    pub(in crate::table) fn unpack(
+        &self,
+        sealed: &[u8],
+        offset: u64,
+        content: &mut Vec<u8>,
+    ) -> Result<Codec> {
+        let corrupt = |reason| Error::corruption(self.path(), offset, reason);
+        let block = verify_kind(BlockKind::Data, sealed, self.meta.id, offset).map_err(corrupt)?;
+        may_hold(block.content_size.into())?;
+        let dictionary = match block.codec {
+            Codec::ZstdDictionary => self.dictionary()?,
+            _ => None,
+        };
+        block.unpack(dictionary, content).map_err(corrupt)?;
+        self.count_read(1, sealed.len() as u64);
+        Ok(block.codec)
+    }
+
+    /// Returns the dictionary, or `None` if both copies are corrupt.
+    fn dictionary(&self) -> Result<Option<&Dictionary>> {
+        if self.dictionary.get().is_none()
+            && let Some(dictionary) = self.read_dictionary()?
+        {
+            self.dictionary.get_or_init(|| {
+                self.account.hold(HeldPart::Index, dictionary.memory_size(), true);
+                dictionary
+            });
+        }
+        Ok(self.dictionary.get())
+    }
+
+    #[cold]
+    fn read_dictionary(&self) -> Result<Option<Dictionary>> {
+        let mut io_error = None;
+        for position in 0..self.block_count() {
+            let handle = self.leaf_of(position, true)?.handle(position);
+            if handle.offset >= CARRIER_OFFSET_MAX {
+                break;
+            }
+            match read_bytes(self.file(), BlockKind::Data, handle) {
+                Ok(bytes) => {
+                    let block = verify(&bytes, self.meta.id, handle.offset).ok();
+                    if let Some(dictionary) = block.and_then(|block| block.carried_dictionary()) {
+                        return Ok(Some(dictionary));
+                    }
+                }
+                // The second copy also replaces a first copy in an unreadable sector.
+                Err(error @ Error::Io { .. }) => io_error = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        io_error.map_or(Ok(None), Err)
+    }
+}
