@@ -14,6 +14,10 @@
 //! - A block that is read again soon after its eviction enters the old queue directly. So do filter
 //!   and index partitions, which serve many keys.
 //!
+//! A full cache admits only some of the data blocks that the operating system's page cache has too.
+//! Replacing a cached block costs about as much as reading such a block again, and a block that is
+//! read often is still admitted soon.
+//!
 //! Memory that open SSTables pin outside the cache is subtracted from its capacity.
 //!
 //! Invariants:
@@ -50,6 +54,12 @@ const USES_MAX: u8 = 3;
 
 /// A block that was read this often since it entered the cache is read without a lock from then on.
 const HOT_READS: u8 = 8;
+
+/// A full cache admits one in this many of the blocks that are cheap to read again.
+const ADMISSION_INTERVAL: u32 = 8;
+
+/// The cache counts as full if its free space is less than its capacity divided by this number.
+const FULL_DIVISOR: u64 = 64;
 
 /// The number of stale queue entries (left by closed SSTables) that may accumulate without
 /// triggering a cleanup.
@@ -149,6 +159,8 @@ pub struct BlockCache {
     held_max: AtomicU64,
     /// A copy of the size in `queues` that can be read without the lock.
     size: AtomicU64,
+    /// Counts the calls of [`BlockCache::declines`] while the cache is full.
+    offers: AtomicU32,
     queues: Mutex<Queues>,
 }
 
@@ -233,6 +245,7 @@ impl BlockCache {
             needed: AtomicU64::new(0),
             held_max: AtomicU64::new(u64::MAX),
             size: AtomicU64::new(0),
+            offers: AtomicU32::new(0),
             queues: Mutex::default(),
         }
     }
@@ -277,6 +290,14 @@ impl BlockCache {
         self.held.fetch_add(bytes, Ordering::Relaxed);
         self.evict_excess();
         CacheReservation(Arc::clone(self), bytes)
+    }
+
+    /// Returns whether the next block should stay out of the cache, provided that it is in the
+    /// operating system's page cache.
+    pub(super) fn declines(&self) -> bool {
+        let capacity = self.capacity();
+        self.size() > capacity - capacity / FULL_DIVISOR
+            && !self.offers.fetch_add(1, Ordering::Relaxed).is_multiple_of(ADMISSION_INTERVAL)
     }
 
     fn evict_excess(&self) {

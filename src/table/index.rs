@@ -1,7 +1,6 @@
 //! The in-memory index of an SSTable, which finds the data block that may hold a key.
 
-use std::ops::Range;
-
+use super::heads::Segments;
 use crate::format::block::{Block, Builder, PrefixPlace};
 use crate::format::key::{InternalKey, Trailer};
 use crate::format::table::{BlockPlace, Handle, leaves};
@@ -21,10 +20,7 @@ const JOINED_MAX: u64 = 1 << 20;
 #[derive(Debug)]
 pub(super) struct SearchableBlock {
     pub(super) block: Block,
-    /// The first eight bytes of each key after the block's common prefix, big-endian and padded
-    /// with zeros. Comparing them never puts two keys in the wrong order, but different keys may
-    /// compare equal.
-    heads: Option<Heads>,
+    heads: Option<Segments>,
 }
 
 impl SearchableBlock {
@@ -36,8 +32,7 @@ impl SearchableBlock {
     /// Speeds up searches by building an array of key heads (the first eight bytes after the
     /// block's common prefix).
     pub(super) fn with_heads(mut self) -> SearchableBlock {
-        let heads = (0..self.block.count()).map(|position| head(self.block.suffix(position)));
-        self.heads = Some(Heads::new(heads.collect()));
+        self.heads = Some(Segments::of(&self.block));
         self
     }
 
@@ -49,7 +44,7 @@ impl SearchableBlock {
             PrefixPlace::After => self.block.count(),
             PrefixPlace::Within(suffix) => {
                 let ties = match &self.heads {
-                    Some(heads) => heads.equal_range(head(suffix)),
+                    Some(heads) => heads.ties(suffix),
                     None => 0..self.block.count(),
                 };
                 // Rule 15: if several keys share these eight bytes, compare the whole keys, so that
@@ -65,7 +60,7 @@ impl SearchableBlock {
     }
 
     pub(super) fn size(&self) -> u64 {
-        (self.block.size() + self.heads.as_ref().map_or(0, Heads::size)) as u64
+        (self.block.size() + self.heads.as_ref().map_or(0, Segments::size)) as u64
     }
 }
 
@@ -205,99 +200,4 @@ fn concatenate(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
     }
     builder.finish(&mut content);
     Block::new(content)
-}
-
-/// The fanout of the search tree. Sixteen 8-byte values fill two cache lines, which are loaded at
-/// the same time.
-const FANOUT: usize = 16;
-
-/// A static search tree over key heads (the first eight bytes after the block's common prefix), in
-/// ascending order. Each level holds every sixteenth head of the level below, and the top level is
-/// small enough to scan. A search takes few steps and has no unpredictable branches.
-#[derive(Debug)]
-struct Heads {
-    /// The levels of the search tree, lowest first. The lowest level holds the head (an eight-byte
-    /// fragment) of every key.
-    levels: Vec<Vec<u64>>,
-}
-
-impl Heads {
-    fn new(heads: Vec<u64>) -> Heads {
-        let mut levels = vec![heads];
-        while let Some(below) = levels.last().filter(|level| level.len() > FANOUT) {
-            // Represent each group by its largest value, because a search skips a group only if all
-            // of its values are smaller than the target.
-            let above = below.chunks_exact(FANOUT).map(|group| group[FANOUT - 1]).collect();
-            levels.push(above);
-        }
-        Heads { levels }
-    }
-
-    /// Returns the positions of the keys whose head (eight-byte fragment) equals `head`. If there
-    /// are none, the range is empty and starts at the insertion point.
-    #[inline]
-    fn equal_range(&self, head: u64) -> Range<usize> {
-        let start = self.lower_bound(head);
-        // Thousands of keys can share these eight bytes, for example if an SSTable has two groups
-        // of keys with different long prefixes. So scan only a few equal values, and use a second
-        // search if there are more.
-        let rest = &self.all()[start..];
-        let ties = match rest.iter().take(FANOUT).position(|&other| other != head) {
-            Some(ties) => ties,
-            None => head.checked_add(1).map_or(rest.len(), |next| self.lower_bound(next) - start),
-        };
-        start..start + ties
-    }
-
-    fn all(&self) -> &[u64] {
-        &self.levels[0]
-    }
-
-    /// Returns the position of the first key whose head (eight-byte fragment) is not less than
-    /// `head`.
-    #[inline]
-    fn lower_bound(&self, head: u64) -> usize {
-        let mut position = 0;
-        for level in self.levels.iter().rev() {
-            let start = position * FANOUT;
-            let rest = level.get(start..).unwrap_or_default();
-            position = start
-                + match rest.first_chunk::<FANOUT>() {
-                    Some(group) => group.iter().map(|&other| usize::from(other < head)).sum(),
-                    None => rest.iter().take_while(|&&other| other < head).count(),
-                };
-        }
-        position
-    }
-
-    fn size(&self) -> usize {
-        self.levels.iter().map(|level| level.len() * 8).sum()
-    }
-}
-
-fn head(suffix: &[u8]) -> u64 {
-    match suffix.first_chunk() {
-        Some(bytes) => u64::from_be_bytes(*bytes),
-        None => {
-            let mut bytes = [0; 8];
-            bytes[..suffix.len()].copy_from_slice(suffix);
-            u64::from_be_bytes(bytes)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn equal_range_finds_runs_of_any_length() {
-        let runs = [(0, 3), (5, 16), (6, 1), (7, 17), (9, 5000), (u64::MAX, 40)];
-        let all: Vec<u64> = runs.into_iter().flat_map(|(head, count)| vec![head; count]).collect();
-        let heads = Heads::new(all.clone());
-        for head in (0..11).chain([u64::MAX - 1, u64::MAX]) {
-            let end = all.partition_point(|other| *other <= head);
-            assert_eq!(heads.equal_range(head), all.partition_point(|other| *other < head)..end);
-        }
-    }
 }

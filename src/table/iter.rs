@@ -8,6 +8,7 @@ use super::leaf::Leaf;
 use super::observer::NoObserver;
 use super::readahead::ReadAhead;
 use super::reader::Table;
+use super::window::Direction;
 use crate::error::Result;
 use crate::format::block::Block;
 use crate::format::key::Trailer;
@@ -79,9 +80,10 @@ impl TableIter {
 
     /// Value of the current entry. Meaningless unless the iterator is valid.
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn value(&self) -> &[u8] {
-        self.block.as_ref().map_or(&[], |block| block.value(self.entry))
+        let Some(block) = &self.block else { return &[] };
+        block.value(self.entry)
     }
 
     /// The current value, pinned so that it outlives the iterator's next move.
@@ -265,8 +267,15 @@ impl TableIter {
         };
         let leaf = self.leaf.insert(leaf);
         match self.table.cached(leaf, position) {
-            Some(block) => Ok(block),
-            None => self.readahead.load(&self.table, leaf, position, self.fill_cache),
+            Some(block) => {
+                block.touch_keys();
+                Ok(block)
+            }
+            None => {
+                let is_backward = position + 1 == self.position;
+                let direction = if is_backward { Direction::Backward } else { Direction::Forward };
+                self.readahead.load(&self.table, leaf, (position, direction), self.fill_cache)
+            }
         }
     }
 

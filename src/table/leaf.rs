@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use super::cache::{BlockCache, CacheItem, TableBlocks};
 use super::index::{Index, SearchableBlock};
@@ -20,6 +20,9 @@ pub struct Leaf {
     /// The last index key of the previous leaf, or `None` in the first leaf.
     before: Option<InternalKey>,
     pub(super) blocks: Option<TableBlocks<Block>>,
+    /// One bit for each data block that has been checked against the index. When the block is read
+    /// again, its checksum is enough, and the index keys need not be loaded from main memory.
+    checked: Box<[AtomicU8]>,
 }
 
 /// The range of data blocks that a leaf covers.
@@ -34,7 +37,10 @@ pub(super) struct LeafSpan {
 impl CacheItem for Leaf {
     fn memory_size(&self) -> u64 {
         let before = self.before.as_ref().map_or(0, |key| key.user.len() as u64);
-        self.index.size() + before + self.blocks.as_ref().map_or(0, TableBlocks::size)
+        self.index.size()
+            + before
+            + self.checked.len() as u64
+            + self.blocks.as_ref().map_or(0, TableBlocks::size)
     }
 }
 
@@ -46,7 +52,8 @@ impl Leaf {
         cache: Option<Arc<BlockCache>>,
     ) -> Leaf {
         let blocks = cache.map(|cache| TableBlocks::new(cache, index.count()));
-        Leaf { index, place, before, blocks }
+        let checked = (0..index.count().div_ceil(8)).map(|_| AtomicU8::new(0)).collect();
+        Leaf { index, place, before, blocks, checked }
     }
 
     /// Returns the indexes of the leaf's data blocks among all data blocks of the SSTable.
@@ -108,6 +115,10 @@ impl Leaf {
         smallest: &InternalKey,
     ) -> Result<(), String> {
         let (index, slot, last) = (self.index.block(), self.slot(position), block.count() - 1);
+        let (checked, bit) = (&self.checked[slot / 8], 1 << (slot % 8));
+        if checked.load(Ordering::Relaxed) & bit != 0 {
+            return Ok(());
+        }
         let is_last = self.place.is_last && slot + 1 == index.count();
         let place = (index, slot);
         if !may_end_with(place, is_last, &block.user_key(last), block.trailer(last)) {
@@ -122,6 +133,7 @@ impl Leaf {
             (None, None) => block.compare(0, &smallest.user, smallest.trailer).is_eq(),
         };
         if follows {
+            checked.fetch_or(bit, Ordering::Relaxed);
             return Ok(());
         }
         Err("its first key does not sort after the previous block's last key".to_owned())

@@ -18,6 +18,7 @@
 mod cache;
 mod entry;
 mod filter;
+mod heads;
 mod index;
 mod iter;
 mod leaf;

@@ -60,12 +60,22 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
 pub(super) fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     check_inline_size(handle.size.into())?;
     let mut bytes = vec![0; handle.size as usize];
-    let read = read_at(file, &mut bytes, handle.offset, handle.size as usize)?;
+    read_into(file, kind, handle, &mut bytes).map(|()| bytes)
+}
+
+/// Fills `bytes`, which must have the size of `handle`.
+pub(super) fn read_into(
+    file: &dyn File,
+    kind: BlockKind,
+    handle: Handle,
+    bytes: &mut [u8],
+) -> Result<()> {
+    let read = read_at(file, bytes, handle.offset, handle.size as usize)?;
     if read < bytes.len() {
         let reason = format!("the file ends after {read} of {} bytes", handle.size);
         return Err(damaged(file, kind, handle)(reason));
     }
-    Ok(bytes)
+    Ok(())
 }
 
 /// Returns a function that turns a reason into the corruption error for this block.

@@ -1,5 +1,5 @@
-//! Readahead: when a scan misses a block in the cache, the following blocks are read with it. The
-//! amount grows with each consecutive read.
+//! Readahead: when a scan misses a block in the cache, the next blocks in the scan's direction are
+//! read with it. The amount grows with each consecutive read.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::cache::CachedBlock;
 use super::leaf::Leaf;
 use super::nonblocking::{from_memory, is_from_memory};
 use super::reader::Table;
-use super::window::BlockWindow;
+use super::window::{BlockWindow, Direction};
 use crate::error::Result;
 use crate::format::block::{Block, HUGE_SIZE};
 
@@ -25,9 +25,11 @@ const WINDOW_MAX: u64 = 256 << 10;
 /// The readahead state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct ReadAhead {
-    /// The index of the block that follows the last block missed in the cache.
-    next: usize,
-    /// The number of consecutive cache misses that each continued at block `next`.
+    /// The index of the last block that was missed in the cache.
+    last: Option<usize>,
+    /// Whether the first block of the current run was in the operating system's page cache.
+    is_in_page_cache: bool,
+    /// The number of consecutive cache misses that were each next to the one before.
     run: u32,
     window: BlockWindow,
     /// Bytes to read next time.
@@ -41,36 +43,42 @@ impl ReadAhead {
         &mut self,
         table: &Table,
         leaf: &Leaf,
-        position: usize,
+        (position, direction): (usize, Direction),
         fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
-        let block = table.reading_block(position, || self.read(table, leaf, position))?;
-        self.next = position + 1;
+        let block =
+            table.reading_block(position, || self.read(table, leaf, position, direction))?;
+        self.last = Some(position);
+        let fill_cache = fill_cache && !(self.is_in_page_cache && table.cache_declines());
         Ok(table.cache_block(leaf, position, fill_cache, block))
     }
 
-    fn read(&mut self, table: &Table, leaf: &Leaf, position: usize) -> Result<Block> {
+    fn read(
+        &mut self,
+        table: &Table,
+        leaf: &Leaf,
+        position: usize,
+        direction: Direction,
+    ) -> Result<Block> {
         let handle = leaf.handle(position);
-        let run =
-            if position == self.next && position > 0 { self.run.saturating_add(1) } else { 0 };
+        let is_adjacent = self.last.is_some_and(|last| last.abs_diff(position) == 1);
+        let run = if is_adjacent { self.run.saturating_add(1) } else { 0 };
         (self.run, self.size) =
             (run, if run < SEQUENTIAL_MISSES_MIN { WINDOW_MIN } else { self.size });
         if self.window.sealed(handle).is_none() {
-            let is_backwards = position + 2 == self.next;
-            if run == 0 && !is_backwards && u64::from(handle.size) < WINDOW_MIN {
-                // A thread that may block reads only this block from disk. Every thread then tries
-                // a non-blocking read of the readahead window, which starts a background read if
-                // the window is not in the page cache.
-                let block = (!is_from_memory()).then(|| table.read_data_block(leaf, position));
-                let prefetched = from_memory(|| self.window.read(table, handle, WINDOW_MIN)).0;
-                if let Some(block) = block {
-                    return block;
+            if run == 0 && u64::from(handle.size) < WINDOW_MIN {
+                // If the window is not in the page cache, this starts a background read. A thread
+                // that may block then waits only for its own block.
+                let read = from_memory(|| self.window.read(table, handle, WINDOW_MIN, direction)).0;
+                self.is_in_page_cache = read.is_ok();
+                // A backward window may lack its first pages although this block is in memory.
+                if is_from_memory() && direction == Direction::Forward {
+                    read?;
                 }
-                prefetched?;
             } else if run >= SEQUENTIAL_MISSES_MIN && (handle.size as usize) < HUGE_SIZE {
                 // Ignore errors, which may concern a later block. Only a failure to read this block
                 // is reported.
-                let _ = self.window.read(table, handle, self.size);
+                let _ = self.window.read(table, handle, self.size, direction);
                 self.size = (self.size * 2).min(WINDOW_MAX);
             }
         }

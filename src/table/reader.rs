@@ -453,7 +453,7 @@ impl Table {
                 return Ok(guard);
             }
         }
-        let block = self.load_block(leaf, position, true)?;
+        let block = self.load_block_for_get(leaf, position)?;
         observer.block(leaf, position, false);
         Ok(BlockGuard::from_inner(Some(block)))
     }

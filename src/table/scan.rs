@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::cache::{CacheReservation, Cached};
 use super::leaf::Leaf;
 use super::reader::Table;
-use super::window::BlockWindow;
+use super::window::{BlockWindow, Direction};
 use crate::error::{Error, Result};
 use crate::format::block::{self, Block, Codec, Compression, HUGE_SIZE, TRAILER_SIZE};
 use crate::format::key::Trailer;
@@ -197,7 +197,7 @@ impl TableScan {
             return self.table.read_data_block(leaf, position);
         }
         if self.window.sealed(handle).is_none() {
-            self.window.read(&self.table, handle, WINDOW_SIZE)?;
+            self.window.read(&self.table, handle, WINDOW_SIZE, Direction::Forward)?;
         }
         let mut content = std::mem::take(&mut self.content);
         let Some(sealed) = self.window.sealed(handle) else {

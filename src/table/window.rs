@@ -10,6 +10,13 @@ use crate::vfs::Advice;
 /// A read of at least this many bytes also prefetches the range that follows it.
 const STREAM_MIN: u64 = 256 << 10;
 
+/// The direction in which a scan moves through a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Direction {
+    Forward,
+    Backward,
+}
+
 /// A buffer with the bytes of the file from offset `start`.
 #[derive(Debug, Default)]
 pub(super) struct BlockWindow {
@@ -31,23 +38,42 @@ impl BlockWindow {
         }
     }
 
-    /// Reads up to `size_max` bytes of data blocks starting at `first`, but at least that whole
-    /// block. If the window is large, also prefetches the next window.
-    pub(super) fn read(&mut self, table: &Table, first: Handle, size_max: u64) -> Result<()> {
-        let (start, data_end) = (first.offset, table.meta().filter.offset);
-        let size = size_max.min(data_end.saturating_sub(start)).max(first.size.into());
+    /// Reads the block `first` and its neighbours in `direction`, up to `size_max` bytes but at
+    /// least that whole block. If the window is large, also prefetches the next window.
+    pub(super) fn read(
+        &mut self,
+        table: &Table,
+        first: Handle,
+        size_max: u64,
+        direction: Direction,
+    ) -> Result<()> {
+        let (first_end, data_end) =
+            (first.offset + u64::from(first.size), table.meta().filter.offset);
+        let (start, end) = match direction {
+            Direction::Forward => {
+                (first.offset, data_end.min(first.offset + size_max).max(first_end))
+            }
+            Direction::Backward => {
+                (first_end.saturating_sub(size_max).min(first.offset), first_end)
+            }
+        };
+        let (size, size_min) = (end - start, (first_end - start) as usize);
         check_inline_size(size)?;
         self.bytes.resize(size as usize, 0);
         self.start = start;
-        let read = read_at(table.file(), &mut self.bytes, start, first.size as usize);
+        let read = read_at(table.file(), &mut self.bytes, start, size_min);
         self.bytes.truncate(*read.as_ref().unwrap_or(&0));
-        let read = read? as u64;
-        if read < first.size.into() {
+        let read = read?;
+        if read < size_min {
             let detail = format!("data block: the file ends after {read} of {size} bytes");
             return Err(Error::corruption(table.path(), start, detail));
         }
-        if size_max >= STREAM_MIN && start + size < data_end {
-            table.file().advise(Advice::Next { offset: start + size, size: size_max });
+        let (offset, size) = match direction {
+            Direction::Forward => (end, if end < data_end { size_max } else { 0 }),
+            Direction::Backward => (start.saturating_sub(size_max), start.min(size_max)),
+        };
+        if size_max >= STREAM_MIN && size > 0 {
+            table.file().advise(Advice::Next { offset, size });
         }
         Ok(())
     }

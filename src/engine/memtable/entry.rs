@@ -137,9 +137,10 @@ impl<'t> MemEntry<'t> {
         SearchKey { user: self.user(), trailer: self.trailer() }
     }
 
-    /// Prefetches the start of the entry.
+    /// Prefetches the first two cache lines of the entry, since even a short key can span both.
     pub(super) fn prefetch(self) {
         prefetch(self.start.as_ptr());
+        prefetch(self.start.as_ptr().wrapping_add(super::arena::LINE_SIZE));
     }
 }
 

@@ -91,6 +91,7 @@ impl MemtableIter {
     /// Goes to the next entry; past the last one, there is no position.
     ///
     /// Does nothing without a position.
+    #[inline]
     pub fn next(&mut self) {
         let Some(at) = self.position else { return };
         let index = at.index + 1;
@@ -104,6 +105,7 @@ impl MemtableIter {
     /// Goes to the previous entry; before the first one, there is no position.
     ///
     /// Does nothing without a position.
+    #[inline]
     pub fn prev(&mut self) {
         let Some(at) = self.position else { return };
         match at.index.checked_sub(1) {
@@ -135,6 +137,7 @@ impl MemtableIter {
 
     /// Whether the iterator is on an entry.
     #[must_use]
+    #[inline]
     pub fn valid(&self) -> bool {
         self.position.is_some()
     }
@@ -144,6 +147,7 @@ impl MemtableIter {
     /// # Panics
     /// If the iterator is not on an entry. `value` and `value_pinned` panic in that case too.
     #[must_use]
+    #[inline]
     pub fn key(&self) -> (&[u8], Trailer) {
         let entry = self.entry();
         (entry.user(), entry.trailer())
@@ -151,6 +155,7 @@ impl MemtableIter {
 
     /// The value; empty for a tombstone.
     #[must_use]
+    #[inline]
     pub fn value(&self) -> &[u8] {
         self.entry().value()
     }
@@ -161,6 +166,7 @@ impl MemtableIter {
         MemValue::new(&self.memtable, self.entry())
     }
 
+    #[inline]
     pub(super) fn entry(&self) -> MemEntry<'static> {
         self.position.expect("the memtable iterator is not positioned on an entry").entry
     }
@@ -206,9 +212,14 @@ impl MemtableIter {
     /// Enters a leaf, and prefetches entries that will be read soon.
     fn enter(&mut self, leaf: Node<'static>, permutation: Permutation, index: usize) {
         leaf.keys().entries(permutation).for_each(MemEntry::prefetch);
+        if let Some(step) = self.path.last().filter(|step| step.index < step.permutation.count()) {
+            // Looking up the next leaf prefetches it.
+            step.inner.child(step.permutation, step.index + 1);
+        }
         self.enter_at(leaf, permutation, index);
     }
 
+    #[inline]
     fn enter_at(&mut self, leaf: Node<'static>, permutation: Permutation, index: usize) {
         // Only the first leaf of an empty tree has no entry.
         self.position = (index < permutation.count()).then(|| Position {

@@ -7,7 +7,9 @@ use crate::error::Result;
 use crate::format::block::Block;
 use crate::table::cache::CachedBlock;
 use crate::table::leaf::Leaf;
-use crate::table::nonblocking::{TablePart, from_disk, reads_uncacheable, track_missing};
+use crate::table::nonblocking::{
+    TablePart, from_disk, from_memory, reads_uncacheable, track_missing,
+};
 use crate::table::stats::TableCounter;
 
 impl Table {
@@ -21,6 +23,25 @@ impl Table {
     ) -> Result<Arc<CachedBlock>> {
         let block = self.reading_block(position, || self.read_data_block(leaf, position))?;
         Ok(self.cache_block(leaf, position, fill_cache, block))
+    }
+
+    /// Like [`Table::load_block`], but a full cache may decline the block.
+    #[inline(never)]
+    pub(super) fn load_block_for_get(
+        &self,
+        leaf: &Leaf,
+        position: usize,
+    ) -> Result<Arc<CachedBlock>> {
+        if self.cache_declines()
+            && let (Ok(block), _) = from_memory(|| self.read_data_block(leaf, position))
+        {
+            return Ok(self.cache_block(leaf, position, false, block));
+        }
+        self.load_block(leaf, position, true)
+    }
+
+    pub(in crate::table) fn cache_declines(&self) -> bool {
+        self.cache.as_ref().is_some_and(|cache| cache.declines())
     }
 
     /// Runs `read`, which reads the data block at `position` from the file.

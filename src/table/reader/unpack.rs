@@ -7,16 +7,24 @@ use crate::format::block::zstd::{CARRIER_OFFSET_MAX, Dictionary};
 use crate::format::block::{Block, BlockKind, Codec, unseal, verify, verify_kind};
 use crate::table::leaf::Leaf;
 use crate::table::nonblocking::may_hold;
-use crate::table::parts::read_bytes;
+use crate::table::parts::{read_bytes, read_into};
 use crate::table::stats::HeldPart;
+
+/// A compressed block of the default size fits into this many bytes, and is read without allocating.
+const STACK_BUFFER_SIZE: usize = 3600;
 
 impl Table {
     /// Reads the data block at `position` from the file.
     pub(in crate::table) fn read_data_block(&self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
         may_hold(handle.size.into())?;
-        let sealed = read_bytes(self.file(), BlockKind::Data, handle)?;
         let mut content = Vec::new();
+        if let Some(sealed) = [0; STACK_BUFFER_SIZE].get_mut(..handle.size as usize) {
+            read_into(self.file(), BlockKind::Data, handle, sealed)?;
+            self.unpack(sealed, handle.offset, &mut content)?;
+            return self.validate_data_block(leaf, position, content);
+        }
+        let sealed = read_bytes(self.file(), BlockKind::Data, handle)?;
         if Codec::stated_in(&sealed) == Some(Codec::None) {
             // An uncompressed block keeps the buffer that it was read into.
             content = unseal(BlockKind::Data, sealed, self.meta.id, handle.offset)

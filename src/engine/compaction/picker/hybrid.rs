@@ -59,11 +59,13 @@ fn bytes_above(shape: &TreeShape<'_>) -> (u64, u64) {
 }
 
 /// Returns whether there is too much data above the bottom level. L0 is counted at its estimated
-/// compressed size, unless the store is idle.
+/// compressed size. In an idle store it is counted uncompressed, so that reads search fewer runs.
 fn exceeds_space_target(shape: &TreeShape<'_>, limits: &PickerInputs) -> bool {
-    let (top, slots) = bytes_above(shape);
-    let top =
-        if limits.idle { top } else { compressed_size(shape, shape.levels[0].iter().copied()) };
+    let (tables, (_, slots)) = (shape.levels[0].iter().copied(), bytes_above(shape));
+    let top = match limits.idle {
+        true => tables.map(|table| table.size.max(table.raw_bytes)).sum(),
+        false => compressed_size(shape, tables),
+    };
     let is_tight = limits.idle && slots > limits.memtable_size.saturating_mul(RUNS as u64);
     (top + slots).saturating_mul(if is_tight { IDLE_SPACE_RATIO } else { SPACE_RATIO })
         > shape.bytes(BOTTOM)

@@ -28,7 +28,7 @@ const IMMUTABLES_MAX: usize = 2;
 
 /// If values average at least this many bytes, compression saves more disk time than it costs CPU
 /// time.
-const LARGE_VALUE_SIZE: u64 = 1 << 10;
+const LARGE_VALUE_SIZE: u64 = 300;
 
 /// A store counts as idle this many microseconds after its last flush.
 const IDLE_AFTER_US: u64 = 60_000_000;
