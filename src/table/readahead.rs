@@ -67,9 +67,15 @@ impl ReadAhead {
             (run, if run < SEQUENTIAL_MISSES_MIN { WINDOW_MIN } else { self.size });
         if self.window.sealed(handle).is_none() {
             if run == 0 && u64::from(handle.size) < WINDOW_MIN {
-                // If the window is not in the page cache, this starts a background read. A thread
-                // that may block then waits only for its own block.
+                // A thread that may block waits for only this block, unless the scan has found its
+                // blocks in the page cache so far. The non-blocking read of the window starts a
+                // background read if the window is not in the page cache.
+                let waits = !is_from_memory() && !self.is_in_page_cache;
+                let block = waits.then(|| table.read_data_block(leaf, position));
                 let read = from_memory(|| self.window.read(table, handle, WINDOW_MIN, direction)).0;
+                if let Some(block) = block {
+                    return block;
+                }
                 self.is_in_page_cache = read.is_ok();
                 // A backward window may lack its first pages although this block is in memory.
                 if is_from_memory() && direction == Direction::Forward {

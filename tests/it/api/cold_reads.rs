@@ -208,3 +208,31 @@ fn write_a_huge_value(sand: &Path) -> Result<()> {
     // Exit without a flush. The value is in the WAL.
     std::process::exit(0)
 }
+
+/// Without readahead, each of the 250 blocks would need its own read.
+#[test]
+fn a_backward_scan_reads_many_blocks_at_once() -> Result<()> {
+    let ((_dir, sand), calls) = (sand(), Arc::<Mutex<String>>::default());
+    let options = Options::new().runtime(Arc::new(InlineRuntime::new(1)));
+    let db = three_runs(options.vfs(Arc::new(Recording(OsVfs, calls.clone()))), &sand)?;
+    calls.lock().clear();
+    let keys = db.iter().rev().map(|pair| pair.expect("a pair").0);
+    assert!(keys.eq((0..9000).rev().map(|number| key(number).into_bytes())));
+    let calls = calls.lock().clone();
+    assert!(calls.len() < 50, "{calls}");
+    Ok(())
+}
+
+/// The cache holds a third of the blocks, and the gets are spread over all of them.
+#[test]
+fn a_full_cache_declines_most_blocks_of_the_page_cache_but_admits_a_hot_block() -> Result<()> {
+    let (_dir, sand) = sand();
+    let options = Options::new().runtime(Arc::new(InlineRuntime::new(1))).cache_size(350 << 10);
+    let db = three_runs(options.vfs(Arc::new(Recording(OsVfs, Arc::default()))), &sand)?;
+    (0..3000).try_for_each(|number| db.get(key(number * 1237 % 8000)).map(drop))?;
+    let before = db.stats().reads;
+    assert!(before.cache_inserted < before.cache_misses / 4, "{before:?}");
+    (0..100).try_for_each(|_| db.get(key(8999)).map(drop))?;
+    assert!(db.stats().reads.cache_hits >= before.cache_hits + 90);
+    Ok(())
+}
