@@ -83,7 +83,11 @@ impl Engine for Db {
     }
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
-        self.multi_get(keys.iter().map(|key| &key[..])).unwrap().iter().flatten().for_each(|value| seen.add(value));
+        self.multi_get(keys.iter().map(|key| &key[..]))
+            .unwrap()
+            .iter()
+            .flatten()
+            .for_each(|value| seen.add(value));
     }
 
     fn seek(&self, keys: &mut dyn Iterator<Item = Key>, count: usize, seen: &mut Seen) {

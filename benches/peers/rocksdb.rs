@@ -118,7 +118,9 @@ impl Engine for RocksDb {
     }
 
     fn delete(&self, key: &Key) {
-        checked(|it| unsafe { rocksdb_delete(self.db, self.write[0], key.as_ptr(), key.len(), it) });
+        checked(|it| unsafe {
+            rocksdb_delete(self.db, self.write[0], key.as_ptr(), key.len(), it)
+        });
     }
 
     fn scan(&self, is_forward: bool, seen: &mut Seen) -> u64 {
@@ -150,12 +152,18 @@ impl Engine for RocksDb {
     }
 
     fn get(&self, key: &Key, seen: &mut Seen) {
-        unsafe { take(checked(|it| rocksdb_get_pinned(self.db, self.read, key.as_ptr(), key.len(), it)), seen) }
+        unsafe {
+            take(
+                checked(|it| rocksdb_get_pinned(self.db, self.read, key.as_ptr(), key.len(), it)),
+                seen,
+            )
+        }
     }
 
     fn get_many(&self, keys: &[Key], seen: &mut Seen) {
         let (count, RocksDb { db, family, read, .. }) = (keys.len(), self);
-        let (keys, sizes): (Vec<_>, Vec<_>) = keys.iter().map(|key| (key.as_ptr(), key.len())).unzip();
+        let (keys, sizes): (Vec<_>, Vec<_>) =
+            keys.iter().map(|key| (key.as_ptr(), key.len())).unzip();
         let (mut values, mut errors) = (vec![null_mut(); count], vec![null_mut(); count]);
         let (keys, sizes, into) = (keys.as_ptr(), sizes.as_ptr(), values.as_mut_ptr());
         unsafe {

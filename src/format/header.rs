@@ -245,7 +245,7 @@ mod tests {
             Header::decode(&bytes, FileKind::Manifest),
             Err(HeaderError::NotOurs(*b"BEACHWAL"))
         );
-        assert_eq!(decode(&resealed(|bytes| bytes[8] = 4)), Err(HeaderError::Newer(4)));
+        assert_eq!(decode(&resealed(|bytes| bytes[8] = 5)), Err(HeaderError::Newer(5)));
         for damaged in [
             resealed(|bytes| bytes[8] = 0),
             resealed(|bytes| bytes[10] = 1),

@@ -397,10 +397,9 @@ fn the_cache_saves_reads() {
     assert_eq!(stats.get(TableCounter::CacheHit), blocks + 1);
 }
 
-/// A forward scan reads many blocks at once and returns the right entries. Random reads and
-/// backward scans do not read ahead.
+/// A scan in either direction reads many blocks at once. Random reads do not read ahead.
 #[test]
-fn a_forward_scan_reads_ahead() {
+fn a_scan_reads_ahead() {
     let model = small_model(10_000);
     let (vfs, meta) = write(&model, 99, options(200, Compression::Lz4));
     let table = Arc::new(Table::open(&vfs, path(), &meta, None).unwrap());
@@ -420,7 +419,7 @@ fn a_forward_scan_reads_ahead() {
     let before = reads();
     iter.last().unwrap();
     (0..100).for_each(|_| iter.prev().unwrap());
-    assert!(reads() - before > 10);
+    assert!(reads() - before <= 10);
 }
 
 /// The Bloom filter saves block reads for absent keys. An absent key that passes the filter counts

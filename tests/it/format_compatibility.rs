@@ -200,7 +200,7 @@ fn dump(dir: &Path) -> Vec<u8> {
 #[test]
 fn the_fixture_stores_are_never_changed() {
     let expected: [_; FIXTURE_STORES.len()] =
-        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812), (0, 0)];
+        [(37, 774_373_876), (33, 2_244_391_265), (20, 174_863_812), (5, 2_804_272_996)];
     for ((version, names), expected) in FIXTURE_STORES.into_iter().zip(expected) {
         let mut files: Vec<PathBuf> = names
             .iter()

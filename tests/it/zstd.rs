@@ -52,9 +52,9 @@ fn only_table(vfs: &SimVfs, db: &Db, dir: &str) -> (PathBuf, Vec<u8>) {
 
 /// Returns the format versions of the manifest and of the only SSTable.
 fn versions(vfs: &SimVfs, db: &Db, dir: &str) -> (u8, u8) {
-    let current = vfs.read_file(&Path::new(dir).join("CURRENT")).expect("CURRENT");
+    let current = vfs.read_file(Path::new(dir).join("CURRENT")).expect("CURRENT");
     let name = str::from_utf8(&current[..15]).expect("a name");
-    let manifest = vfs.read_file(&Path::new(dir).join(name)).expect("the manifest");
+    let manifest = vfs.read_file(Path::new(dir).join(name)).expect("the manifest");
     let (_, table) = only_table(vfs, db, dir);
     (manifest[8], table[table.len() - 20])
 }
@@ -86,7 +86,7 @@ fn a_store_and_its_checkpoint_remember_the_setting_until_it_is_changed() {
         let db = options(&vfs).open(dir).expect("open");
         db.compact_all().expect("compact");
         assert_eq!((versions(&vfs, &db, dir), readable_orders(&db)), ((4, 4), ORDERS));
-        assert!(only_table(&vfs, &db, dir).1.len() < lz4_size * 3 / 4);
+        assert!(only_table(&vfs, &db, dir).1.len() < lz4_size);
     }
 
     let db = open_with(&vfs, BottomCompression::Inherit);

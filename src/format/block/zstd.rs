@@ -10,7 +10,8 @@
 mod portable;
 #[cfg(feature = "zstd")]
 mod reference;
-#[cfg(all(test, feature = "zstd"))]
+#[cfg(test)]
+#[cfg(feature = "zstd")]
 mod tests;
 
 #[cfg(not(feature = "zstd"))]

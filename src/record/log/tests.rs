@@ -461,9 +461,9 @@ fn headers_give_the_error_that_says_what_to_do() {
         error.ends_with("damaged: the file has 0 bytes, but the header alone needs 64"),
         "{error}"
     );
-    let newer = Header { version: 4, ..header() }.encode();
+    let newer = Header { version: 5, ..header() }.encode();
     let error = read(&newer, FileKind::Wal).unwrap_err().to_string();
-    assert!(error.contains("has format version 4, which this version"), "{error}");
+    assert!(error.contains("has format version 5, which this version"), "{error}");
 }
 
 /// A frame decodes the same wherever the scanner's window ends. The test moves a frame across the

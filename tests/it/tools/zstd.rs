@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+
+use assert_cmd::Command;
 
 use super::{RunResult, TestDir};
 use crate::zstd::{order, put_orders};

@@ -21,7 +21,7 @@ fn compress(blocks: &[Vec<u8>]) -> Vec<(Codec, Vec<u8>)> {
     let mut encoder = Encoder::new(&sample);
     let compress = |content: &Vec<u8>| {
         let mut stored = Vec::new();
-        (encoder.compress(&mut stored, content).unwrap(), stored)
+        (encoder.compress(&mut stored, content).expect("a codec"), stored)
     };
     blocks.iter().map(compress).collect()
 }
