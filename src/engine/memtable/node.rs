@@ -232,10 +232,6 @@ impl NodeKeys {
             same += usize::from(other == head);
         }
         let mut end = index + same;
-        if same > 1 {
-            // Keys with a long common prefix have equal heads. Load them all at once.
-            (index..end).for_each(|tie| self.entry(permutation, tie).prefetch());
-        }
         while index < end {
             let middle = index.midpoint(end);
             match self.entry(permutation, middle).key().compare_from(skip, target) {
