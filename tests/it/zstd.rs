@@ -84,6 +84,7 @@ fn a_store_and_its_checkpoint_remember_the_setting_until_it_is_changed() {
     options(&vfs).open_read_only(DIR).and_then(|db| db.checkpoint("/copy")).expect("checkpoint");
     for dir in [DIR, "/copy"] {
         let db = options(&vfs).open(dir).expect("open");
+        assert!(db.recovery().clean, "{dir}");
         db.compact_all().expect("compact");
         assert_eq!((versions(&vfs, &db, dir), readable_orders(&db)), ((4, 4), ORDERS));
         assert!(only_table(&vfs, &db, dir).1.len() < lz4_size);

@@ -256,8 +256,9 @@ fn resume(
         manifest.require_rollover();
     }
     // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in
-    // docs/durability.md).
-    let wal = if loaded.can_continue() {
+    // docs/durability.md). A new manifest also needs a new WAL, because the close frames of the
+    // last WAL name the old manifest.
+    let wal = if loaded.can_continue() && compression == remembered {
         resume_clean(&files, &counters, &loaded)?
     } else {
         recover::recover(&files, &counters, &mut manifest, &loaded)?
