@@ -79,9 +79,16 @@ async function agrees(what, cwd, shown, expected) {
 }
 
 const cells = (lines) => lines.map((line) => line.split('\t').map((it) => (it.length > 240 ? `${it.slice(0, 240)} …` : it)));
-const keysAgree = (cwd) => agrees('keys', cwd, rows, (lines) => cells(lines).map(([key, value]) => [key || 'the empty key', value]));
-const versionsAgree = (cwd) => agrees('versions', cwd, async () => (await rows()).map((row) => row.slice(0, 4)),
-  (lines) => cells(lines).map(([key, seqno, kind, value, fate]) => [key, `${seqno} ${kind}`, kind.startsWith('DEL') ? '' : value, fate]));
+/** Returns the number of cells before the key. A record of an IndexedDB begins with its database and its object store. */
+const nameCount = async () => ((await text('#line')).includes(' --records') ? 2 : 0);
+/** Converts lines to rows. `convert` gets the cells from the key on. */
+const rowsOf = (names, convert) => (lines) => cells(lines).map((row) => [...row.slice(0, names), ...convert(row.slice(names))]);
+const keysAgree = async (cwd) => agrees('keys', cwd, rows, rowsOf(await nameCount(), ([key, value]) => [key || 'the empty key', value]));
+async function versionsAgree(cwd) {
+  const names = await nameCount();
+  return agrees('versions', cwd, async () => (await rows()).map((row) => row.slice(0, names + 4)),
+    rowsOf(names, ([key, seqno, kind, value, fate]) => [key, `${seqno} ${kind}`, kind.startsWith('DEL') ? '' : value, fate]));
+}
 const listingAgrees = (cwd) => agrees('a listing', cwd, async () => (await page.$('#answer pre') ? printed() : []), (lines) => lines.map(start));
 const objects = (lines, t) => lines.map((line) => JSON.parse(line)).filter((it) => it.t === t);
 
@@ -175,6 +182,14 @@ async function examine() {
   await drop(path.join(FIXTURES, 'v3/crashed/MANIFEST-000018'));
   await byte('0x50', 'edit 20');
   await drop(path.join(FIXTURES, 'rocksdb/families'));
+  // The fourth row is the result of merging the three operands before it.
+  await press('Find');
+  await submit({key: 'm0000', mode: 'begins', gone: false});
+  await click('[data-open="3"]');
+  await until('a value', () => !document.getElementById('store-it').disabled);
+  assert.equal(await page.$eval('#whole textarea', (e) => e.value), '0,1,2');
+  await pressed('Close');
+  await press('Keys');
   await then(() => page.select('#keyspace', 'reverse'));
   assert.match((await keysAgree(path.join(FIXTURES, 'rocksdb'))).lines[0], /^r00/);
 

@@ -81,6 +81,9 @@ export function storesIn(files) {
   }
   const all = [...folders.values()], known = all.filter((it) => it.isStore || it.hasParts), order = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
   for (const folder of all) {
+    // A RocksDB backup keeps its list of files and its SSTables outside its own folder.
+    const root = /^(.*)\/private\/\d+$/.exec(folder.dir)?.[1];
+    if (root) folder.files = folder.files.concat(['meta', 'shared', 'shared_checksum'].flatMap((name) => folders.get(`${root}/${name}`)?.files ?? []));
     folder.files.sort(([a], [b]) => order(a, b));
     folder.inputs = [...folder.files];
   }

@@ -21,7 +21,7 @@ export async function showValue(store, at, view, place) {
   const field = $('whole').querySelector('textarea'), parts = [];
   [field.value, $('size').textContent, $('copy').disabled, $('store-it').disabled] = ['', 'Reading …', true, true];
   $('whole').showModal();
-  const line = view.ask(store, at).line.replace('beach', 'beach --json'), only = {has: `{"t":"${showsRecords(store, at) ? 'record' : view.record}"`, skip: place, take: 1};
+  const line = view.ask(store, at).line.replace('beach', 'beach --json'), only = {has: showsRecords(store, at) ? '{"t":"record"' : view.rowMarker, skip: place, take: 1};
   const {ended, stop} = run({files: store.inputs, line, only, saves: true}, (data) => data.bytes && parts.push(data.bytes));
   $('whole').onclose = () => $('whole').open || stop();
   const {notes, isStopped} = await ended;

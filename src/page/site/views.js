@@ -86,7 +86,8 @@ const keys = {
   draw: (lines, store, at) => tableOf(lines, showsRecords(store, at), ['key', 'value', 'whole'], ([key, value], row) => {
     return [go({view: 'find', key, mode: 'is', has: '', gone: ''}, excerpt(key) || html`<i>the empty key</i>`), excerpt(value, at.has), opener(row)];
   }),
-  record: 'entry',
+  // The JSON lines that stand for rows contain this text.
+  rowMarker: '{"t":"entry"',
   // The command says so only at its end, which is pages away.
   caveat: ({engine}) => (engine === 'rocksdb' || engine === 'pebble') && 'A key whose value only its program can put together, from merge operands, is not in this list: Find shows them.',
   nothing: (at, store) => html`${at.has || at.from ? 'No key that the store holds now fits.' : 'No keys.'}${elsewhere(store)} ${go({view: 'find', key: '', mode: 'has', gone: ''}, 'Look among deleted and older versions too')}`,
@@ -116,7 +117,8 @@ const find = {
     return [excerpt(key), `${seqno} ${kind}`, isGone ? '' : excerpt(value, at.has), !isGone && opener(row), html`<span class="${fate === 'returned' ? 'good' : isGone ? 'bad' : ''}">${fate}</span>`,
       html`${place(store, inStore.split(' ')[0], offset, inStore)}${more.map((it) => html`<small>${it}</small>`)}`];
   }),
-  record: 'found',
+  // Both a version and the result of a merge operator have a sequence number.
+  rowMarker: '"seqno":',
   nothing: (at, store) => `No version in any file fits.${elsewhere(store)}`,
   legend: 'returned: what the store holds now. deletes: the mark of a delete. shadowed: deleted or overwritten later, but still here. merged: one of the pieces of a value. dead: in a file that the store does not use, or no manifest tells.',
 };
