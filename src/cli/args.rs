@@ -13,6 +13,7 @@ mod groups;
 pub(crate) mod help;
 mod hyphens;
 mod optional_kind;
+mod plain;
 mod spellings;
 mod suggestions;
 mod verbs;
@@ -279,6 +280,9 @@ fn parse_any_command(words: &[OsString]) -> ClapResult<Args> {
 /// Returns `None` for any other command line, including an invalid one, because the complete
 /// definition reports better errors.
 fn parse_fast_path(words: &[OsString]) -> Option<Args> {
+    if let Some(args) = plain::parse(words) {
+        return Some(args);
+    }
     type Augment = fn(clap::Command) -> clap::Command;
     const QUICK: [(&str, Augment); 4] = [
         ("put", PutArgs::augment_args),
@@ -400,6 +404,8 @@ mod tests {
             &["put", "k", "v"][..],
             &["put", "get", "-5", "--ttl", "90s"],
             &["put", "k", "--json"],
+            &["put", "", ""],
+            &["get", "help", "put"],
             &["get", "a", "b", "--raw"],
             &["del", "--prefix", "-x"],
             &["scan", "--limit", "3", "--match", "put"],
@@ -421,6 +427,7 @@ mod tests {
             }
         }
         assert!(parse_fast_path(&words(&["--db", "shop", "put", "k", "v"])).is_some());
+        assert!(plain::parse(&words(&["--db", "shop", "get", "k"])).is_some());
         assert!(parse_fast_path(&words(&["put", "k", "--help"])).is_none());
     }
 

@@ -8,7 +8,7 @@ use crate::cli::bulk::{Format, SheetArgs};
 use crate::text::parse_duration;
 
 /// `put`.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct PutArgs {
     /// The key, at most 65,535 bytes
     ///
@@ -86,7 +86,7 @@ pub(crate) struct RenameArgs {
 }
 
 /// `get`.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct GetArgs {
     /// The keys
     #[arg(required = true, value_name = "KEY")]
