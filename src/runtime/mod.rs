@@ -15,6 +15,7 @@ pub(crate) mod inodes;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod limits;
+pub(crate) mod pages;
 #[doc(hidden)]
 pub mod parallel;
 #[cfg(unix)]

@@ -17,6 +17,8 @@ use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::runtime::pages;
+
 /// Size of the first chunk: small, for stores with few keys.
 const CHUNK_SIZE_MIN: usize = 4 << 10;
 
@@ -99,6 +101,10 @@ impl Arena {
         let base = unsafe { alloc::alloc(layout) };
         if base.is_null() {
             alloc::handle_alloc_error(layout);
+        }
+        if size >= CHUNK_SIZE_MAX {
+            // SAFETY: `base` is the start of `size` fresh bytes.
+            pages::populate(unsafe { std::slice::from_raw_parts_mut(base.cast(), size) });
         }
         let older = self.newest.load(Ordering::Relaxed);
         // SAFETY: `base` is the start of `size` fresh bytes, aligned for `Chunk` and more.

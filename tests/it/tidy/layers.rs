@@ -53,6 +53,7 @@ const UNSAFE: &[&str] = &[
     "src/engine/memtable/",
     "src/runtime/heap.rs",
     "src/runtime/host.rs",
+    "src/runtime/pages.rs",
     "src/runtime/signals.rs",
     "src/runtime/trace/ptrace.rs",
     "src/runtime/time_slice.rs",
