@@ -17,33 +17,13 @@ use std::cmp::Ordering;
 /// A sorted source, positioned on an entry or at its end.
 pub(crate) trait Contender {
     /// Returns eight bytes of the current key as an integer, which is enough to decide most
-    /// comparisons. Returns `None` at the end of the source. See [`head`].
+    /// comparisons. Returns `None` at the end of the source. See
+    /// [`key::head`](crate::format::key::head).
     fn head(&self) -> Option<u64>;
 
     /// Compares the current entries of two sources. Called only if both have an entry and their
     /// heads are equal.
     fn order(&self, other: &Self) -> Ordering;
-}
-
-/// The head of a user key: the eight bytes after the first `skip`, big-endian, padded with zeros.
-/// All keys of all contenders must share their first `skip` bytes.
-#[inline]
-pub(crate) fn head(user: &[u8], skip: usize) -> u64 {
-    let rest = user.get(skip..).unwrap_or_default();
-    if let Some(bytes) = rest.first_chunk() {
-        return u64::from_be_bytes(*bytes);
-    }
-    // Fewer than eight bytes follow the prefix. If the whole key has at least eight, load its last
-    // eight bytes and shift out those that belong to the prefix.
-    if let (Some(bytes), false) = (user.last_chunk(), rest.is_empty()) {
-        return u64::from_be_bytes(*bytes) << (64 - 8 * rest.len());
-    }
-    rest.iter().enumerate().fold(0, |head, (i, &byte)| head | u64::from(byte) << (56 - 8 * i))
-}
-
-/// Length of the common prefix of two keys. All keys between a smallest and a largest key share it.
-pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
 /// A source as it is stored in a node of the tournament tree.
@@ -188,6 +168,7 @@ fn goes_first<C: Contender>(sources: &[C], mask: u64, a: Seat, b: Seat) -> bool 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::key::{common_size, head};
     use proptest::prelude::*;
 
     /// A sorted list of keys that can be walked in both directions. Its `head` method leaves out

@@ -91,7 +91,7 @@ pub fn compare(a: (&[u8], Trailer), b: (&[u8], Trailer)) -> Ordering {
 /// if no such key is shorter than `last`.
 #[must_use]
 pub fn separator(last: &[u8], next: &[u8]) -> Option<Vec<u8>> {
-    let common = last.iter().zip(next).take_while(|(a, b)| a == b).count();
+    let common = common_size(last, next);
     // A prefix of `last` with its final byte incremented.
     let raised = |end: usize| {
         let mut user = last[..=end].to_vec();
@@ -126,4 +126,28 @@ impl fmt::Display for InternalKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"{}", self.user.escape_ascii(), self.trailer)
     }
+}
+
+/// Returns the *head* of a user key: the eight bytes after the first `skip`, padded with zeros, as a
+/// big-endian number.
+///
+/// If two keys share their first `skip` bytes, the key with the smaller head is smaller. If the
+/// heads are equal, the full keys must be compared.
+#[inline]
+pub(crate) fn head(user: &[u8], skip: usize) -> u64 {
+    let rest = user.get(skip..).unwrap_or_default();
+    if let Some(bytes) = rest.first_chunk() {
+        return u64::from_be_bytes(*bytes);
+    }
+    // Fewer than eight bytes follow the prefix. If the whole key has at least eight, load its last
+    // eight bytes and shift out those that belong to the prefix.
+    if let (Some(bytes), false) = (user.last_chunk(), rest.is_empty()) {
+        return u64::from_be_bytes(*bytes) << (64 - 8 * rest.len());
+    }
+    rest.iter().enumerate().fold(0, |head, (i, &byte)| head | u64::from(byte) << (56 - 8 * i))
+}
+
+/// Returns the size of the common prefix of two keys. All keys between these two share that prefix.
+pub(crate) fn common_size(a: &[u8], b: &[u8]) -> usize {
+    a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }

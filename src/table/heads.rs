@@ -9,6 +9,7 @@
 use std::ops::Range;
 
 use crate::format::block::Block;
+use crate::format::key::{common_size, head};
 
 /// A run of at least this many equal heads becomes a segment.
 const RUN_MIN: usize = 32;
@@ -39,8 +40,8 @@ impl Segments {
 
     fn add(&mut self, block: &Block, entries: Range<usize>, depth: u32) {
         let (first, last) = (block.suffix(entries.start), block.suffix(entries.end - 1));
-        let prefix_size = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-        let head_at = |entry| head(block.suffix(entry).get(prefix_size..).unwrap_or_default());
+        let prefix_size = common_size(first, last);
+        let head_at = |entry| head(block.suffix(entry), prefix_size);
         let heads: Vec<u64> = entries.clone().map(head_at).collect();
         let segment = |part: Range<usize>| {
             let heads = heads[part.start - entries.start..part.end - entries.start].to_vec();
@@ -73,7 +74,7 @@ impl Segments {
             let entry = if *suffix < **last { entries.start } else { entries.end };
             return entry..entry;
         }
-        let ties = heads.equal_range(head(&suffix[*prefix_size..]));
+        let ties = heads.equal_range(head(suffix, *prefix_size));
         entries.start + ties.start..entries.start + ties.end
     }
 
@@ -151,17 +152,6 @@ impl Heads {
 
     fn size(&self) -> usize {
         self.levels.iter().map(|level| level.len() * 8).sum()
-    }
-}
-
-fn head(suffix: &[u8]) -> u64 {
-    match suffix.first_chunk() {
-        Some(bytes) => u64::from_be_bytes(*bytes),
-        None => {
-            let mut bytes = [0; 8];
-            bytes[..suffix.len()].copy_from_slice(suffix);
-            u64::from_be_bytes(bytes)
-        }
     }
 }
 

@@ -78,6 +78,12 @@ impl TableIter {
         }
     }
 
+    /// Returns the head (eight bytes of the key) of the current entry, or `None` if the iterator is not valid.
+    #[inline(always)]
+    pub(crate) fn head(&self, skip: usize) -> Option<u64> {
+        Some(self.block.as_ref()?.head(self.entry, skip))
+    }
+
     /// Value of the current entry. Meaningless unless the iterator is valid.
     #[must_use]
     #[inline(always)]

@@ -6,9 +6,9 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::engine::tournament::{self, Contender, Tournament};
+use crate::engine::tournament::{Contender, Tournament};
 use crate::error::{Error, Result};
-use crate::format::key::Trailer;
+use crate::format::key::{self, Trailer};
 use crate::table::{Table, TableScan};
 
 /// One input run: SSTables in key order, read one after the other.
@@ -115,7 +115,7 @@ impl Source {
         self.user.clear();
         self.user.extend_from_slice(block.prefix());
         self.user.extend_from_slice(block.suffix(entry));
-        self.head = tournament::head(&self.user, self.skip);
+        self.head = block.head(entry, self.skip);
     }
 }
 
@@ -137,7 +137,7 @@ impl Merge {
         let smallest = metas().map(|meta| &meta.smallest.user).min();
         let largest = metas().map(|meta| &meta.largest.user).max();
         let skip = match smallest.zip(largest) {
-            Some((smallest, largest)) => tournament::common_size(smallest, largest),
+            Some((smallest, largest)) => key::common_size(smallest, largest),
             None => 0,
         };
         let sources = runs.into_iter().map(|tables| Source::new(tables, skip));

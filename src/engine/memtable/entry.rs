@@ -145,26 +145,9 @@ impl<'t> MemEntry<'t> {
 }
 
 impl SearchKey<'_> {
-    /// Returns the key's *head*: eight bytes of the user key from offset `skip`, padded with zeros,
-    /// as a big-endian number.
-    ///
-    /// If two keys share their first `skip` bytes, the key with the smaller head is smaller. If the
-    /// heads are equal, the full keys must be compared.
+    /// See [`key::head`].
     pub(super) fn head(self, skip: usize) -> u64 {
-        let Some(rest) = self.user.get(skip..) else { return 0 };
-        if let Some(eight) = rest.first_chunk() {
-            return u64::from_be_bytes(*eight);
-        }
-        // Fewer than eight bytes follow the prefix, but the whole key usually has at least eight.
-        // Load the key's last eight bytes, and shift out those that belong to the prefix.
-        let unused = 8 * (8 - rest.len()) as u32;
-        if let Some(eight) = self.user.last_chunk() {
-            return u64::from_be_bytes(*eight).checked_shl(unused).unwrap_or(0);
-        }
-        rest.iter()
-            .fold(0, |head, byte| head << 8 | u64::from(*byte))
-            .checked_shl(unused)
-            .unwrap_or(0)
+        key::head(self.user, skip)
     }
 
     /// Compares two internal keys.
@@ -176,11 +159,6 @@ impl SearchKey<'_> {
     pub(super) fn compare_from(self, skip: usize, other: SearchKey<'_>) -> Ordering {
         key::compare((&self.user[skip..], self.trailer), (&other.user[skip..], other.trailer))
     }
-}
-
-/// Length of the common prefix.
-pub(super) fn common_prefix_size(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
 /// Prefetches a cache line that will be needed soon; only a hint.

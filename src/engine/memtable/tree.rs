@@ -21,9 +21,10 @@ use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
 use super::arena::{Adopted, Arena, Bump, LINE_SIZE};
-use super::entry::{MemEntry, SearchKey, common_prefix_size};
+use super::entry::{MemEntry, SearchKey};
 use super::node::{INNER_SIZE, InnerNode, LEAF_SIZE, Node, NodeKeys, Permutation, SLOT_COUNT};
 use crate::format::key::Trailer;
+use crate::format::key::common_size;
 use crate::types::SeqNo;
 
 /// The number of searches whose prefetches are interleaved.
@@ -351,7 +352,7 @@ impl TreeWriter {
         // Guess a prefix that is three bytes shorter than the shared one. Keys that end in a
         // decimal counter then outgrow the guess only once in a thousand leaves. Five of the eight
         // key bytes cached in the node still distinguish keys.
-        let skip = common_prefix_size(like.user(), entries[0].user()).saturating_sub(3);
+        let skip = common_size(like.user(), entries[0].user()).saturating_sub(3);
         Node::leaf(arena, &mut self.bump, skip, entries)
     }
 
@@ -398,7 +399,7 @@ fn bounds<'t>(path: &[PathStep<'t>]) -> (Option<MemEntry<'t>>, Option<MemEntry<'
 /// Returns the length of a prefix that all keys between the two bounds share.
 pub(super) fn skip_between(lower: Option<MemEntry<'_>>, upper: Option<MemEntry<'_>>) -> usize {
     match (lower, upper) {
-        (Some(lower), Some(upper)) => common_prefix_size(lower.user(), upper.user()),
+        (Some(lower), Some(upper)) => common_size(lower.user(), upper.user()),
         _ => 0,
     }
 }

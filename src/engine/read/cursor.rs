@@ -296,9 +296,10 @@ impl Cursor {
     /// set, the remaining versions of `self.key` are skipped.
     #[inline]
     fn skip_to_visible(&mut self, skip_key: bool) -> Result<()> {
-        let found = self.find_visible(skip_key);
+        // Keeping the result in a variable would copy the large error type on every step.
+        self.find_visible(skip_key).inspect_err(|_| self.end_streak())?;
         self.end_streak();
-        found
+        Ok(())
     }
 
     #[inline(always)]
@@ -401,9 +402,9 @@ impl Cursor {
     /// Moves back to the nearest pair whose newest visible version is not a tombstone. The merging
     /// iterator must be on the oldest version of a key.
     fn skip_back_to_visible(&mut self) -> Result<()> {
-        let found = self.find_visible_back();
+        self.find_visible_back().inspect_err(|_| self.end_streak())?;
         self.end_streak();
-        found
+        Ok(())
     }
 
     fn find_visible_back(&mut self) -> Result<()> {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::value::Value;
 use crate::engine::memtable::{Memtable, MemtableIter};
-use crate::engine::tournament::{self, Contender, Tournament};
+use crate::engine::tournament::{Contender, Tournament};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
 use crate::error::Result;
@@ -262,9 +262,13 @@ impl SortedSource {
 }
 
 impl Contender for SortedSource {
-    #[inline]
+    #[inline(always)]
     fn head(&self) -> Option<u64> {
-        self.key().map(|(user, _)| tournament::head(user, self.common_prefix_size))
+        let skip = self.common_prefix_size;
+        match &self.iter {
+            SourceIter::RunIter(run) => run.table.as_ref()?.head(skip),
+            SourceIter::Memtable(it) => it.valid().then(|| key::head(it.key().0, skip)),
+        }
     }
 
     fn order(&self, other: &SortedSource) -> Ordering {

@@ -9,10 +9,10 @@ use std::sync::{Arc, OnceLock};
 
 use super::table_cache::{TableCache, TableFile};
 use crate::engine::compaction::{Debt, TreeShape};
-use crate::engine::tournament;
 use crate::error::Result;
 use crate::format::BottomCompression;
 use crate::format::edit::Edit;
+use crate::format::key::common_size;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::state::{State, TablePosition};
 use crate::format::table::TableMeta;
@@ -212,7 +212,7 @@ impl Version {
             let smallest = runs.iter().filter_map(|run| Some(&run.first()?.meta.smallest.user));
             let largest = runs.iter().filter_map(|run| Some(&run.last()?.meta.largest.user));
             let common_size = match (smallest.min(), largest.max()) {
-                (Some(smallest), Some(largest)) => tournament::common_size(smallest, largest),
+                (Some(smallest), Some(largest)) => common_size(smallest, largest),
                 _ => 0,
             };
             Runs { runs, common_size }

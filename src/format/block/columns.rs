@@ -11,6 +11,9 @@ use super::{FLAG_WIDE, HEADER_SIZE};
 /// Size of a trailer, in bytes.
 const ROW: usize = 8;
 
+/// The number of trailers that [`restore`] can hold without allocating.
+const ROWS_ON_STACK: usize = 48;
+
 /// The byte ranges of a block's columns.
 pub(super) struct Columns {
     count: usize,
@@ -56,7 +59,12 @@ pub(super) fn arrange(content: &mut [u8]) -> bool {
 /// Undoes [`arrange`].
 pub(super) fn restore(content: &mut [u8]) -> bool {
     let Some(Columns { count, trailers, ends, wide }) = Columns::of(content) else { return false };
-    let mut rows = vec![0; count];
+    // Most blocks have few entries, and need no allocation.
+    let (mut few, mut many) = ([0; ROWS_ON_STACK], Vec::new());
+    let rows = few.get_mut(..count).unwrap_or_else(|| {
+        many.resize(count, 0);
+        &mut many
+    });
     for (shift, column) in content[trailers.clone()].chunks_exact(count).enumerate() {
         for (row, &byte) in rows.iter_mut().zip(column) {
             *row |= u64::from(byte) << (8 * shift);

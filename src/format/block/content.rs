@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::columns::Columns;
 use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
-use crate::format::key::{InternalKey, KEY_SIZE_MAX, Trailer};
+use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer};
 
 /// The entries of a data or index block. They are accessed by index, and searched without decoding
 /// the block.
@@ -205,6 +205,24 @@ impl Block {
         user.clear();
         user.extend_from_slice(self.prefix());
         user.extend_from_slice(self.suffix(index));
+    }
+
+    /// Returns [`key::head`] of the user key at `index`.
+    ///
+    /// This is faster than taking the head from a copy of the key that was just assembled. The
+    /// processor cannot load eight bytes from two separate stores until both stores have finished.
+    #[inline(always)]
+    pub(crate) fn head(&self, index: usize, skip: usize) -> u64 {
+        let prefix_size = usize::from(self.prefix_size);
+        match prefix_size.saturating_sub(skip) {
+            0 => key::head(self.suffix(index), skip - prefix_size),
+            8.. => key::head(self.prefix(), skip),
+            size => {
+                // The trailers follow the prefix, so eight bytes can always be loaded here.
+                let start = key::head(&self.content, HEADER_SIZE + skip);
+                start & !(u64::MAX >> (8 * size)) | key::head(self.suffix(index), 0) >> (8 * size)
+            }
+        }
     }
 
     /// The internal key at `index`.

@@ -54,6 +54,11 @@ const SAMPLES: usize = 16;
 /// The maximum size of each sample of a huge value, in bytes.
 const SAMPLE_SIZE: usize = 128 << 10;
 
+/// After this many incompressible blocks in a row, LZ4 is tried on only some of the next blocks.
+const INCOMPRESSIBLE_RUN: u32 = 16;
+/// During a run of incompressible blocks, LZ4 is tried on one in this many.
+const PROBE_INTERVAL: u32 = 4;
+
 /// Converts the blocks of one file to their stored form.
 pub struct Sealer {
     id: FileId,
@@ -63,6 +68,8 @@ pub struct Sealer {
     table: CompressTable,
     /// Reusable buffer for the content with rearranged columns.
     arranged: Vec<u8>,
+    /// The number of data blocks since the last block that LZ4 compressed.
+    uncompressed_count: u32,
     /// If this encoder is set, it is tried before `compression`.
     #[cfg(feature = "zstd")]
     pub(crate) zstd: Option<zstd::Encoder>,
@@ -77,6 +84,7 @@ impl Sealer {
             compression,
             table: CompressTable::default(),
             arranged: Vec::new(),
+            uncompressed_count: 0,
             #[cfg(feature = "zstd")]
             zstd: None,
         }
@@ -177,6 +185,12 @@ impl Sealer {
         if self.compression == Compression::None {
             return None;
         }
+        // Encrypted or already compressed values would otherwise cost a full attempt per block.
+        let count = self.uncompressed_count;
+        self.uncompressed_count = count.wrapping_add(1);
+        if count >= INCOMPRESSIBLE_RUN && !count.is_multiple_of(PROBE_INTERVAL) {
+            return None;
+        }
         self.arranged.clear();
         self.arranged.extend_from_slice(content);
         let is_arranged = columns::arrange(&mut self.arranged);
@@ -185,7 +199,9 @@ impl Sealer {
         let size = compress_into_with_table(&self.arranged, &mut out[start..], &mut self.table);
         let size = size.ok().filter(|size| *size <= content.len() - content.len() / 8);
         out.truncate(start + size.unwrap_or(0));
-        size.map(|_| if is_arranged { Codec::Lz4Columns } else { Codec::Lz4 } as u8)
+        size?;
+        self.uncompressed_count = 0;
+        Some(if is_arranged { Codec::Lz4Columns } else { Codec::Lz4 } as u8)
     }
 }
 

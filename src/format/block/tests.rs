@@ -294,3 +294,35 @@ fn a_block_sealed_in_parts_has_the_same_content() {
         assert!(unseal(BlockKind::Data, sealed, ID, 7) == Ok(expected), "{literals}");
     }
 }
+
+/// Prefixes of every size are combined with short and long suffixes, and with every `skip`.
+#[test]
+fn the_head_of_an_entry_equals_the_head_of_its_whole_key() {
+    for prefix_size in 0..=12 {
+        let prefix = &b"tenant:\xff0042"[..prefix_size];
+        let keys = [&b""[..], b"a", b"abcdefgh", b"\xffbcdefghij"].map(|it| [prefix, it].concat());
+        let block =
+            Block::new(content(&keys.each_ref().map(|key| (&key[..], !0, &b"v"[..])))).unwrap();
+        for (index, user) in keys.iter().enumerate() {
+            for skip in 0..=user.len() + 1 {
+                assert_eq!(block.head(index, skip), key::head(user, skip), "{user:?}, {skip}");
+            }
+        }
+    }
+}
+
+/// After 17 random blocks, the next attempt is on block 20. Every block after that is compressed.
+#[test]
+fn lz4_is_tried_less_often_only_during_a_run_of_incompressible_blocks() {
+    let noise = (0..512u64)
+        .flat_map(|it| crate::format::bloom_filter::hash(&it.to_le_bytes()).to_le_bytes());
+    let [noise, zeros] = [noise.collect(), vec![0; 4096]].map(|it| content(&[(b"k", 1, &it)]));
+    let mut sealer = Sealer::new(ID, Compression::Lz4);
+    let mut shrinks = |content: &[u8]| {
+        (sealer.seal(&mut Vec::new(), BlockKind::Data, content, 0) as usize) < content.len()
+    };
+    for (noise_count, expected) in [(15, [true; 5]), (17, [false, false, false, true, true])] {
+        assert!((0..noise_count).all(|_| !shrinks(&noise)));
+        assert_eq!([(); 5].map(|()| shrinks(&zeros)), expected, "after {noise_count}");
+    }
+}
