@@ -124,7 +124,7 @@ fn main() {
     }
     let seconds = began.elapsed().as_secs_f64();
     drop(store);
-    let (read, written) = (io("read_bytes"), io("write_bytes") - io("cancelled_write_bytes"));
+    let (read, written) = (io("read_bytes"), io("write_bytes").saturating_sub(io("cancelled_write_bytes")));
     println!(
         r#"{{"rate":{rate:.0},"seconds":{seconds:.2},"read":{read},"written":{written},"seen":{}}}"#,
         seen.0
