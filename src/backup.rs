@@ -21,8 +21,6 @@ mod series;
 use std::fmt;
 use std::fs;
 use std::io;
-#[cfg(unix)]
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::engine::{TableSource, check_vacant, create_dir};
@@ -293,7 +291,8 @@ pub fn older(backup: &Path, damaged: &Path) -> Option<PathBuf> {
     let (name, file) = (backup.file_name()?, damaged.file_name()?);
     let backups = complete_backups(backup.parent()?).ok()?;
     let at = backups.iter().position(|other| other.file_name() == Some(name))?;
-    let is_apart = |other: &&PathBuf| identity(&other.join(file)) != identity(damaged);
+    let is_apart =
+        |other: &&PathBuf| OsVfs::identity_of(&other.join(file)) != OsVfs::identity_of(damaged);
     backups[..at].iter().rfind(is_apart).cloned()
 }
 
@@ -389,21 +388,13 @@ fn shared_table_numbers(dir: &Path, earlier: &Path) -> Result<Vec<FileNumber>> {
         _ => None,
     });
     let is_shared = |name: &str| {
-        identity(&dir.join(name)).is_some_and(|it| Some(it) == identity(&earlier.join(name)))
+        OsVfs::identity_of(&dir.join(name))
+            .is_some_and(|it| Some(it) == OsVfs::identity_of(&earlier.join(name)))
     };
     let mut shared: Vec<_> =
         tables.filter(|(name, _)| is_shared(name)).map(|(_, number)| number).collect();
     shared.sort_unstable();
     Ok(shared)
-}
-
-/// The device and inode of a file, which all its links share; `None` if there is no such file.
-fn identity(file: &Path) -> Option<(u64, u64)> {
-    match fs::metadata(file) {
-        #[cfg(unix)]
-        Ok(found) => Some((found.dev(), found.ino())),
-        _ => None,
-    }
 }
 
 /// Checks that a path may be removed: it does not exist, or is a directory with only store files.
@@ -449,7 +440,7 @@ pub(crate) fn remove(dir: &Path) -> Result<()> {
 
 /// Like [`remove`], but renames the directory first, so that a crash never leaves a half-removed
 /// store at the original path.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) fn retire(dir: &Path) -> Result<()> {
     let mut gone = dir.as_os_str().to_owned();
     gone.push(".gone");
@@ -463,7 +454,7 @@ pub(crate) fn retire(dir: &Path) -> Result<()> {
 
 /// Returns a directory's creation time in nanoseconds since 1970, if the file system records it. A
 /// copy has a new creation time, while a move keeps it.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) fn creation_time_ns(dir: &Path) -> Option<u64> {
     let made = fs::metadata(dir).and_then(|found| found.created()).ok()?;
     let since = made.duration_since(std::time::UNIX_EPOCH).ok()?;

@@ -57,20 +57,20 @@
 #![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]
 
 // The guide's async example needs tokio, which the server brings.
-#[cfg(all(doctest, feature = "server"))]
+#[cfg(all(doctest, feature = "server", unix))]
 #[doc = include_str!("../docs/library.md")]
 struct LibraryGuide;
 
 #[doc(alias("BackupEngine", "incremental backup"))]
 pub mod backup;
-#[cfg(all(feature = "cli", unix))]
+#[cfg(all(feature = "cli", not(target_family = "wasm")))]
 mod bench;
 #[cfg(all(feature = "browser", target_family = "wasm"))]
 mod browser;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[doc(hidden)]
 pub mod cluster;
 #[doc(hidden)]
@@ -82,7 +82,7 @@ pub mod format;
 #[doc(hidden)]
 pub mod inspect;
 mod keyspace;
-#[cfg(all(feature = "lab", unix))]
+#[cfg(all(feature = "lab", not(target_family = "wasm")))]
 #[doc(hidden)]
 pub mod lab;
 #[cfg(feature = "cli")]
@@ -94,7 +94,7 @@ pub mod page;
 #[doc(hidden)]
 pub mod record;
 pub mod runtime;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub mod server;
 #[cfg(test)]
 #[path = "../tests/support/mod.rs"]
@@ -136,7 +136,7 @@ pub use keyspace::{
     CodecError, EncodeKey, HandleKey, KeyPrefix, KeyRange, KeyspaceHandle, KeyspaceIter, NoBound,
     TypedKey, TypedKeyspace, TypedValue, UserKey, Writable,
 };
-#[cfg(all(feature = "lab", unix))]
+#[cfg(all(feature = "lab", not(target_family = "wasm")))]
 #[doc(hidden)]
 pub use lab as crash;
 #[doc(inline)]

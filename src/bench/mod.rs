@@ -12,7 +12,7 @@
 //! Results are also checked for correctness: reads report how many keys they found, and
 //! [`Bench::verify`] compares the store with the keys that the streams wrote.
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod load;
 mod metrics;
 mod runner;
@@ -28,7 +28,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) use load::{LoadSettings, load};
 pub(crate) use metrics::{Percentiles, StatsChange, stalls};
 pub(crate) use runner::{Second, WorkloadObserver};

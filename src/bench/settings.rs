@@ -16,8 +16,8 @@ pub(super) const LANES_PER_WORKLOAD: u64 = 1024;
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Settings {
     /// The workloads to run in order on the same store, separated by spaces or commas
-    #[cfg_attr(feature = "server", arg(required_unless_present = "server"))]
-    #[cfg_attr(not(feature = "server"), arg(required = true))]
+    #[cfg_attr(all(feature = "server", unix), arg(required_unless_present = "server"))]
+    #[cfg_attr(not(all(feature = "server", unix)), arg(required = true))]
     #[arg(value_name = "WORKLOAD", value_delimiter = ',')]
     pub workloads: Vec<Workload>,
     /// Number of keys, which is also the number of operations per workload

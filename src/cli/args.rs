@@ -5,7 +5,7 @@
 //! examples, and a test runs every example.
 
 mod compression;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod config;
 mod data;
 mod dump_programs;
@@ -241,10 +241,10 @@ fn parse_matches(define: fn() -> clap::Command, words: &[OsString]) -> ClapResul
 /// Parses the command line of `beach`, where keys and values may look like options.
 pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResult<Args> {
     let words: Vec<OsString> = words.into_iter().collect();
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     let words = config::with_config_file(words)?;
     let words = optional_kind::with_default_kind(definition::<Args>, words);
-    let args = match cfg!(unix).then(|| parse_fast_path(&words)).flatten() {
+    let args = match cfg!(not(target_family = "wasm")).then(|| parse_fast_path(&words)).flatten() {
         Some(args) => args,
         None => parse_any_command(&words)?,
     };
@@ -311,7 +311,6 @@ pub(crate) fn version() -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::ffi::OsStringExt;
 
     fn words(line: &[&str]) -> Vec<OsString> {
         std::iter::once("beach").chain(line.iter().copied()).map(OsString::from).collect()
@@ -355,7 +354,10 @@ mod tests {
 
     /// Values with hyphens, including ones that look like options, and bytes that are not UTF-8.
     #[test]
+    #[cfg(unix)]
     fn values_are_any_bytes() {
+        use std::os::unix::ffi::OsStringExt;
+
         for value in ["-", "-5", "-x", "--flag", "--flag=1", "---", ""] {
             let Some(Verb::Put(put)) = parsed(&["put", "k", value]).verb else { panic!("not put") };
             assert_eq!(put.value.unwrap(), value);

@@ -107,14 +107,14 @@ pub(crate) enum CommandError {
     Engine(Error),
     /// A server has the store open, and cannot run this command on a client's behalf.
     #[cfg_attr(
-        not(feature = "server"),
+        not(all(feature = "server", unix)),
         allow(dead_code, reason = "this build cannot reach a server")
     )]
     Served(Error),
     /// A server has the store open, but has no socket in the store's directory. Holds the server's
     /// address.
     #[cfg_attr(
-        not(feature = "server"),
+        not(all(feature = "server", unix)),
         allow(dead_code, reason = "this build cannot reach a server")
     )]
     ServedAt(Error, String),

@@ -7,20 +7,20 @@
 pub(crate) mod args;
 pub(crate) mod bulk;
 pub(crate) mod commands;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub mod crash;
 pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod local_cluster;
-#[cfg(not(unix))]
+#[cfg(target_family = "wasm")]
 mod no_progress;
 pub(crate) mod output;
 mod path_advice;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub(crate) mod progress;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod raft_log;
 pub(crate) mod scratch;
 pub(crate) mod signals;
@@ -42,10 +42,10 @@ pub(crate) use crate::text::{
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
 pub(crate) use exit::{CliResult, CommandError, Status, quoted};
-#[cfg(not(unix))]
+#[cfg(target_family = "wasm")]
 pub(crate) use no_progress::NoBar as ProgressBar;
 pub(crate) use output::Output;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;

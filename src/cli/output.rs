@@ -473,7 +473,7 @@ fn shortened(mut message: String) -> String {
 /// Prints the help, the version, or what is wrong with a command line.
 pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
     if !help.use_stderr() {
-        return match cfg!(unix) {
+        return match cfg!(not(target_family = "wasm")) {
             true => help.print().and_then(|()| io::stdout().flush()),
             false => write!(streams::stdout(), "{help}"),
         };
@@ -488,7 +488,7 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
     {
         text = format!("\x1b[1;{RED}merror:\x1b[0m{rest}");
     }
-    if cfg!(not(unix)) && help.kind() == clap::error::ErrorKind::InvalidSubcommand {
+    if cfg!(target_family = "wasm") && help.kind() == clap::error::ErrorKind::InvalidSubcommand {
         text += "Commands that write or repair need the installed program.\n";
     }
     streams::stderr().write_all(text.as_bytes())
@@ -501,9 +501,9 @@ pub(crate) fn preferred_width() -> Option<u16> {
 
 /// Returns the width of the terminal on standard error.
 fn stderr_width() -> Option<u16> {
-    #[cfg(unix)]
+    #[cfg(not(target_family = "wasm"))]
     return comfy_table::Table::new().use_stderr().width();
-    #[cfg(not(unix))]
+    #[cfg(target_family = "wasm")]
     None
 }
 

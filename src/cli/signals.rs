@@ -17,6 +17,7 @@ use crate::cli::{CliResult, CommandError};
 
 static EXIT_IMMEDIATELY: AtomicBool = AtomicBool::new(true);
 static CAUGHT: AtomicUsize = AtomicUsize::new(0);
+#[cfg(unix)]
 static TOO_LARGE: AtomicBool = AtomicBool::new(false);
 
 /// Installs the signal handlers; called once, when a binary starts.
@@ -44,7 +45,18 @@ pub(crate) fn install() -> io::Result<()> {
     flag::register(SIGXFSZ, &TOO_LARGE).map(drop)
 }
 
-#[cfg(not(unix))]
+/// Installs the handler for Ctrl-C, in the same order as on Unix.
+#[cfg(windows)]
+pub(crate) fn install() -> io::Result<()> {
+    use signal_hook::consts::SIGINT;
+    use signal_hook::flag;
+
+    flag::register_conditional_shutdown(SIGINT, 128 + SIGINT, &EXIT_IMMEDIATELY)?;
+    flag::register_usize(SIGINT, &CAUGHT, SIGINT as usize)?;
+    flag::register(SIGINT, &EXIT_IMMEDIATELY).map(drop)
+}
+
+#[cfg(target_family = "wasm")]
 pub(crate) fn install() -> io::Result<()> {
     Ok(())
 }

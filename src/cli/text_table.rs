@@ -45,13 +45,13 @@ impl TextTable {
         }
         let mut table = comfy_table::Table::new();
         table.load_style(presets::NOTHING);
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         table.force_no_tty();
         table.set_content_arrangement(ContentArrangement::Disabled);
         let header = |index: &usize| {
             let cell = Cell::new(self.header[*index].trim_end_matches('?'));
             match color {
-                #[cfg(unix)]
+                #[cfg(not(target_family = "wasm"))]
                 true => cell.add_attribute(comfy_table::Attribute::Bold),
                 _ => cell,
             }
@@ -80,7 +80,7 @@ impl TextTable {
                 });
             }
         }
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         if color {
             table.enforce_styling();
         }

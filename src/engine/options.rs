@@ -234,7 +234,7 @@ impl Options {
     }
 
     /// Gives a new store the same file permissions as the store in `dir`.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     pub(crate) fn permissions_of(mut self, dir: &std::path::Path) -> Options {
         let current = dir.join(crate::format::filename::CURRENT);
         self.vfs = self.vfs.with_permissions_of(&current).unwrap_or(self.vfs);

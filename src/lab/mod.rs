@@ -43,7 +43,7 @@ pub use fuzz as hostile;
 pub use kill::concurrent_faults as crowd;
 #[doc(hidden)]
 pub use model::history;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[doc(hidden)]
 pub use model::linearizability as linear;
 #[doc(hidden)]

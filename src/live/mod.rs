@@ -10,23 +10,23 @@
 //! - Without observers, a write costs a single check.
 
 mod axis;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod bytes;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod feed;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod json;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod keyspaces;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 pub(crate) mod practice;
 
 pub(crate) use axis::KeyAxis;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 pub(crate) use bytes::ShownFiles;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 pub use feed::EventFeed;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 pub(crate) use feed::FeedItem;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 pub(crate) use json::{ObserverState, trace_line};

@@ -9,16 +9,16 @@
 //! from a manifest.
 
 /// The number of entries at which the memtable of a practice store is full.
-#[cfg(any(feature = "server", feature = "browser", feature = "site"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser", feature = "site"))]
 pub(crate) const PRACTICE_ENTRIES: u64 = 4;
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
 
 /// The cluster page, which shares texts and styles with the store page.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 const CLUSTER: &str = include_str!("cluster.html");
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 const CLUSTER_STYLE: &str = include_str!("cluster.css");
 
 macro_rules! modules {
@@ -35,16 +35,16 @@ const MODULES: &[(&str, &str)] = modules!(
 );
 
 /// The additional modules of the cluster page.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 const CLUSTER_MODULES: &[(&str, &str)] = modules!("news" "cluster");
 
 /// The content security policy for pages from a server: they may access only that server.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// What users can do on the page.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PageMode {
     /// Get keys.
@@ -59,7 +59,7 @@ pub(crate) enum PageMode {
 }
 
 /// Returns the HTML of the front page for this mode.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) fn front(mode: PageMode) -> String {
     let mode = match mode {
         PageMode::Watch => return PAGE.to_owned(),
@@ -71,11 +71,11 @@ pub(crate) fn front(mode: PageMode) -> String {
 }
 
 /// An empty replay page, into which the web UI inserts the events that it has recorded.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 static EMPTY_FILM: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| film("[]"));
 
 /// Returns the content type and the content of a file below `/page/`.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) fn file(name: &str) -> Option<(&'static str, &'static str)> {
     match name {
         "page.css" => return Some(("text/css", STYLE)),

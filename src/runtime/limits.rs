@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use super::processors;
+
 /// The highest limit on open files that the system is certain to honor, if the hard limit does not
 /// show it.
 ///
@@ -14,12 +16,6 @@ const OPEN_FILES_CEILING: Option<u64> =
 
 /// The limit on open files before [`raise_open_files`] first changed it.
 static STARTING_OPEN_FILES: OnceLock<Rlimit> = OnceLock::new();
-
-/// Number of threads that can run at the same time.
-#[must_use]
-pub fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
 
 /// Maximum number of open files of this process.
 #[must_use]

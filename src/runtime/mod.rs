@@ -19,37 +19,53 @@ pub(crate) mod pages;
 #[doc(hidden)]
 pub mod parallel;
 #[cfg(unix)]
+mod process_group;
+#[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod processes;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod signals;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[doc(hidden)]
 pub mod sockets;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod streams;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub mod threads;
 #[cfg(target_os = "linux")]
 mod time_slice;
 #[cfg(target_os = "linux")]
 #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` records calls"))]
 pub(crate) mod trace;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod usage;
+#[cfg(windows)]
+mod windows;
 
 use std::fmt;
 use std::sync::Arc;
 
 #[cfg(target_family = "wasm")]
 pub use host::{self as limits, self as streams, self as threads};
+#[cfg(windows)]
+use windows::process_group;
+#[cfg(windows)]
+#[doc(hidden)]
+pub use windows::{limits, streams};
 
 /// The id of this process, for lock files. A browser has no process id, so this returns 1 there.
 pub(crate) fn process_id() -> u32 {
-    if cfg!(unix) { std::process::id() } else { 1 }
+    if cfg!(target_family = "wasm") { 1 } else { std::process::id() }
+}
+
+/// Number of threads that can run at the same time.
+#[doc(hidden)]
+#[must_use]
+pub fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 pub(crate) use std::thread::ThreadId;

@@ -1,22 +1,23 @@
 //! Starts, pauses, resumes and ends other processes.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
-};
+#[cfg(unix)]
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::Runtime;
+use super::process_group::{self, ProcessGroup};
+pub use super::process_group::{shell_command, was_killed};
 use super::threads::ThreadRuntime;
 #[cfg(target_os = "linux")]
 use super::trace;
 
 /// A signal to a process.
+#[cfg(unix)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessSignal {
     /// Pauses the process (SIGSTOP). For a child process, the call returns only when it has
@@ -29,6 +30,7 @@ pub enum ProcessSignal {
 }
 
 /// Sends a signal to a process. Does nothing if the process has exited.
+#[cfg(unix)]
 pub fn signal_process(id: u32, order: ProcessSignal) {
     let signal = match order {
         ProcessSignal::Pause => Signal::STOP,
@@ -86,6 +88,7 @@ impl ChildProcess {
     }
 
     /// Sends a signal to the child.
+    #[cfg(unix)]
     pub fn signal(&self, order: ProcessSignal) {
         signal_process(self.child.id(), order);
     }
@@ -98,7 +101,7 @@ impl ChildProcess {
     /// Kills the child with SIGKILL, unless it has exited, and waits for it. Its standard input is
     /// closed only after the kill.
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
-        self.child.kill()?;
+        process_group::kill(&mut self.child)?;
         self.wait()
     }
 }
@@ -254,12 +257,11 @@ impl Supervisor {
         wait: impl FnOnce(Child) -> io::Result<ExitStatus> + Send,
         mut meanwhile: impl FnMut() -> bool,
     ) -> io::Result<ExitStatus> {
-        command.process_group(0);
-        let (pid_sender, started) = mpsc::channel();
+        let (group_sender, started) = mpsc::channel();
         let (has_ended, caller) = (&AtomicBool::new(false), std::thread::current());
         let follow = move || -> io::Result<ExitStatus> {
-            let ended = command.spawn().and_then(|child| {
-                pid_sender.send(Pid::from_child(&child)).map_err(io::Error::other)?;
+            let ended = ProcessGroup::spawn(&mut command).and_then(|(child, group)| {
+                group_sender.send(group).map_err(io::Error::other)?;
                 wait(child)
             });
             // The flag is set before `meanwhile` is woken, so that it is not called once more.
@@ -273,7 +275,7 @@ impl Supervisor {
             let group = started.recv().ok();
             // A follower that panics finishes without setting the flag.
             while !has_ended.load(Ordering::SeqCst) && !follower.is_finished() && meanwhile() {}
-            group.map(kill_group);
+            group.as_ref().map(ProcessGroup::kill);
             (group, follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         });
         #[cfg(target_os = "linux")]
@@ -282,22 +284,19 @@ impl Supervisor {
         }
         // The process group is usually empty by now. Otherwise wait about a second at most: a zombie
         // stays in the group until it is reaped, which may never happen.
-        for _ in (0..1000).take_while(|_| group.is_some_and(kill_group)) {
+        for _ in (0..1000).take_while(|_| group.as_ref().is_some_and(ProcessGroup::kill)) {
             ThreadRuntime::default().sleep_us(1000);
         }
         ended
     }
 }
 
-/// Kills a process group. Returns whether the group had any member.
-fn kill_group(leader: Pid) -> bool {
-    kill_process_group(leader, Signal::KILL).is_ok()
-}
-
 // These earlier names keep existing programs compiling.
+#[cfg(unix)]
 #[doc(hidden)]
 pub use self::{ProcessSignal as ProcessOrder, signal_process as tell_process};
 
+#[cfg(unix)]
 #[doc(hidden)]
 impl ChildProcess {
     #[deprecated(note = "renamed to `signal`")]

@@ -1,8 +1,10 @@
 //! Polls the process's standard streams and pipes without reading or writing them.
 
+use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
 pub use std::io::{stderr, stdout};
 use std::os::fd::AsFd;
+pub use std::os::fd::AsFd as AsStream;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -28,6 +30,14 @@ pub fn is_deserted(output: &impl AsFd) -> bool {
     let mut polled = [PollFd::new(output, PollFlags::RDBAND)];
     poll(&mut polled, Some(&Timespec::default())).is_ok()
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+/// Opens standard input without its buffer.
+///
+/// # Errors
+/// Any error from the operating system.
+pub fn unbuffered_stdin() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
 /// Creates a pipe whose reading end is non-blocking.

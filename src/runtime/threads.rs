@@ -16,17 +16,28 @@ use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
+#[cfg(unix)]
 use rustix::time::{ClockId, clock_gettime};
 
 #[cfg(target_os = "linux")]
 use super::time_slice;
+#[cfg(windows)]
+use super::windows;
 use crate::runtime::inline::InlineRuntime;
 use crate::runtime::{Priority, Runtime, Step, StepFn, Worker};
 
 /// Microseconds of the system's monotonic clock, which is the same for all processes on a machine.
 #[must_use]
 pub fn system_monotonic_us() -> u64 {
-    let now = clock_gettime(ClockId::Monotonic);
+    cfg_select! {
+        windows => windows::monotonic_us(),
+        _ => clock_us(ClockId::Monotonic),
+    }
+}
+
+#[cfg(unix)]
+fn clock_us(clock: ClockId) -> u64 {
+    let now = clock_gettime(clock);
     now.tv_sec.unsigned_abs() * 1_000_000 + now.tv_nsec.unsigned_abs() / 1000
 }
 
@@ -67,11 +78,11 @@ impl Runtime for ThreadRuntime {
     fn machine_started_ms(&self) -> Option<u64> {
         // Get the uptime. On each platform, this clock keeps running while the machine is
         // suspended.
-        #[cfg(target_os = "linux")]
-        let up = clock_gettime(ClockId::Boottime);
-        #[cfg(not(target_os = "linux"))]
-        let up = clock_gettime(ClockId::Monotonic);
-        let up_ms = up.tv_sec.unsigned_abs() * 1000 + up.tv_nsec.unsigned_abs() / 1_000_000;
+        let up_ms = cfg_select! {
+            target_os = "linux" => clock_us(ClockId::Boottime) / 1000,
+            windows => windows::uptime_ms(),
+            _ => clock_us(ClockId::Monotonic) / 1000,
+        };
         self.now_ms().checked_sub(up_ms)
     }
 
@@ -109,6 +120,9 @@ pub fn thread_name() -> String {
 
 /// Kills this process immediately, like an external SIGKILL.
 pub fn kill_this_process() -> ! {
+    #[cfg(windows)]
+    windows::kill_this_process();
+    #[cfg(unix)]
     let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
     // If the signal fails, the process still must not continue.
     std::process::abort();

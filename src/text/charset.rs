@@ -52,7 +52,7 @@ pub(crate) fn utf8(
 }
 
 /// Reads all of `input` and converts it to UTF-8.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) fn read(input: impl Read + 'static) -> io::Result<String> {
     io::read_to_string(utf8(Box::new(BufReader::new(input)), None)?)
 }

@@ -18,7 +18,7 @@ pub(crate) fn parse(text: &str) -> Result<u64, String> {
     let now = DateTime::from_timestamp_millis(ThreadRuntime::default().now_ms().cast_signed());
     let time_ms = parse_at(text.trim(), now.unwrap_or_default().with_timezone(&Local));
     let time_ms = time_ms.and_then(|ms| u64::try_from(ms).ok());
-    let forms = if cfg!(unix) { FORMS } else { ZONED_FORMS };
+    let forms = if cfg!(target_family = "wasm") { ZONED_FORMS } else { FORMS };
     time_ms.ok_or_else(|| format!("expected a time in 1970 or later, such as {forms}"))
 }
 
@@ -34,7 +34,7 @@ fn parse_at(text: &str, now: DateTime<Local>) -> Option<i64> {
     if let Ok(time) = text.parse::<DateTime<chrono::FixedOffset>>() {
         return Some(time.timestamp_millis());
     }
-    if cfg!(not(unix)) {
+    if cfg!(target_family = "wasm") {
         return None;
     }
     let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));

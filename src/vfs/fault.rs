@@ -11,8 +11,8 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::Errno;
 use parking_lot::Mutex;
-use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 

@@ -76,6 +76,11 @@ impl HostVfs {
     }
 
     pub(crate) fn hand_over_store(_: &Path, _: &Path) {}
+
+    /// Returns `None`, because a browser has no hard links.
+    pub(crate) fn identity_of(_: &Path) -> Option<(u64, u128)> {
+        None
+    }
 }
 
 impl File for HostFile {
@@ -162,17 +167,4 @@ impl Vfs for HostVfs {
     fn lock(&self, path: &Path, _: &[u8]) -> Result<Box<dyn Lock>> {
         refused(path)
     }
-}
-
-/// The errors of the simulated disk on WebAssembly, which has no errno values.
-pub(super) struct Errno;
-
-impl Errno {
-    pub(super) const BADF: ErrorKind = ErrorKind::PermissionDenied;
-    pub(super) const EXIST: ErrorKind = ErrorKind::AlreadyExists;
-    pub(super) const FBIG: ErrorKind = ErrorKind::FileTooLarge;
-    pub(super) const ISDIR: ErrorKind = ErrorKind::IsADirectory;
-    pub(super) const NOENT: ErrorKind = ErrorKind::NotFound;
-    pub(super) const NOTDIR: ErrorKind = ErrorKind::NotADirectory;
-    pub(super) const WOULDBLOCK: ErrorKind = ErrorKind::WouldBlock;
 }

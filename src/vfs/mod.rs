@@ -3,13 +3,18 @@
 //! [`os`] is the real file system and the only user of `std::fs`; [`sim`] is a simulated disk in
 //! memory that tracks what is durable; [`fault`] wraps another file system and injects errors.
 
-#[cfg(unix)]
+#[cfg(not(unix))]
+mod errno;
+#[cfg(not(target_family = "wasm"))]
 pub mod fault;
 #[cfg(target_family = "wasm")]
 pub mod host;
 #[cfg(unix)]
 pub mod os;
 pub mod sim;
+#[cfg(windows)]
+#[doc(hidden)]
+pub mod windows;
 
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -17,12 +22,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::error::{Error, Result};
+#[cfg(not(unix))]
+use errno::Errno;
 #[cfg(target_family = "wasm")]
 pub use host as os;
-#[cfg(target_family = "wasm")]
-use host::Errno;
 #[cfg(unix)]
 use rustix::io::Errno;
+#[cfg(windows)]
+#[doc(inline)]
+pub use windows as os;
+
+/// The name that `network_name` returns for a file system that cannot sync directories.
+const CANNOT_SYNC: &str = "no directory fsync";
 
 /// How [`Vfs::open`] opens an existing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -273,4 +284,9 @@ pub fn read_all(file: &dyn File, size_max: u64) -> Result<Vec<u8>> {
 fn pid_in(text: &[u8]) -> Option<u32> {
     let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     std::str::from_utf8(&text[..digits]).ok()?.parse().ok()
+}
+
+/// Replaces an empty path, which `Path::parent` returns for a bare name, by the current directory.
+fn dir_or_current(path: &Path) -> &Path {
+    if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }

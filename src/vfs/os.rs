@@ -26,7 +26,7 @@ use std::io::{self, ErrorKind};
 #[cfg(any(target_os = "linux", target_os = "android"))]
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -35,14 +35,11 @@ use rustix::fs::{AtFlags, CWD, Dev, Dir, Gid, Mode, OFlags, Uid, fstat, statat};
 use rustix::io::Errno;
 
 use crate::error::{Error, Result};
-use crate::vfs::{Access, File, Fill, Lock, Vfs, partial_write_error};
+use crate::vfs::{Access, CANNOT_SYNC, File, Fill, Lock, Vfs, dir_or_current, partial_write_error};
 use allocate::{reserve, write_zeros};
 use fork::Process;
 use network::network;
 use permissions::Template;
-
-/// The name that `network_name` returns for a file system that cannot sync directories.
-const CANNOT_SYNC: &str = "no directory fsync";
 
 /// The operating system's file system, with any directories that `Vfs::hold_dir` keeps open.
 #[derive(Clone, Debug, Default)]
@@ -80,6 +77,11 @@ impl OsVfs {
         use rustix::fs::Access;
         let allowed = rustix::fs::access(dir_or_current(dir), Access::WRITE_OK | Access::EXEC_OK);
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
+    }
+
+    /// Returns a value that all hard links to a file share, or `None` if there is no such file.
+    pub(crate) fn identity_of(file: &Path) -> Option<(u64, u128)> {
+        fs::metadata(file).ok().map(|found| (found.dev(), found.ino().into()))
     }
 
     /// Resolves a path to a directory descriptor and a relative path. Uses the most recent
@@ -334,11 +336,6 @@ impl Vfs for OsVfs {
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {
         lock::take(self, path, content)
     }
-}
-
-/// Replaces an empty path, which `Path::parent` returns for a bare name, by the current directory.
-fn dir_or_current(path: &Path) -> &Path {
-    if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
 
 /// Whether the system or the file system does not implement a call. `ENOTSUP` and `EOPNOTSUPP` are

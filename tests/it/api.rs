@@ -4,12 +4,14 @@ mod clones;
 mod cold_reads;
 mod cursors;
 mod directories;
+#[cfg(unix)]
 mod examples;
 mod expired;
 mod limits;
 mod memory;
 mod readers;
 mod stats;
+#[cfg(unix)] // Windows refuses to remove a locked store.
 mod vanishing;
 
 use std::collections::BTreeMap;

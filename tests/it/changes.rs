@@ -510,7 +510,7 @@ fn a_flush_during_a_transaction_reaches_consumers_in_other_processes() -> Result
         let store = db.clone();
         db.transact_with(Durability::Buffered, move |_| -> Result<()> {
             pauses.0.wait();
-            crate::server::until("the flush ends", || (store.stats().flushes > 0).then_some(()));
+            crate::support::until("the flush ends", || (store.stats().flushes > 0).then_some(()));
             std::thread::sleep(Duration::from_millis(20));
             Ok(())
         })

@@ -54,7 +54,15 @@ fn parsed(line: &str) -> Value {
 fn run_tool(tool: &str, dir: &Path, words: &[&str]) -> ToolOutput {
     let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
-    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
+    let text = |bytes: &[u8]| {
+        let text = String::from_utf8(bytes.to_vec()).expect("text");
+        // The tests expect Unix paths. JSON doubles a backslash.
+        if cfg!(windows) {
+            text.replace(r"sand\\", "sand/").replace(r"sand\", "sand/")
+        } else {
+            text
+        }
+    };
     let code = output.status.code().expect("an exit");
     ToolOutput { code, out: text(&output.stdout), err: text(&output.stderr) }
 }
@@ -380,7 +388,7 @@ fn the_wrong_kind_of_file_names_the_tool_for_it() {
         (SST, "sand/photo.jpg", "begins with"),
         (MANIFEST, "sand/photo.jpg", "begins with"),
         (WAL, "sand/CURRENT", "CURRENT"),
-        (WAL, "sand/nowhere", "no such file"),
+        (WAL, "sand/nowhere", if cfg!(windows) { "could not open" } else { "no such file" }),
     ] {
         let dump = beach.run(tool, &[file]);
         assert_eq!((dump.code, dump.out.as_str()), (5, ""), "{tool} {file}: {}", dump.err);

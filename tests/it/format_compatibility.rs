@@ -243,6 +243,7 @@ fn stores_of_all_formats_can_be_read_and_written() {
             assert_eq!(reader.prefix(users).count(), 0);
             let refused = Db::open(&copy).and_then(|db| db.put("later", "than format 1"));
             let Err(Error::Outdated { .. }) = refused else { panic!("{refused:?}") };
+            drop(reader);
             fs::remove_dir_all(&copy).expect("remove");
             let mut load = assert_cmd::Command::cargo_bin("beach").expect("the tool");
             load.arg("--db").arg(&copy).args(["load", "-"]).write_stdin(dump(&kept));
@@ -297,6 +298,7 @@ fn assert_covers_format(fixtures: &Path) {
 
 /// `docs/formats/read_store.py` is based only on the format documentation next to it, not on this library.
 #[test]
+#[cfg_attr(windows, ignore = "the test needs python3")]
 fn a_reader_written_from_the_format_docs_reads_the_fixtures() {
     for (version, name) in stores().step_by(by_tier(6, 1)) {
         let dump = fixtures(version).join(format!("{name}.ndjson"));

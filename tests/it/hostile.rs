@@ -123,6 +123,7 @@ fn a_target_that_breaks_is_reported() {
 
 /// `TARGETS` and `fuzz/fuzz_targets` have the same names, and the corpus is within its size limit.
 #[test]
+#[cfg_attr(windows, ignore = "two targets need the server")]
 fn every_target_is_fuzzed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
     let manifest =

@@ -71,7 +71,7 @@ fn each_campaign_ends_with_the_guarantee_that_held() {
         ("damage --cycles 1", "no corrupt data was returned: "),
         ("repair --cycles 1", "every repair was correct: "),
         ("crowd --cycles 1", "nothing was lost: "),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         ("server --dir store --cycles 1", "nothing was lost: "),
     ] {
         assert_ends_with_sentence(command, start);
@@ -228,7 +228,7 @@ fn a_block_does_not_vouch_for_itself() {
 
 /// A second run in the same directory is rejected. It would otherwise report the earlier run's data
 /// as a violation, or modify a user's store.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[test]
 fn servers_are_killed_only_in_an_empty_directory() {
     let home = tempfile::tempdir().expect("a directory");

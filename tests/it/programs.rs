@@ -117,7 +117,7 @@ fn the_examples_for_testing_your_program_work() {
 
 /// Three concurrent writers use a server that is killed together with them. The script also uses
 /// batches, deletes and keyspaces. The store's earlier content survives.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn writers_that_use_a_server_lose_nothing() {

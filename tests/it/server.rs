@@ -31,9 +31,10 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::skips::{Need, probe, skip};
+pub(crate) use crate::support::until;
 
 /// A server in its own process, which is killed when the test ends.
 pub(crate) struct ServerProcess {
@@ -101,19 +102,6 @@ pub(crate) fn free_port() -> u16 {
     // Probe by connecting, not by binding: a process that another test spawns at that moment would
     // inherit the socket and briefly keep the port.
     ports.find(|port| TcpStream::connect(("127.0.0.1", *port)).is_err()).expect("a port")
-}
-
-/// Polls until the closure returns `Some`, and panics after a minute, which is long enough for a
-/// slow machine.
-pub(crate) fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = poll() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Another program's process, which is killed when the test ends.

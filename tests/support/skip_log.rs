@@ -7,5 +7,9 @@ use std::path::PathBuf;
 /// Cargo is the parent of every test program, so its process id identifies the run.
 pub(crate) fn path() -> PathBuf {
     let program = std::env::current_exe().expect("the path of this program");
-    program.with_file_name(format!("skipped-{}.txt", std::os::unix::process::parent_id()))
+    let run = cfg_select! {
+        unix => std::os::unix::process::parent_id(),
+        _ => 0,
+    };
+    program.with_file_name(format!("skipped-{run}.txt"))
 }

@@ -81,7 +81,7 @@ mod tests {
             let mut commands: Vec<_> = visible.map(|it| it.get_name()).chain(["help"]).collect();
             let groups = of(program.get_name()).iter();
             let mut grouped: Vec<_> = groups.flat_map(|(_, names)| names.split(' ')).collect();
-            if cfg!(not(feature = "server")) {
+            if cfg!(not(all(feature = "server", unix))) {
                 grouped.retain(|name| commands.contains(name));
             }
             commands.sort_unstable();

@@ -39,7 +39,7 @@ pub(super) fn with_layout(program: Command, is_long: bool) -> Command {
 
 /// Prepares a program and all its commands for manual pages. A page must be complete on its own, so
 /// it describes the global options that apply. The examples are stored as `before_help`.
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn for_manual(program: Command) -> Command {
     map_commands(program, &|command, path| {
         let command = command.before_help(examples(path).unwrap_or_default());
@@ -48,7 +48,7 @@ pub(crate) fn for_manual(program: Command) -> Command {
 }
 
 /// Lists the names of the commands of `beach`, group by group.
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 pub(crate) fn overview() -> String {
     let program = super::definition::<super::Args>();
     let line = |(heading, names): &groups::Group| {

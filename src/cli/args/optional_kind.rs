@@ -29,7 +29,7 @@ pub(super) fn with_default_kind(
     let mut without_next = words.clone();
     without_next[index] = "--decode=chromium".into();
     let next = without_next.remove(index + 1);
-    if next.to_string_lossy().contains(['.', '/'])
+    if next.to_string_lossy().contains(['.', '/', std::path::MAIN_SEPARATOR])
         || OsVfs.exists(Path::new(&next)).unwrap_or(false)
         || define().find_subcommand(&next).is_some()
         || error(&without_next) == Some(ErrorKind::MissingRequiredArgument)

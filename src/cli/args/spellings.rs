@@ -48,7 +48,7 @@ pub(super) fn choose_store(args: &mut Args, matches: &ArgMatches) -> ClapResult<
         args.store.db = Some(dir.clone());
     }
     // `$BEACH_DB` names the user's real store, which a benchmark must not fill with scratch data.
-    #[cfg(unix)]
+    #[cfg(not(target_family = "wasm"))]
     if let Some(Verb::Bench(bench)) = &args.verb
         && !bench.settings.use_existing
         && !is_db_explicit

@@ -17,12 +17,22 @@ const POINTERS: [(&str, &str); 3] = [
     ("use", "`--keyspace NAME` selects a keyspace; `use` works only at the prompt and in scripts"),
 ];
 
+/// The commands of `beach` and `beach-crash` that only Unix has.
+const UNIX_ONLY: [&str; 7] = ["serve", "cluster", "play", "user", "cert", "server", "mutants"];
+
 /// Removes destructive commands from an error's suggestions, and adds a tip for a known habit.
 pub(super) fn improve(
     mut error: clap::Error,
     program: &Command,
     words: &[OsString],
 ) -> clap::Error {
+    if cfg!(windows)
+        && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && UNIX_ONLY.contains(&name.as_str())
+    {
+        let why = format!("the command '{name}' is not available on Windows\n");
+        return clap::Error::raw(error.kind(), why);
+    }
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);

@@ -17,11 +17,11 @@ use crate::text::{datetime, parse_duration};
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Verb {
     /// Store a value under a key
-    #[cfg_attr(unix, command(visible_alias = "set"))]
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(visible_alias = "set"))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Put(PutArgs),
     /// Add to the integer under a key and print the sum
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Incr(IncrArgs),
     /// Print the values of keys; exit with 1 if any is absent
     Get(GetArgs),
@@ -37,21 +37,21 @@ pub(crate) enum Verb {
         key: OsString,
     },
     /// Set or remove the TTL of a key; exit with 1 if it is absent
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Expire(ExpireArgs),
     /// Rename a key atomically; exit with 1 if it is absent
     ///
     /// The key keeps its value, its TTL and any tag that was set through the Rust library. If NEW
     /// exists, it is overwritten, unless you give --if-absent.
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Rename(RenameArgs),
     /// Delete keys; absent keys are not an error
     ///
     /// After deleting a prefix or a range, `del` prints an undo command on standard error. The undo
     /// command also reverts any later writes in the range. If you need it, run it soon, because
     /// compactions remove the deleted values.
-    #[cfg_attr(unix, command(visible_aliases = ["rm", "delete", "remove"]))]
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(visible_aliases = ["rm", "delete", "remove"]))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Del(DelArgs),
     /// List keys and values in key order
     #[command(visible_aliases = ["ls", "list"])]
@@ -60,11 +60,11 @@ pub(crate) enum Verb {
     #[command(mut_arg("selector", |it| it.value_name("PATTERN").help("The same as --match PATTERN")))]
     Keys(ScanArgs),
     /// Apply puts, deletes, increments and conditions from a file, in atomic batches
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Apply(ApplyArgs),
     /// Import a dump, or a CSV, TSV or JSON file, into the store
-    #[cfg_attr(unix, command(visible_alias = "import"))]
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(visible_alias = "import"))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Load(LoadArgs),
     /// Export the store or one keyspace as text with a checksum
     #[command(visible_alias = "export")]
@@ -81,7 +81,7 @@ pub(crate) enum Verb {
     /// option. The exit status is 4 if the required WALs have been deleted, or if the position
     /// comes from another store or from before a restore. In that case, resync: discard the data
     /// that you built from the feed, and start again without --after.
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Changes {
         /// Start after this position; `now` prints only future changes
         #[arg(long = "after", visible_alias = "since", value_name = "POSITION")]
@@ -97,11 +97,11 @@ pub(crate) enum Verb {
         drop: Option<String>,
     },
     /// Flush the data that is only in the WAL to an SSTable
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Flush,
     /// Write a snapshot of the store to a new directory, hard-linking SSTables where possible
-    #[cfg_attr(not(unix), command(skip))]
-    #[cfg_attr(unix, command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty"))))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(mut_arg("dir", |it| it.help("The new store's directory; it must be absent or empty"))))]
     Checkpoint(Destination),
     /// Back up the store into a directory of backups and print the backup's path
     ///
@@ -112,14 +112,14 @@ pub(crate) enum Verb {
     /// A backup on the same disk as the store shares files with the store. It protects against
     /// mistakes but not against disk failure, so keep backups on another disk as well. Verify a
     /// whole backup from time to time, with: beach --db BACKUP check
-    #[cfg_attr(not(unix), command(skip))]
-    #[cfg_attr(unix, command(mut_arg("dir", |it| it.help("The directory for this store's backups"))))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(mut_arg("dir", |it| it.help("The directory for this store's backups"))))]
     Backup(BackupArgs),
     /// Create a store from a backup
     ///
     /// The backup is verified first. The store must not exist yet. The restored store shares no
     /// files with the backup.
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Restore {
         /// A backup, or a directory of backups; from a directory, the newest backup is restored
         backup: PathBuf,
@@ -132,7 +132,7 @@ pub(crate) enum Verb {
     /// needs as much free space as its input SSTables take up. Interrupting it loses no data, and
     /// completed compactions are kept. If a server has the store open, the server runs the
     /// compaction, and continues even if this command is interrupted.
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Compact {
         #[command(flatten)]
         range: RangeArgs,
@@ -173,8 +173,8 @@ pub(crate) enum Verb {
     /// whole keys in a range. Such keys and ranges are reported as unknown, with exit status 6.
     /// Act quickly, and do not run `compact` first: compactions remove old values, and only the
     /// most recent WALs are retained.
-    #[cfg_attr(unix, command(visible_alias = "undo"))]
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(not(target_family = "wasm"), command(visible_alias = "undo"))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Rewind(RewindArgs),
     /// Trace a get, or explain an error code such as BW002
     Explain(ExplainArgs),
@@ -192,7 +192,7 @@ pub(crate) enum Verb {
     /// in other SSTables or WALs are listed by name: as `older` if an older value survived, and as
     /// `missing` if no value survived. Any other lost keys can be found only in a backup: compare
     /// the backup with the repaired copy using `beach diff`.
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Repair(RepairArgs),
     /// Show the operations in the write-ahead log (WAL)
     #[command(disable_help_flag = true)]
@@ -207,29 +207,29 @@ pub(crate) enum Verb {
     ///
     /// The benchmark runs in a temporary directory, or in the directory given by --db. It ignores
     /// $BEACH_DB, unless you give --use-existing.
-    #[cfg(unix)]
+    #[cfg(not(target_family = "wasm"))]
     #[cfg_attr(
-        feature = "server",
+        all(feature = "server", unix),
         command(mut_arg("server", |it| it.value_parser(crate::cli::commands::serve::parse_address)))
     )]
     Bench(Box<BenchArgs>),
     /// Serve the store to Redis clients until interrupted
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Serve(Box<crate::cli::commands::serve::ServeArgs>),
     /// Show and change the members of a cluster of servers
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Cluster(crate::cli::commands::cluster::ClusterArgs),
     /// Open a practice store in the browser
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Play(crate::cli::commands::play::PlayArgs),
     /// Manage a server's users and their permissions
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     User(crate::cli::commands::user::UserArgs),
     /// Create a self-signed certificate for trying out TLS
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Cert(crate::cli::commands::cert::CertArgs),
     /// Build a store from real data, break it, and explain what happens
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Tour {
         /// Build the store here and keep it [default: a temporary directory]
         #[arg(long)]
@@ -239,13 +239,13 @@ pub(crate) enum Verb {
         pause: bool,
     },
     /// Print a completion script for a shell
-    #[cfg(unix)]
+    #[cfg(not(target_family = "wasm"))]
     Completions {
         /// The shell
         shell: clap_complete::Shell,
     },
     /// Print the manual page
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Man {
         /// Print the page of this command
         command: Option<String>,
@@ -256,12 +256,12 @@ pub(crate) enum Verb {
 }
 
 /// `bench`.
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct BenchArgs {
     #[command(flatten)]
     pub settings: crate::bench::Settings,
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     #[command(flatten)]
     pub load: crate::bench::LoadSettings,
 }

@@ -24,7 +24,7 @@ pub(super) use lsm::{lsm, print_levels, print_lsm};
 
 /// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if let Some(counts) = super::remote::RemoteStore::compact(args, &[b"LOG"])? {
         return out.end(Status::Done, fields!(tables: counts.first()));
     }
@@ -39,7 +39,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
 /// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
     store::warn_of_missing_parent(target, out);
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     super::staleness::warn_if_stale(args.store.dir()?, out);
     let made = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
@@ -65,7 +65,9 @@ pub(super) fn stats(
     out: &mut Output,
 ) -> CliResult {
     match options.watch {
-        Some(every) if cfg!(unix) => return watch::watch(args, every, options.count, out),
+        Some(every) if cfg!(not(target_family = "wasm")) => {
+            return watch::watch(args, every, options.count, out);
+        }
         Some(_) => return Err(CommandError::needs_the_program()),
         None => {}
     }

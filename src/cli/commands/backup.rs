@@ -16,7 +16,7 @@ use crate::vfs::os::OsVfs;
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
     let (store, dir) = (args.store.dir()?, backup_args.destination.path());
     store::warn_of_missing_parent(dir, out);
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     super::staleness::warn_if_stale(store, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {

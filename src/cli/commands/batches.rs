@@ -6,7 +6,7 @@
 
 use std::ops::Bound;
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use super::store;
 use crate::cli::{Args, CliResult, Output};
@@ -21,7 +21,7 @@ use crate::{
 pub(super) struct BatchWriter<'a> {
     args: &'a Args,
     durability: Durability,
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     server: Option<RemoteStore>,
     /// The store's last sequence number. `None` until this process has opened the store.
     seqno: Option<SeqNo>,
@@ -34,7 +34,7 @@ impl<'a> BatchWriter<'a> {
         Ok(BatchWriter {
             args,
             durability,
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             server: None,
             seqno: None,
             had_directory: args.store.dir()?.exists(),
@@ -53,7 +53,7 @@ impl<'a> BatchWriter<'a> {
             return Ok(BatchEnd::Written(Vec::new()));
         }
         let durability = self.durability;
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         if let Some(server) = self.server(out)? {
             return server.commit(&batch);
         }
@@ -66,7 +66,7 @@ impl<'a> BatchWriter<'a> {
     /// Returns a sequence number that covers all batches written so far. Creates the store if it
     /// does not exist yet.
     pub(super) fn seqno(&mut self, out: &mut Output) -> CliResult<SeqNo> {
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         if (self.server.is_some() || self.seqno.is_none())
             && let Some(server) = self.server(out)?
         {
@@ -81,9 +81,9 @@ impl<'a> BatchWriter<'a> {
 
     /// Whether the next batch goes through a server.
     pub(super) fn is_served(&mut self, _out: &mut Output) -> CliResult<bool> {
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         return Ok(self.server(_out)?.is_some());
-        #[cfg(not(feature = "server"))]
+        #[cfg(not(all(feature = "server", unix)))]
         Ok(false)
     }
 
@@ -101,7 +101,7 @@ impl<'a> BatchWriter<'a> {
 
     /// Returns the server that has the store open. If there is no server, opens the store in this
     /// process and returns `None`.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     fn server(&mut self, out: &mut Output) -> CliResult<Option<&mut RemoteStore>> {
         if self.server.is_none() && store::kept(self.args.store.dir()?).is_none() {
             self.server = RemoteStore::of(self.args)?;

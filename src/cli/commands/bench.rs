@@ -1,7 +1,7 @@
 //! `bench`: runs workloads on a store and prints the results as tables or JSON.
 
 mod compare;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod load;
 mod print;
 mod watcher;
@@ -30,7 +30,7 @@ struct WorkloadRun {
 
 /// Runs the workloads.
 pub(super) fn bench(args: &Args, options: &BenchArgs, out: &mut Output) -> CliResult {
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if let Some(address) = options.load.server {
         return load::run(address, &options.settings, &options.load, out);
     }

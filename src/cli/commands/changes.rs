@@ -20,7 +20,7 @@ pub(super) fn changes(
     let mut feed = store::read(args, out, |db| ChangeLines::since(&db, since))?;
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     let mut monitor = super::staleness::FeedMonitor::default();
     loop {
         let (change, mut lines) = (feed.changes.next().transpose()?, Vec::new());
@@ -36,7 +36,7 @@ pub(super) fn changes(
         out.bytes(&lines)?;
         if change.is_none() {
             out.flush_stdout()?;
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             monitor.check(args.store.dir()?, out)?;
             if !follow {
                 break;
@@ -53,7 +53,7 @@ pub(super) fn changes(
 
 /// Asks the server, if one is running, to sync its buffered writes.
 fn request_sync(_dir: &std::path::Path) {
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if let Some(mut server) = crate::server::RespClient::connect_local(_dir) {
         // If the sync fails, the writes are not durable, so it is correct not to show them.
         let _ = server.call(&["CHANGES"]);

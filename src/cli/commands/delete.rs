@@ -115,9 +115,9 @@ fn hint_how_to_undo(args: &Args, range: &KeyRange, seq: u64, out: &mut Output) -
         "{beach}{keyspace}{enc} rewind{selection} --to-seq {seq} | {beach} apply --batch 1000"
     );
     // Each node of a cluster has its own sequence numbers, and `seq` comes from the leader.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     let is_in_cluster = crate::cluster::is_of_cluster(dir);
-    #[cfg(not(feature = "server"))]
+    #[cfg(not(all(feature = "server", unix)))]
     let is_in_cluster = false;
     let condition = if is_in_cluster { ", with the leader's directory as --db" } else { "" };
     if command.len() > COMMAND_SIZE_MAX {

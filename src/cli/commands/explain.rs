@@ -1,6 +1,6 @@
 //! `explain`: traces a get, or prints the documentation of a finding code.
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod served;
 
 use std::ffi::OsStr;
@@ -49,9 +49,9 @@ fn codes(out: &mut Output) -> CliResult {
 
 fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     let key = args.common.decode("KEY", key)?;
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     let served = served::trace(args, &key, out)?;
-    #[cfg(not(feature = "server"))]
+    #[cfg(not(all(feature = "server", unix)))]
     let served = None;
     let is_served = served.is_some();
     let (trace, value) = match served {

@@ -28,9 +28,9 @@ const PAIR_OVERHEAD: usize = 100;
 pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>> {
     let reads = match verb {
         Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Completions { .. } => return Ok(None),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
         Verb::Get(_) | Verb::Exists { .. } | Verb::Scan(_) | Verb::Dump(_) => true,

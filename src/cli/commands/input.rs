@@ -66,8 +66,8 @@ pub(super) fn to_command_error(file: &Path, problem: InputError) -> CommandError
 /// errors may wrap a [`CommandError`].
 struct LockReleasingReader<R>(R);
 
-#[cfg(unix)]
-impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
+#[cfg(not(target_family = "wasm"))]
+impl<R: Read + crate::runtime::streams::AsStream> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         use std::time::Duration;
 
@@ -92,7 +92,7 @@ impl<R: Read + std::os::fd::AsFd> Read for LockReleasingReader<R> {
     }
 }
 
-#[cfg(not(unix))]
+#[cfg(target_family = "wasm")]
 impl<R: Read> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.0.read(bytes)

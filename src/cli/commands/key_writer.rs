@@ -1,11 +1,14 @@
 //! Performs the write of `put`, `incr`, `expire`, `rename` or `del`, in this process or through the
 //! server that has the store open.
-#![cfg_attr(not(feature = "server"), allow(unused_variables, reason = "no store is served"))]
+#![cfg_attr(
+    not(all(feature = "server", unix)),
+    allow(unused_variables, reason = "no store is served")
+)]
 
 use std::rc::Rc;
 use std::time::Duration;
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use super::store_kind::StoreKind;
 use super::{range, store};
@@ -23,7 +26,7 @@ pub(super) struct KeyWriter<'a> {
 
 enum Target {
     Local(Rc<Db>),
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Served(RemoteStore),
 }
 
@@ -52,7 +55,7 @@ impl<'a> KeyWriter<'a> {
         out: &mut Output,
     ) -> CliResult<KeyWriter<'a>> {
         let target = match kind {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             StoreKind::Served(server) => Target::Served(server),
             _ => Target::Local(store::open_writer(args, if_missing == IfMissing::Create, out)?),
         };
@@ -61,7 +64,7 @@ impl<'a> KeyWriter<'a> {
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], ttl: Option<Duration>) -> CliResult<()> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.put((key, value), ttl, false, None).map(drop),
             Target::Local(db) => {
                 let mut batch = WriteBatch::new();
@@ -83,7 +86,7 @@ impl<'a> KeyWriter<'a> {
         ttl: Option<Duration>,
     ) -> CliResult<bool> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.put((key, new), ttl, old.is_none(), old.as_deref()),
             Target::Local(db) => {
                 let keyspace =
@@ -104,7 +107,7 @@ impl<'a> KeyWriter<'a> {
     /// Adds to a number and returns the sum.
     pub(super) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.increment(key, by),
             Target::Local(db) => {
                 let key = store::keyspace(self.args, db)?.key(key);
@@ -118,7 +121,7 @@ impl<'a> KeyWriter<'a> {
     /// the key. Returns whether the key existed.
     pub(super) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.expire(key, ttl),
             Target::Local(db) => {
                 let key = store::existing_keyspace(self.args, db)?.key(key);
@@ -146,7 +149,7 @@ impl<'a> KeyWriter<'a> {
         if_absent: bool,
     ) -> CliResult<RenameOutcome> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.rename(old, new, if_absent),
             Target::Local(db) => {
                 let keyspace = store::existing_keyspace(self.args, db)?;
@@ -173,7 +176,7 @@ impl<'a> KeyWriter<'a> {
         range: Option<KeyRange>,
     ) -> CliResult<Option<u64>> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => {
                 let ends: Option<(&[u8], &[u8])> = range.as_ref().map(|range| {
                     [&range.from, &range.to].map(|end| end.as_deref().unwrap_or_default()).into()
@@ -203,7 +206,7 @@ impl<'a> KeyWriter<'a> {
     /// Atomically deletes the keys that match a glob pattern, and returns their number.
     pub(super) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.delete_matching(pattern),
             Target::Local(db) => {
                 // This process holds the store's lock, so no write can come between the scan and
@@ -229,7 +232,7 @@ impl<'a> KeyWriter<'a> {
     /// Deletes a key only if its current value equals `old`. Returns whether it did.
     pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.delete_if(key, old),
             Target::Local(db) => {
                 let key = store::existing_keyspace(self.args, db)?.key(key);
@@ -241,7 +244,7 @@ impl<'a> KeyWriter<'a> {
     /// Prints a hint if the keyspace of `--in` does not exist.
     pub(super) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) {
         match &mut self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.hint_if_unknown_keyspace(self.args, out),
             Target::Local(db) => store::hint_if_unknown_keyspace(self.args, db, out),
         }
@@ -250,7 +253,7 @@ impl<'a> KeyWriter<'a> {
     /// Closes the store, and returns its last sequence number.
     pub(super) fn close(self) -> CliResult<u64> {
         match self.target {
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             Target::Served(mut server) => server.last_seqno(),
             Target::Local(db) => {
                 let seqno = db.snapshot().seqno();

@@ -1,5 +1,8 @@
 //! `put`, `incr`, `get`, `exists`, `ttl`, `expire`, `rename`, `scan`.
-#![cfg_attr(not(feature = "server"), allow(unused_variables, reason = "no store is served"))]
+#![cfg_attr(
+    not(all(feature = "server", unix)),
+    allow(unused_variables, reason = "no store is served")
+)]
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -11,7 +14,7 @@ use super::records::RecordView;
 use super::store_kind::StoreKind;
 use super::{input, range, store};
 use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs, ScanArgs};
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, bulk, encode, fields,
@@ -237,7 +240,7 @@ fn read(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult<(Vec<FoundValue>, u64)> {
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if let StoreKind::Served(mut server) = kind {
         let values = keys.iter().map(|key| server.get(key)).collect::<CliResult<Vec<_>>>()?;
         if values.iter().all(Option::is_none) {
@@ -336,7 +339,7 @@ pub(super) fn scan(
     if kind.is_foreign() {
         hint_at_other_families(args, out);
     }
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     // Decode the entries of a Raft log, unless an option requests only a count, the keys, the values
     // or the raw bytes.
     let shows_entries = matches!(&source, PairSource::Native(db, _) if crate::cluster::is_raft_log(db))
@@ -350,7 +353,7 @@ pub(super) fn scan(
     source.for_each(range, options.reverse, out, |key, value, attributes, out| {
         if count < limit && is_match(key, out) {
             count += 1;
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             if shows_entries && raft_log::print(key, value, out)? {
                 return Ok(count < limit);
             }

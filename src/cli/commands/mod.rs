@@ -4,16 +4,16 @@ mod admin;
 mod apply;
 mod backup;
 mod batches;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 mod bench;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod cert;
 mod changes;
 mod check;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod cluster;
 mod delete;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod demo_server;
 mod diff;
 mod du;
@@ -28,28 +28,28 @@ mod keyspaces;
 mod kv;
 mod load;
 mod merge;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 mod meta;
 mod pairs;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod play;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 mod prompt;
 mod range;
 mod records;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod remote;
 mod repair;
 mod rewind;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod serve;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod staleness;
 mod store;
 mod store_kind;
-#[cfg(unix)]
+#[cfg(not(target_family = "wasm"))]
 mod tour;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(crate) mod user;
 
 use crate::cli::args::Verb;
@@ -62,9 +62,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         out.warn(warning);
     }
     let Some(verb) = &args.verb else {
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         return prompt::prompt(args, out);
-        #[cfg(not(unix))]
+        #[cfg(target_family = "wasm")]
         return Err(CommandError::Usage(
             "no command given; beach --help lists the commands".to_owned(),
         ));
@@ -81,7 +81,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
     }
     // Standard input can be read only once, so the value of `put` is read before the first attempt.
     let value = match verb {
-        Verb::Put(options) if cfg!(unix) => kv::read_value(args, options)?,
+        Verb::Put(options) if cfg!(not(target_family = "wasm")) => kv::read_value(args, options)?,
         _ => Vec::new(),
     };
     let mut attempt = || dispatch(args, verb, &value, StoreKind::of(args, verb, out)?, out);
@@ -122,7 +122,7 @@ fn dispatch(
         Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
             unreachable!("`run` handles the dump programs")
         }
-        _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
+        _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
         Verb::Put(options) => kv::put(args, options, value, kind, out),
         Verb::Incr(options) => kv::incr(args, options, kind, out),
         Verb::Expire(options) => kv::expire(args, options, kind, out),
@@ -139,27 +139,27 @@ fn dispatch(
         Verb::Compact { range, compression } => admin::compact(args, range, *compression, out),
         Verb::Rewind(options) => rewind::rewind(args, options, out),
         Verb::Repair(options) => repair::repair(args, options, out),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Bench(options) => bench::bench(args, options, out),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::Serve(options) => serve::serve(args, options, out),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::Cluster(options) => cluster::cluster(args, options, out),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::Play(options) => play::play(options, out),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::User(options) => user::user(args, options, out),
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         Verb::Cert(options) => cert::cert(options, out),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Tour { dir, pause } => tour::tour(dir.as_deref(), *pause, out),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Completions { shell } => meta::completions(*shell, out),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Man { dir: Some(dir), .. } => meta::install_manuals(dir, out),
-        #[cfg(unix)]
+        #[cfg(not(target_family = "wasm"))]
         Verb::Man { command, .. } => meta::man(command.as_deref(), out),
-        #[cfg(not(unix))]
+        #[cfg(target_family = "wasm")]
         Verb::Tour { .. } | Verb::Man { .. } => Err(CommandError::needs_the_program()),
     }
 }

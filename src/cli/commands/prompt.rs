@@ -10,7 +10,6 @@ mod session;
 use std::env;
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal, Read};
-use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -59,10 +58,18 @@ fn script_read_error(error: io::Error) -> CommandError {
     error.downcast().unwrap_or_else(CommandError::trying("read standard input"))
 }
 
+/// Converts a word of a script. On Windows, `run_script` has checked that the word is UTF-8.
+fn to_argument(word: Vec<u8>) -> OsString {
+    cfg_select! {
+        unix => std::os::unix::ffi::OsStringExt::from_vec(word),
+        _ => String::from_utf8_lossy(&word).into_owned().into(),
+    }
+}
+
 /// Splits a line into words like a shell; `None` if a quote is still open.
 fn split(line: &[u8]) -> Option<Vec<OsString>> {
     let mut words = shlex::bytes::Shlex::new(line);
-    let found = words.by_ref().map(OsString::from_vec).collect();
+    let found = words.by_ref().map(to_argument).collect();
     (!words.had_error).then_some(found)
 }
 
@@ -105,6 +112,10 @@ fn run_script(args: &Args, mut input: impl BufRead, out: &mut Output) -> CliResu
             if text[start..].ends_with(&[ending]) {
                 text.pop();
             }
+        }
+        if cfg!(windows) && str::from_utf8(&text[start..]).is_err() {
+            let why = "a script must be UTF-8 on Windows; give other bytes with --enc hex";
+            return Err(CommandError::Usage(format!("line {number}: {why}")));
         }
         // Only the new line is examined, so that an unclosed quote does not make the cost quadratic.
         let unclosed = open_quote(&[open.as_bytes(), &text[start..]].concat());

@@ -234,7 +234,7 @@ pub(super) fn reopen_writer(
 ) -> CliResult<Rc<Db>> {
     let dir = args.store.dir()?;
     release()?;
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
         let what = format!(
             "{} belongs to a cluster, so only its server may write to it; start the server, or see: beach cluster recover --help",
@@ -310,13 +310,13 @@ pub(super) fn report_recovery(recovery: &Recovery, dir: &Path, out: &mut Output)
 }
 
 /// Whether a server has the store open.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(super) fn is_served(dir: &Path) -> bool {
     crate::server::RespClient::connect_local(dir).is_some()
 }
 
 /// Returns a more specific error for a locked store if a server holds the lock.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {
     if is_served(dir) {
         return Some(CommandError::Served(locked.clone()));
@@ -326,7 +326,7 @@ fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {
     Some(CommandError::ServedAt(locked.clone(), address))
 }
 
-#[cfg(not(feature = "server"))]
+#[cfg(not(all(feature = "server", unix)))]
 fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
     None
 }
@@ -409,6 +409,12 @@ pub(super) fn remove_new_store(
         ours.sort();
         ours.iter().for_each(|path| drop(std::fs::remove_file(path)));
     });
+    let mut db = Some(db);
+    if cfg!(windows) {
+        // Windows refuses to remove the lock file while this or any other process holds it.
+        db = None;
+        let _ = std::fs::remove_file(dir.join("LOCK"));
+    }
     let removed =
         removed.and_then(|()| if dir_existed { Ok(()) } else { std::fs::remove_dir(dir) });
     drop(db);

@@ -1,7 +1,7 @@
 //! Decides once for each command how it reaches its store.
 
 use super::foreign;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use crate::cli::args::Verb;
 use crate::cli::{Args, CliResult, Output};
@@ -11,7 +11,7 @@ pub(super) enum StoreKind {
     /// This process opens the store's files, or the command needs no store.
     Local,
     /// A server has the store open, and runs the command.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Served(RemoteStore),
     /// LevelDB, RocksDB or Pebble wrote the store, so it can only be read.
     Foreign,
@@ -25,7 +25,7 @@ impl StoreKind {
         if out.engine.is_some() {
             return Ok(StoreKind::Foreign);
         }
-        #[cfg(feature = "server")]
+        #[cfg(all(feature = "server", unix))]
         if goes_through_server(verb)
             && let Some(server) = RemoteStore::of(args)?
         {

@@ -10,8 +10,7 @@
 mod writer;
 
 use std::fs;
-use std::io::{self, Read as _};
-use std::os::fd::AsFd as _;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -19,7 +18,7 @@ use std::time::Duration;
 use super::{admin, store};
 use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
-use crate::runtime::streams::is_ready;
+use crate::runtime::streams::{is_ready, unbuffered_stdin};
 use crate::{Db, Durability, Error, WriteBatch};
 
 /// The Unicode character database, keyed by code point. It is embedded in the program, so the tour
@@ -35,7 +34,7 @@ pub(super) fn tour(dir: Option<&Path>, pauses: bool, out: &mut Output) -> CliRes
         let what = "standard input is the script itself, so --pause cannot wait for Enter";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    let keyboard = pauses.then(|| io::stdin().as_fd().try_clone_to_owned().map(fs::File::from));
+    let keyboard = pauses.then(unbuffered_stdin);
     let keyboard = keyboard.transpose().map_err(CommandError::trying("read standard input"))?;
     let place = TourDir::choose(dir)?;
     let mut guide = Guide { out, shutdown: ShutdownGuard::begin(), step: 0, keyboard };

@@ -66,7 +66,7 @@ pub(super) fn seed_or_random(seed: Option<u64>) -> u64 {
 }
 
 /// Rejects a non-empty directory, because the test would not know which content to expect.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub(super) fn expect_empty(dir: &std::path::Path) -> CliResult<()> {
     if crate::cli::scratch::is_non_empty(dir) {
         let what = format!("{} is not empty; remove it, or name another directory", dir.display());

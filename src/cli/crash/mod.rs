@@ -3,15 +3,16 @@
 
 mod artifacts;
 mod campaign;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod cluster;
 mod damage;
+#[cfg(unix)]
 mod mutants;
 mod power;
 mod power_loss;
 mod program;
 mod run;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod server;
 
 use std::ffi::OsString;
@@ -23,6 +24,7 @@ use clap::{Parser, Subcommand};
 use crate::cli::{Common, args, run_parsed};
 use artifacts::ArtifactArgs;
 use campaign::{CampaignArgs, ExtentArgs};
+#[cfg(unix)]
 use mutants::MutantsArgs;
 use power_loss::PowerLossArgs;
 use run::{BankArgs, RunArgs};
@@ -123,6 +125,7 @@ pub(crate) enum CrashVerb {
     Crowd(ExtentArgs),
     /// Run the test campaigns against deliberate bugs in the engine; exit 7 if a bug goes
     /// undetected
+    #[cfg(unix)]
     Mutants(MutantsArgs),
     /// Reproduce a recorded failure; exit 7 if it still fails
     Replay(ArtifactArgs),
@@ -137,18 +140,18 @@ pub(crate) enum CrashVerb {
     /// Kill a process that transfers money between accounts; exit 7 if the total changes
     Bank(BankArgs),
     /// Kill a server under load and restart it; exit 7 if an acknowledged write is lost
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Server(server::ServerKillArgs),
     /// Kill, pause, stop and isolate servers of a cluster under load; exit 7 if the clients'
     /// history is not linearizable
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     Cluster(cluster::ClusterKillArgs),
     /// Run one server for the `cluster` test
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     #[command(hide = true)]
     Member(cluster::MemberArgs),
     /// Run the server that the `server` test kills
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     #[command(hide = true)]
     Serve {
         /// The directory of the server's store
@@ -183,19 +186,20 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             CrashVerb::Damage { campaign, every_bit } => damage::damage(campaign, *every_bit, out),
             CrashVerb::Repair(options) => damage::repair(options, out),
             CrashVerb::Crowd(options) => damage::crowd(options, out),
+            #[cfg(unix)]
             CrashVerb::Mutants(options) => mutants::mutants(options, out),
             CrashVerb::Replay(options) => artifacts::replay(options, out),
             CrashVerb::Minimize(options) => artifacts::minimize(options, out),
             CrashVerb::List { paths } => artifacts::list(paths, out),
             CrashVerb::Run(options) => run::run(options, out),
             CrashVerb::Bank(options) => run::bank(options, out),
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             CrashVerb::Server(options) => server::kill_servers(options, out),
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             CrashVerb::Cluster(options) => cluster::run(options, out),
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             CrashVerb::Member(options) => cluster::run_member(options),
-            #[cfg(feature = "server")]
+            #[cfg(all(feature = "server", unix))]
             CrashVerb::Serve { dir } => server::serve(dir),
             CrashVerb::Worker { dir, bank } => run::work(dir, *bank),
         },

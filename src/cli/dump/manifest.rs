@@ -110,7 +110,7 @@ pub(crate) enum ManifestVerb {
         target: HistoryArgs,
     },
     /// Write a self-contained HTML page that animates the LSM tree's history
-    #[cfg_attr(not(unix), command(skip))]
+    #[cfg_attr(target_family = "wasm", command(skip))]
     Html {
         /// The file to write [default: standard output]
         #[arg(short, long, value_name = "FILE")]
@@ -146,7 +146,7 @@ impl ManifestVerb {
 
 /// Parses a file number or name: `7`, `000007` or `000007.sst`.
 fn file_number(text: &str) -> Result<FileNumber, String> {
-    let name = text.rsplit('/').next().unwrap_or(text);
+    let name = text.rsplit(std::path::is_separator).next().unwrap_or(text);
     let name = name.strip_prefix("MANIFEST-").unwrap_or(name);
     let digits = name.strip_suffix(".sst").or(name.strip_suffix(".wal")).unwrap_or(name);
     digits.parse().map(FileNumber).map_err(|_| "not a file number or file name".to_owned())
@@ -178,7 +178,7 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         ManifestVerb::Diff { from, to, .. } => tree::diff(dump, target, *from, *to),
         ManifestVerb::Summarize { .. } => summarize::summarize(dump, target),
         ManifestVerb::Check { .. } => check::check(dump, target),
-        _ if cfg!(not(unix)) => Err(CommandError::needs_the_program()),
+        _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
         ManifestVerb::Html { out, .. } => html::html(dump, target, out.as_deref()),
     }
 }

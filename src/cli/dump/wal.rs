@@ -153,7 +153,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
     }
     if args.follow || args.tail {
-        if cfg!(not(unix)) {
+        if cfg!(target_family = "wasm") {
             return Err(CommandError::needs_the_program());
         }
         paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "following a WAL"))?;

@@ -4,10 +4,10 @@ pub(super) mod changes;
 pub(super) mod checkpoint;
 mod increment;
 mod keyspaces;
-#[cfg(any(feature = "server", feature = "browser"))]
+#[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod memtable_summary;
 pub(super) mod readable;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod server_hooks;
 mod stats;
 mod writes;

@@ -95,7 +95,7 @@ impl<'t> HashPosition<'t> {
     }
 
     /// Prefetches the beginning of the entry.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     pub(super) fn prefetch_entry(self) {
         if let HashLookup::Candidate(entry) = self.get() {
             (0..3).for_each(|line| {

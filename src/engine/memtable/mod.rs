@@ -133,7 +133,7 @@ impl Memtable {
 
     /// Prefetches the entries of these user keys, so that the cache misses of the upcoming gets
     /// overlap.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
         let Some(index) = self.hash_index.get() else { return };
         let places: Vec<_> = user_keys.iter().map(|user| index.locate(user)).collect();

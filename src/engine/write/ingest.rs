@@ -144,7 +144,7 @@ impl<'a> IngestWriter<'a> {
     }
 
     /// Makes the writer also accept keys in the system keyspace, for copying a whole store.
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     pub(crate) fn allow_system_keyspace(mut self) -> IngestWriter<'a> {
         self.order.allows_system_keys = true;
         self

@@ -17,7 +17,7 @@ mod decoders;
 mod files;
 #[cfg(feature = "cli")]
 mod foreign;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod lua;
 mod plan;
 mod seal;
@@ -84,9 +84,9 @@ pub const TARGETS: &[FuzzTarget] = &[
     ("foreign_store", foreign::store),
     #[cfg(feature = "cli")]
     ("value", value),
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     ("request", request),
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     ("lua", lua::libraries),
 ];
 
@@ -127,7 +127,7 @@ fn javascript_value(bytes: &[u8]) {
 }
 
 /// The request parser returns the same requests and errors however the input is split into chunks.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn request(bytes: &[u8]) {
     use crate::server::resp::parser::{RequestLimits, read_all};
     let limits =

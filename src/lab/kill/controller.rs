@@ -2,7 +2,6 @@
 //! leaves.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -18,6 +17,7 @@ use crate::lab::model::oracle::{Violation, ensure, expect_ok};
 use crate::lab::model::rng::SeededRng;
 use crate::lab::model::tool_checks;
 use crate::runtime::Runtime;
+use crate::runtime::processes::was_killed;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Error, Result};
 
@@ -311,9 +311,9 @@ impl KillRun<'_> {
         if stopping() {
             return Ok(None);
         }
-        let fired = plan.failpoint.filter(|_| ended && status.signal() == Some(9)).map(|it| it.0);
+        let fired = plan.failpoint.filter(|_| ended && was_killed(status)).map(|it| it.0);
         let closed = plan.orderly && status.success();
-        let is_gone = !closed && status.signal() != Some(9);
+        let is_gone = !closed && !was_killed(status);
         let gone =
             || format!("the worker exited unexpectedly with {status}; see its error message above");
         if let Some(found) = output.failure().or_else(|| is_gone.then(gone)) {

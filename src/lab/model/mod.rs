@@ -5,7 +5,7 @@ mod concurrent;
 pub(super) mod copies;
 pub(crate) mod counts;
 pub mod history;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 pub mod linearizability;
 pub mod oracle;
 mod read_routes;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[allow(dead_code, reason = "its `main`")]
 #[path = "../../../examples/service.rs"]
 mod service;
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[test]
 fn the_example_with_tokio_runs() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");

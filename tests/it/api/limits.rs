@@ -1,10 +1,7 @@
 //! A store works with a small cache and with a low limit on open files, and can be closed while
 //! other threads wait for it.
 
-use std::process::Command;
 use std::sync::mpsc;
-
-use beachdb::runtime::inline::SplitMix64;
 
 use super::*;
 
@@ -29,7 +26,12 @@ fn a_transaction_reads_a_value_that_the_cache_has_no_room_for() -> Result<()> {
 /// The tools cannot raise a hard limit, so here they behave like any program that embeds the
 /// library.
 #[test]
+#[cfg(unix)]
 fn a_store_with_more_sstables_than_open_files_works() -> Result<()> {
+    use std::process::Command;
+
+    use beachdb::runtime::inline::SplitMix64;
+
     let (_home, dir) = sand();
     let (db, mut random) = (Options::new().table_size(4 << 10).open(&dir)?, SplitMix64::new(1));
     for round in 0..2 {

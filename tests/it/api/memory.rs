@@ -1,11 +1,14 @@
 //! A store stays within its memory budget and its limit on open files.
 
+#[cfg(target_os = "linux")]
 use std::io::{BufRead, BufReader};
+#[cfg(target_os = "linux")]
 use std::process::Stdio;
 
 use beachdb::Strategy;
 
 use super::*;
+#[cfg(target_os = "linux")]
 use crate::support::child;
 
 fn without_compactions() -> Options {

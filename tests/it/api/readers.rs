@@ -89,7 +89,7 @@ fn a_deleted_table_stays_readable_for_a_reader() -> Result<()> {
     let table = sand.join(format!("{}.sst", db.tables()[0].1.number));
     db.close()?;
     let (reader, writer) = (Db::open_read_only(&sand)?, Db::open(&sand)?);
-    fs::remove_file(&table).expect("removed");
+    beachdb::vfs::Vfs::remove(&beachdb::vfs::os::OsVfs, &table)?;
     assert_eq!(reader.get("a")?.as_deref(), Some(&b"1"[..]));
     assert_eq!(texts(reader.iter()), ["a=1"]);
     for found in [writer.get("a").err(), Db::open_read_only(&sand).err(), reader.refresh().err()] {
@@ -259,6 +259,7 @@ fn restore(files: &BTreeMap<String, Vec<u8>>, sand: &Path, mut after_each: impl 
 /// sees the new files, even if it was also refreshed in the middle of the restore. A checkpoint of
 /// the reader always has the reader's content.
 #[test]
+#[cfg_attr(windows, ignore = "the test renames over open files")]
 fn a_reader_detects_reused_file_numbers_after_a_restore() -> Result<()> {
     let (dir, sand) = sand();
     let put_table = |key: &str, value: &str| -> Result<_> {

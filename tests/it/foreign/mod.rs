@@ -1,7 +1,7 @@
 //! The files of other engines.
 
 mod browser_storage;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod chromium_profile;
 mod detection;
 mod layouts;

@@ -21,13 +21,16 @@ type Layer = (&'static str, Vec<&'static str>);
 const FILE_USERS: &[&str] = &[
     "src/vfs/os.rs",
     "src/vfs/os/",
+    "src/vfs/windows",
     "src/cli/",
     "src/server/",
     "src/backup.rs",
     "src/bin/site.rs",
     "src/runtime/trace.rs",
     "src/runtime/trace/",
+    "src/runtime/streams.rs",
     "src/runtime/usage.rs",
+    "src/runtime/windows/streams.rs",
 ];
 
 /// What only some files may use: a path, and the prefixes of the allowed file names.
@@ -65,6 +68,8 @@ const UNSAFE: &[&str] = &[
     "src/vfs/os/map.rs",
     "src/vfs/os/shrink.rs",
     "src/vfs/os/tests.rs",
+    "src/vfs/windows/calls.rs",
+    "src/runtime/windows",
 ];
 
 /// The most lines in a file in `src`.

@@ -107,7 +107,7 @@ fn beach_runs_the_dump_programs() {
 }
 
 /// `--check-config` binds no port.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[test]
 fn serve_accepts_bare_ports_and_warns_of_too_little_memory() {
     let place = TestDir::new();

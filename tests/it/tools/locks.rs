@@ -170,7 +170,7 @@ fn two_machines_do_not_write_one_store() {
 
 /// `put` has read its value and waits for the lock when the holder becomes a server. Its second
 /// attempt goes through that server, and must not read standard input again.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 #[test]
 #[allow(clippy::disallowed_methods, reason = "the other process needs time to reach the lock")]
 fn a_piped_value_is_stored_whole_if_a_server_starts_during_the_wait() {

@@ -49,7 +49,7 @@ fn every_tool_reads_zstandard_and_repair_keeps_the_setting() {
 }
 
 #[test]
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn a_server_sets_the_compression_and_a_client_cannot_change_it() {
     let dir = orders();
     let _server = crate::server::ServerProcess::start(&dir.db(), &["--compression", "zstd"]);

@@ -23,7 +23,7 @@ pub(in crate::cli::commands) fn compact(
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(args, options, None)?;
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if store::is_served(args.store.dir()?) {
         if compression.is_given() {
             let what = "a server has the store open; to change the compression, restart the server with --compression";
@@ -53,7 +53,7 @@ pub(in crate::cli::commands) fn compact(
 
 /// Runs the compaction in the server that has the store open. The statistics include work that the
 /// server does for other clients meanwhile.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliResult {
     use crate::cli::commands::remote::RemoteStore;
     use crate::cli::waiting;

@@ -128,7 +128,7 @@ pub(super) fn watch(
 /// Takes a sample from the server, or else from the files. The handle in `files` stays open, so
 /// that the next sample reads only new data.
 fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
-    #[cfg(feature = "server")]
+    #[cfg(all(feature = "server", unix))]
     if let Some(sample) = sample_server(dir) {
         *files = None;
         return Ok(sample);
@@ -152,7 +152,7 @@ fn sample(dir: &Path, files: &mut Option<Db>) -> CliResult<StoreSample> {
 
 /// Takes a sample from the server. Returns `None` if there is no server or it does not reply in
 /// time.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn sample_server(dir: &Path) -> Option<StoreSample> {
     use crate::server::{RespClient, RespValue};
 

@@ -11,7 +11,7 @@ use super::transcript::{NamedKey, StoreContents, ValueDigest};
 use crate::cli::bulk::{DumpReader, InputError, SheetArgs};
 use crate::cli::{CliResult, CommandError, ShutdownGuard, expiry, waiting};
 use crate::runtime::Runtime;
-use crate::runtime::processes::Supervisor;
+use crate::runtime::processes::{Supervisor, shell_command};
 use crate::runtime::threads::ThreadRuntime;
 use crate::{Error, Options};
 
@@ -111,8 +111,8 @@ impl CommandRunner<'_> {
         mut consume: impl FnMut(&[u8]),
     ) -> CliResult<(Option<ExitStatus>, CommandPipes)> {
         let failed = CommandError::trying(format!("run {option}"));
-        let mut command = Command::new("sh");
-        command.args(["-c", text]).envs(variables.iter().copied());
+        let mut command = shell_command(text);
+        command.envs(variables.iter().copied());
         if let Some(dir) = self.dir {
             command.current_dir(dir);
         }

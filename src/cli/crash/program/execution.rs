@@ -2,7 +2,6 @@
 //! happened.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use super::pipes::CommandPipes;
 use super::steps::{Step, StepCoverage, StepEvent, StepId};
 use super::transcript::Transcript;
 use crate::cli::{CliResult, CommandError, waiting};
-use crate::runtime::processes::TracedCall;
+use crate::runtime::processes::{TracedCall, was_killed};
 
 /// An execution counts as long if it runs for this time after its first `ok`. This is also the
 /// usual wait for the system call of a planned kill.
@@ -201,7 +200,7 @@ impl<'c> Monitor<'c> {
             return Err(CommandError::Usage(why));
         }
         // The program may have exited just before the kill.
-        if status.signal() != Some(libc::SIGKILL) {
+        if !was_killed(status) {
             (self.site, self.killed_step) = (None, None);
         }
         // For a program that prints nothing, the first gap is the whole execution.

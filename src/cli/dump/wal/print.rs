@@ -6,7 +6,7 @@ use super::window::LogWindow;
 use crate::Keyspace;
 use crate::SeqNo;
 use crate::cli::dump::verdict;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
 use crate::inspect::table::EntryReport;
@@ -31,7 +31,7 @@ pub(super) fn item(
             let ops = frame.content.ops().filter(|_| filter.with_ops);
             for (seqno, op) in ops.filter(|(seqno, op)| filter.shows_op(*seqno, op)) {
                 print_op(dump, seqno, op)?;
-                #[cfg(feature = "server")]
+                #[cfg(all(feature = "server", unix))]
                 print_raft_entry(dump, op)?;
             }
         }
@@ -69,7 +69,7 @@ fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
 }
 
 /// If this operation stores a Raft log entry, prints the writes in that entry.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn print_raft_entry(dump: &mut Dump<'_>, op: Op<'_>) -> CliResult<()> {
     let Op::Put { key, value } = op else { return Ok(()) };
     match crate::cluster::ShownEntry::read(key, value) {

@@ -237,14 +237,14 @@ pub(super) fn range_end(out: &Output, end: Option<&[u8]>) -> String {
 }
 
 /// If this operation stores a Raft log entry, describes the writes in that entry.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 fn raft_entry(out: &Output, op: Op<'_>) -> Option<String> {
     let Op::Put { key, value } = op else { return None };
     let entry = crate::cluster::ShownEntry::read(key, value)?;
     Some(crate::cli::raft_log::line(&entry, out))
 }
 
-#[cfg(not(feature = "server"))]
+#[cfg(not(all(feature = "server", unix)))]
 fn raft_entry(_: &Output, _: Op<'_>) -> Option<String> {
     None
 }

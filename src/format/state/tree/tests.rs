@@ -2,6 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::format::key::{InternalKey, Trailer};
+#[cfg(target_os = "linux")]
 use crate::format::state::State;
 use crate::format::table::Handle;
 use crate::types::{FileId, ValueKind};
