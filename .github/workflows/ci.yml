@@ -40,3 +40,17 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - run: cargo test
+
+  windows:
+    name: The engine and the programs, on Windows
+    runs-on: windows-2025
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo test --lib --test it
+      - run: cargo run -- tour
+      - run: cargo run --bin beach-crash -- run --dir "$RUNNER_TEMP/crash" --cycles 130
