@@ -40,7 +40,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/", "src/runtime/inodes.rs"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
     ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/bench/"]),
-    ("std::thread", &["src/runtime/", "src/cli/", "src/server/"]),
+    ("std::thread", &["src/runtime/", "src/cli/", "src/server/", "src/vfs/windows/retry.rs"]),
     ("std::time::Instant", &["src/runtime/", "src/cli/", "src/server/"]),
     ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/server/"]),
 ];
