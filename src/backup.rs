@@ -430,7 +430,7 @@ pub(crate) fn check_removable(dir: &Path) -> Result<()> {
 /// Removes a checkpoint, complete or not, if there is one.
 pub(crate) fn remove(dir: &Path) -> Result<()> {
     check_removable(dir)?;
-    match fs::remove_dir_all(dir) {
+    match OsVfs::remove_tree(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(Error::io("remove", dir, error))
         }

@@ -28,7 +28,8 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 use strum::VariantNames as _;
 
-use crate::cli::output::{Color, preferred_width};
+use crate::cli::output::Color;
+use crate::cli::output::terminal::preferred_width;
 use crate::cli::{CliResult, CommandError, Decoder, Encoding};
 use crate::inspect::foreign::merge::MergeKind;
 use crate::text::{parse_duration, parse_size};
@@ -311,6 +312,7 @@ pub(crate) fn version() -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::support::child;
 
     fn words(line: &[&str]) -> Vec<OsString> {
         std::iter::once("beach").chain(line.iter().copied()).map(OsString::from).collect()
@@ -400,6 +402,10 @@ mod tests {
     /// The fast path and the complete parser give the same result.
     #[test]
     fn fast_path_matches_the_complete_parser() {
+        // `BEACH_OLD_LOGS` would disable the plain parser.
+        if !child::run_again() {
+            return;
+        }
         let options =
             [&[][..], &["--db", "get"], &["-q", "--json"], &["--in", "users", "--decode", "json"]];
         let verbs = [
@@ -433,9 +439,13 @@ mod tests {
         assert!(parse_fast_path(&words(&["put", "k", "--help"])).is_none());
     }
 
-    /// Checks the exit statuses that a script gets.
+    /// Checks the exit statuses that a script gets. The parser reads variables such as `BEACH_DB`,
+    /// so the test runs in a child, which has none of them.
     #[test]
     fn wrong_usage_is_2_and_help_is_0() {
+        if !child::run_again() {
+            return;
+        }
         for line in [
             &[][..],
             &["nonsense"],

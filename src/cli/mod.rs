@@ -5,6 +5,7 @@
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
+mod atomic_file;
 pub(crate) mod bulk;
 pub(crate) mod commands;
 #[cfg(not(target_family = "wasm"))]
@@ -28,6 +29,7 @@ mod text_table;
 mod units;
 pub(crate) mod view;
 pub(crate) mod waiting;
+mod wildcards;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

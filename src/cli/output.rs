@@ -14,13 +14,14 @@
 //!   only appear then.
 
 mod browser_storage;
+pub(crate) mod terminal;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::time::Duration;
 
-use anstream::{AutoStream, ColorChoice};
+use anstream::ColorChoice;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -34,6 +35,7 @@ use crate::text::encode::printable;
 use crate::text::json;
 use crate::{Attributes, Keyspace, Level, LevelStats};
 use browser_storage::RowDecoding;
+use terminal::{has_unicode, preferred_width, stderr_width};
 
 // The ANSI codes of the styles that `Output::colored_line` and `Output::spans` take.
 pub(crate) const PLAIN: &str = "";
@@ -100,8 +102,8 @@ impl Output {
         common.color.apply();
         Output {
             options: common.clone(),
-            stdout_color: AutoStream::choice(&io::stdout()) != ColorChoice::Never,
-            stderr_color: AutoStream::choice(&io::stderr()) != ColorChoice::Never,
+            stdout_color: terminal::has_color(&io::stdout()),
+            stderr_color: terminal::has_color(&io::stderr()),
             is_terminal: io::stdout().is_terminal(),
             line_buffer: Vec::new(),
             keyspaces: BTreeMap::new(),
@@ -483,7 +485,7 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
     let plain = help.to_string();
     let lines = plain.split('\n').map(|line| printable(&shortened(line.to_owned())).into_owned());
     let mut text = lines.collect::<Vec<_>>().join("\n");
-    if AutoStream::choice(&io::stderr()) != ColorChoice::Never
+    if terminal::has_color(&io::stderr())
         && let Some(rest) = text.strip_prefix("error:")
     {
         text = format!("\x1b[1;{RED}merror:\x1b[0m{rest}");
@@ -492,26 +494,6 @@ pub(super) fn print_help(help: &clap::Error) -> io::Result<()> {
         text += "Commands that write or repair need the installed program.\n";
     }
     streams::stderr().write_all(text.as_bytes())
-}
-
-/// Returns the width set in `COLUMNS`.
-pub(crate) fn preferred_width() -> Option<u16> {
-    std::env::var("COLUMNS").ok()?.parse().ok()
-}
-
-/// Returns the width of the terminal on standard error.
-fn stderr_width() -> Option<u16> {
-    #[cfg(not(target_family = "wasm"))]
-    return comfy_table::Table::new().use_stderr().width();
-    #[cfg(target_family = "wasm")]
-    None
-}
-
-/// Whether the locale uses UTF-8.
-pub(crate) fn has_unicode() -> bool {
-    let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set).unwrap_or_default();
-    locale.to_ascii_lowercase().replace('-', "").contains("utf8")
 }
 
 #[cfg(test)]

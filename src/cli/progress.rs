@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressDrawTarget, ProgressStyle};
 
-use crate::cli::output::has_unicode;
+use crate::cli::output::terminal::has_unicode;
 use crate::cli::{Output, waiting};
 
 /// How long work runs before its bar appears.

@@ -6,7 +6,8 @@
 //! ends even such a command immediately.
 //!
 //! After cleanup the process raises the signal again, and a shell reports status 128 + signal.
-//! Without this, Ctrl-C would not stop the script or loop that runs the command.
+//! Without this, Ctrl-C would not stop the script or loop that runs the command. The kernel
+//! ignores such a signal in process 1 of a container, which therefore exits with that status itself.
 
 use std::io;
 use std::process::ExitCode;
@@ -33,7 +34,10 @@ pub(crate) fn install() -> io::Result<()> {
         // The order of registration matters. Under a `ShutdownGuard`, `EXIT_IMMEDIATELY` is false
         // when the first signal arrives. The handlers record that signal and only then set the
         // flag, so that a second signal ends the process.
-        flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?;
+        match is_process_one() {
+            true => flag::register_conditional_shutdown(signal, 128 + signal, &EXIT_IMMEDIATELY)?,
+            false => flag::register_conditional_default(signal, &EXIT_IMMEDIATELY)?,
+        };
         flag::register_usize(signal, &CAUGHT, signal as usize)?;
         // A server reloads its files on SIGHUP, so repeated SIGHUPs must not end it.
         if signal != SIGHUP {
@@ -43,6 +47,13 @@ pub(crate) fn install() -> io::Result<()> {
     // With a handler for SIGXFSZ, a write beyond the file size limit fails as on a full disk,
     // instead of killing the process.
     flag::register(SIGXFSZ, &TOO_LARGE).map(drop)
+}
+
+/// Whether this is the first process of its PID namespace, which cannot die from its own signal.
+#[cfg(unix)]
+fn is_process_one() -> bool {
+    static IS_ONE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::process::id() == 1);
+    *IS_ONE
 }
 
 /// Installs the handler for Ctrl-C, in the same order as on Unix.
@@ -65,7 +76,7 @@ pub(crate) fn install() -> io::Result<()> {
 /// cleaned up after a signal, which is now raised again.
 pub(crate) fn end(code: u8) -> ExitCode {
     #[cfg(unix)]
-    if let Some(signal) = code.checked_sub(128) {
+    if let Some(signal) = code.checked_sub(128).filter(|_| !is_process_one()) {
         // If the signal cannot be raised, exit with the status instead.
         let _ = signal_hook::low_level::emulate_default_handler(signal.into());
     }

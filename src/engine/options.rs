@@ -5,11 +5,14 @@ use std::sync::Arc;
 use super::compaction::Strategy;
 use super::events::{Events, Listener};
 use crate::format::BottomCompression;
-use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Runtime, cgroup};
 use crate::table::Compression;
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
+
+/// The default memory budget, in bytes, unless the process has a low memory limit.
+const MEMORY_SIZE: u64 = 256 << 20;
 
 /// Settings of an open store. Each open may choose differently, and the store remembers only
 /// [`bottom_compression`](Options::bottom_compression).
@@ -38,6 +41,9 @@ pub struct Options {
     pub(crate) manifest_size: u64,
     pub(crate) log_size: u64,
     pub(crate) old_logs_size: Option<u64>,
+    /// The limit on retained WALs if `old_logs_size` is not set. It follows a chosen memtable size,
+    /// but not a container's memory limit, which must not shorten a store's history.
+    pub(crate) default_old_logs_size: u64,
     pub(crate) clock: Clock,
     pub(crate) events: Events,
     pub(crate) vfs: Arc<dyn Vfs>,
@@ -46,10 +52,11 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
+        let memory_size = Options::default_memory_size();
         Options {
             create: true,
-            memtable_size: 64 << 20,
-            memory_size: 256 << 20,
+            memtable_size: memory_size / 4,
+            memory_size,
             cache_size: None,
             open_files_max: 1000,
             compression: Compression::Lz4,
@@ -60,6 +67,7 @@ impl Default for Options {
             manifest_size: 1 << 20,
             log_size: 64 << 10,
             old_logs_size: None,
+            default_old_logs_size: MEMORY_SIZE / 4,
             clock: Clock::System,
             events: Events::default(),
             vfs: Arc::new(OsVfs),
@@ -69,6 +77,16 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The smallest default memory budget, in bytes. With less, a store would flush constantly.
+    pub(crate) const MEMORY_SIZE_MIN: u64 = 4 << 20;
+
+    /// Returns the default memory budget, in whole MiB. It takes at most a quarter of a container's
+    /// limit, which leaves room for the rest of the program and for the page cache.
+    pub(crate) fn default_memory_size() -> u64 {
+        let quarter = cgroup::memory_limit().map_or(MEMORY_SIZE, |limit| limit / 4);
+        (quarter - quarter % (1 << 20)).clamp(Options::MEMORY_SIZE_MIN, MEMORY_SIZE)
+    }
+
     /// The defaults.
     #[must_use]
     pub fn new() -> Options {
@@ -83,7 +101,8 @@ impl Options {
         self
     }
 
-    /// Memtable size, in bytes, that triggers a flush. Default 64 MiB.
+    /// Memtable size, in bytes, that triggers a flush. Default 64 MiB, which is a quarter of the
+    /// default [`memory_size`](Options::memory_size) and shrinks with it in a container.
     ///
     /// A larger memtable gives fewer, bigger L0 SSTables and a longer replay after a crash. Up to
     /// three memtables are in memory: one being filled, and two waiting to be flushed.
@@ -91,11 +110,13 @@ impl Options {
     #[doc(alias("write_buffer_size"))]
     pub fn memtable_size(mut self, bytes: u64) -> Options {
         self.memtable_size = bytes.max(1);
+        self.default_old_logs_size = self.memtable_size;
         self
     }
 
     /// Memory budget, in bytes, for the memtables, the Bloom filters and indexes of open SSTables,
-    /// and the block cache, which gets the remainder. Default 256 MiB.
+    /// and the block cache, which gets the remainder. Default 256 MiB, or a quarter of the
+    /// container's memory limit on Linux if that is less.
     ///
     /// Memtables take priority, and the budget does not limit them. With less than about four times
     /// [`memtable_size`](Options::memtable_size), little memory is left for reads.
@@ -199,7 +220,8 @@ impl Options {
     }
 
     /// How many bytes of WALs are retained after their flush, for inspecting and recovering past
-    /// writes. Default: [`memtable_size`](Options::memtable_size); 0 retains none.
+    /// writes. Default: 64 MiB, or [`memtable_size`](Options::memtable_size) if you set that. 0
+    /// retains none.
     ///
     /// The WALs of the latest flush are retained even if they exceed this size. After each flush,
     /// retained WALs use at most a tenth of the free disk space. They are removed when the disk is

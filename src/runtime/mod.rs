@@ -5,6 +5,7 @@
 //! them only on request, so that a test can run a whole history on one thread, in an order that it
 //! chooses.
 
+pub(crate) mod cgroup;
 #[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 pub(crate) mod heap;
 #[cfg(target_family = "wasm")]

@@ -75,6 +75,10 @@ impl HostVfs {
         refused(dir)
     }
 
+    pub(crate) fn remove_tree(_: &Path) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
     pub(crate) fn hand_over_store(_: &Path, _: &Path) {}
 
     /// Returns `None`, because a browser has no hard links.

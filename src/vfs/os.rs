@@ -79,6 +79,11 @@ impl OsVfs {
         allowed.map_err(|errno| Error::io("write into", dir, errno.into()))
     }
 
+    /// Removes a directory with all its content.
+    pub(crate) fn remove_tree(dir: &Path) -> std::io::Result<()> {
+        std::fs::remove_dir_all(dir)
+    }
+
     /// Returns a value that all hard links to a file share, or `None` if there is no such file.
     pub(crate) fn identity_of(file: &Path) -> Option<(u64, u128)> {
         fs::metadata(file).ok().map(|found| (found.dev(), found.ino().into()))

@@ -22,7 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use windows_sys::Win32::Foundation::{
-    ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED, WIN32_ERROR,
+    ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED, ERROR_SHARING_VIOLATION,
+    WIN32_ERROR,
 };
 use windows_sys::Win32::Storage::FileSystem::{FILE_ADD_FILE, FILE_FLAG_BACKUP_SEMANTICS};
 
@@ -60,6 +61,11 @@ impl OsVfs {
     pub fn check_writable(dir: &Path) -> Result<()> {
         let opened = open_any(dir_or_current(dir), FILE_ADD_FILE);
         opened.map(drop).map_err(|error| Error::io("write into", dir, error))
+    }
+
+    /// Removes a directory with all its content.
+    pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
+        retry(|| fs::remove_dir_all(dir))
     }
 
     /// Does nothing, because new files inherit their access rights from their directory.
@@ -160,9 +166,13 @@ impl Vfs for OsVfs {
 
     fn sync_dir(&self, path: &Path) -> Result<()> {
         // `FlushFileBuffers` needs write access, which a user may lack for a store's parent.
-        let sync = |dir: &Path| OpenOptions::new().write(true).custom_flags(ANY_KIND).open(dir);
-        self.at("sync", path, |dir| match sync(dir).map(|dir| dir.sync_all()) {
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+        let open =
+            |dir: &Path| match OpenOptions::new().write(true).custom_flags(ANY_KIND).open(dir) {
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(None),
+                opened => opened.map(Some),
+            };
+        let sync = |dir: Option<fs::File>| dir.map_or(Ok(()), |dir| dir.sync_all());
+        self.at("sync", path, |dir| match retry(|| open(dir)).map(sync) {
             Ok(Err(error)) if is_unsupported(&error) => {
                 self.held.iter().for_each(|held| held.cannot_sync.store(true, Ordering::Relaxed));
                 Ok(())
@@ -202,9 +212,16 @@ fn check_dir(path: &Path) -> io::Result<()> {
     if fs::metadata(path)?.is_dir() { Ok(()) } else { Err(ErrorKind::NotADirectory.into()) }
 }
 
-/// Windows reports a path that leads through a file as not found. Callers treat "not found" as an
-/// absent store, so this function turns such an error into the one that Unix gives.
+/// Rewrites two errors of Windows.
+///
+/// - A file that is not shared gets advice. A running LevelDB holds its WAL and manifest like that.
+/// - A path that leads through a file is reported as not found. Callers treat "not found" as an
+///   absent store, so that error becomes the one that Unix gives.
 fn explain(path: &Path, error: io::Error) -> io::Error {
+    if has_code(&error, &[ERROR_SHARING_VIOLATION]) {
+        let advice = "another program has it open and does not share it; close that program";
+        return io::Error::new(ErrorKind::ResourceBusy, advice);
+    }
     let nearest_parent = || path.ancestors().skip(1).find_map(|it| fs::metadata(it).ok());
     match error.kind() == ErrorKind::NotFound && nearest_parent().is_some_and(|it| it.is_file()) {
         true => ErrorKind::NotADirectory.into(),

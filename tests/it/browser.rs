@@ -2,13 +2,13 @@
 //! that `cargo site` has built.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
 use beachdb::Db;
 use serde_json::{Value, json};
 
 use crate::server::web_ui;
+use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
 /// The folder with the built site. `None` if `BEACH_SITE` is not set and the site cannot be built
@@ -21,14 +21,14 @@ static SITE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     if !cfg!(feature = "full-tests") {
         return None;
     }
-    let mut rustc = Command::new("rustc");
+    let mut rustc = Command::toolchain("rustc");
     let library = rustc
         .args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"])
         .output()
         .ok()?;
     PathBuf::from(String::from_utf8_lossy(&library.stdout).trim()).is_dir().then(|| {
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("site");
-        let mut cargo = Command::new(env!("CARGO"));
+        let mut cargo = Command::toolchain(env!("CARGO"));
         let built = cargo
             .arg("site")
             .arg(&dir)

@@ -20,6 +20,7 @@ use crate::inspect::schema::assert_valid;
 use crate::server::append_logs::{append, entry, follow};
 use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, until};
+use crate::support::process::Command;
 
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
 struct TestCluster {
@@ -113,7 +114,7 @@ impl TestCluster {
 }
 
 fn beach(dir: &Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = assert_cmd::Command::cargo_bin("beach").expect("the tool");
+    let mut command = Command::new("beach");
     let output = command
         .arg("--db")
         .arg(dir)
@@ -322,7 +323,7 @@ fn a_failed_handshake_between_servers_is_logged() {
     assert_eq!(beach(home.path(), &["cert", &file("peers"), "--name", "127.0.0.1"]).0, 0);
     let [cert, key, log, store] = ["peers.pem", "peers.key", "log", "n1"].map(file);
     let own = format!("127.0.0.1:{}", free_port());
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     command.args(["--db", &store, "serve", "--listen", "127.0.0.1:0", "-q", "--log", "text"]);
     command.args(["--node", "1", "--bootstrap", "--peer-listen", &own]);
     command.args(["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert]);
@@ -720,7 +721,7 @@ fn the_documented_recovery_procedures_work() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn clients_see_one_consistent_store_under_random_faults() {
     let home = tempfile::tempdir().expect("a directory");
-    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    let mut command = Command::new("beach-crash");
     let words = ["cluster", "--duration", "10", "--json", "--dir"];
     let output = command.args(words).arg(home.path().join("c")).output().expect("it runs");
     let (out, why) =
@@ -737,7 +738,7 @@ fn clients_see_one_consistent_store_under_random_faults() {
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_disk_that_the_campaign_fills_is_not_reported_as_an_error() {
     let home = tempfile::tempdir().expect("a directory");
-    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    let mut command = Command::new("beach-crash");
     command.args(["cluster", "--seed", "37", "--duration", "1", "--json", "--dir"]);
     let output = command.arg(home.path().join("c")).output().expect("it runs");
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 
 use beachdb::inspect::frames::FileExpectation;
@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::history::{DIR, tiny};
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 const WAL: &str = "beach-walDump";
 const SST: &str = "beach-sstDump";
@@ -52,7 +53,7 @@ fn parsed(line: &str) -> Value {
 
 /// Runs a tool in `dir`.
 fn run_tool(tool: &str, dir: &Path, words: &[&str]) -> ToolOutput {
-    let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
+    let mut command = Command::new(tool);
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: &[u8]| {
         let text = String::from_utf8(bytes.to_vec()).expect("text");
@@ -426,7 +427,7 @@ fn a_store_without_its_manifest_is_still_dumped() {
 #[test]
 fn a_closed_pipe_ends_a_dump_quietly() {
     let beach = log_of(3000);
-    let mut child = Command::new(env!("CARGO_BIN_EXE_beach-walDump"))
+    let mut child = Command::new("beach-walDump")
         .args(["--ops", "sand"])
         .current_dir(beach.dir())
         .stdout(Stdio::piped())

@@ -6,7 +6,6 @@
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use beachdb::vfs::os::OsVfs;
@@ -15,6 +14,7 @@ use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 use tempfile::TempDir;
 
 use crate::support::child;
+use crate::support::process::Command;
 use crate::support::skips::{Need, require};
 
 fn scratch() -> TempDir {

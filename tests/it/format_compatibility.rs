@@ -18,6 +18,7 @@ use beachdb::{
 
 use crate::history::DIR;
 use crate::support::by_tier;
+use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
 /// The names of the fixture stores for each format version.
@@ -189,7 +190,7 @@ fn tear(log: &mut [u8]) {
 }
 
 fn dump(dir: &Path) -> Vec<u8> {
-    let mut command = assert_cmd::Command::cargo_bin("beach").expect("the tool");
+    let mut command = Command::new("beach");
     let output = command.arg("--db").arg(dir).args(["-q", "dump"]).output().expect("it runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     output.stdout
@@ -245,7 +246,7 @@ fn stores_of_all_formats_can_be_read_and_written() {
             let Err(Error::Outdated { .. }) = refused else { panic!("{refused:?}") };
             drop(reader);
             fs::remove_dir_all(&copy).expect("remove");
-            let mut load = assert_cmd::Command::cargo_bin("beach").expect("the tool");
+            let mut load = Command::new("beach");
             load.arg("--db").arg(&copy).args(["load", "-"]).write_stdin(dump(&kept));
             load.assert().success();
         }
@@ -312,7 +313,7 @@ fn a_reader_written_from_the_format_docs_reads_the_fixtures() {
 /// Checks that `read_store.py` finds the same pairs in `store` as `dump` lists.
 fn check_python_reader(store: &Path, dump: &[u8]) {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/formats/read_store.py");
-    let mut command = std::process::Command::new("python3");
+    let mut command = Command::toolchain("python3");
     command.arg("-B").arg(&program).arg(store);
     let Ok(output) = command.output() else { return skip(Need::Python) };
     let entries = |text: &[u8]| -> Vec<serde_json::Value> {

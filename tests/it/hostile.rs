@@ -66,7 +66,7 @@ fn run((name, target): FuzzTarget, bytes: &[u8]) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    let kept = std::env::temp_dir().join(format!("hostile-{name}"));
+    let kept = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("hostile-{name}"));
     let _ = fs::write(&kept, bytes);
     Err(format!("{name} {why}; the bytes are in {}", kept.display()))
 }

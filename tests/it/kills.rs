@@ -10,10 +10,11 @@ use beachdb::runtime::threads::ThreadRuntime;
 use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 
 /// Runs `beach-crash`, and returns its exit status, standard output and standard error.
 fn run_beach_crash(dir: &Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    let mut command = Command::new("beach-crash");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     (output.status.code().expect("an exit"), text(&output.stdout), text(&output.stderr))
@@ -68,7 +69,8 @@ fn a_few_kills_violate_no_guarantee() {
 
 /// Runs cycles with a shell script in place of the worker.
 fn cycles_with(dir: &Path, script: &str) -> (Report, Result<(), EarlyEnd>) {
-    let worker = format!("{} worker --dir {}", env!("CARGO_BIN_EXE_beach-crash"), dir.display());
+    let worker =
+        format!("'{}' worker --dir '{}'", env!("CARGO_BIN_EXE_beach-crash"), dir.display());
     let config = Config {
         dir: dir.to_owned(),
         kind: StreamKind::Workload,

@@ -6,11 +6,12 @@ use std::fs;
 use serde_json::Value;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 
 /// Runs `beach-crash` in a directory, and returns its exit status, standard output and standard
 /// error.
 fn run_beach_crash(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    let mut command = Command::new("beach-crash");
     let output = command.current_dir(dir).args(words).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))

@@ -8,6 +8,8 @@ mod busy;
 mod changes;
 mod checkpoint;
 #[cfg(unix)]
+mod children;
+#[cfg(unix)]
 mod cluster;
 mod compaction;
 mod concurrent;

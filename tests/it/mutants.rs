@@ -8,6 +8,7 @@ use std::path::Path;
 use beachdb::crash::mutants::{MUTANTS, Mutant, insert_mutants};
 
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -29,7 +30,7 @@ fn every_mutant_finds_its_code() {
 }
 
 fn run_beach_crash(words: &[&str]) -> (i32, String, String) {
-    let mut command = assert_cmd::Command::cargo_bin("beach-crash").expect("the tool");
+    let mut command = Command::new("beach-crash");
     let output = command.args(words).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (output.status.code().expect("an exit"), text(output.stdout), text(output.stderr))

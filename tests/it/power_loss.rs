@@ -10,8 +10,8 @@ mod recording;
 mod workspace;
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, has};
 
 /// The options that test the scripts of a [`Trial`].
@@ -54,11 +55,8 @@ impl Trial {
     }
 
     fn shell(&self, text: &str) -> Command {
-        let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
-        let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
         let mut shell = Command::new("sh");
-        shell.args(["-c", text]).current_dir(&self.0).env("PATH", path).env_remove("BEACH_DB");
-        shell.stdin(Stdio::null());
+        shell.args(["-c", text]).current_dir(&self.0);
         shell
     }
 

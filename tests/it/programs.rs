@@ -3,13 +3,12 @@
 #![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
 
 use std::fs;
-use std::path::Path;
-use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 /// Shell functions for the scripts: `say KEY VALUE` prints a put.
@@ -24,11 +23,8 @@ impl ShellDir {
     }
 
     fn shell(&self, text: &str) -> Command {
-        let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
-        let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
         let mut shell = Command::new("sh");
-        shell.args(["-c", text]).current_dir(&self.0).env("PATH", path).env_remove("BEACH_DB");
-        shell.stdin(Stdio::null());
+        shell.args(["-c", text]).current_dir(&self.0);
         shell
     }
 

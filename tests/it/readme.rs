@@ -7,9 +7,9 @@
 #![allow(clippy::disallowed_methods, reason = "these tests read pages, not a store")]
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use super::tidy::Tree;
+use crate::support::process::Command;
 use crate::support::skips::probe;
 
 /// Random or time-dependent output, with `#` for a digit, decimal or hexadecimal.
@@ -78,14 +78,9 @@ fn printed(exchanges: &[Exchange]) -> Vec<String> {
     std::fs::write(&script, format!("exec 2>&1\n{}", commands.collect::<String>()))
         .expect("a file");
 
-    let tools = Path::new(env!("CARGO_BIN_EXE_beach")).parent().expect("a directory");
-    let path = format!("{}:{}", tools.display(), std::env::var("PATH").expect("a path"));
     let mut shell = Command::new("sh");
-    shell.arg(&script).current_dir(&empty).env("PATH", path).stdin(Stdio::null());
-    shell
-        .env("TMPDIR", place.path())
-        .env("REPO", env!("CARGO_MANIFEST_DIR"))
-        .env_remove("BEACH_DB");
+    shell.arg(&script).current_dir(&empty);
+    shell.env("TMPDIR", place.path()).env("REPO", env!("CARGO_MANIFEST_DIR"));
     let output = shell.output().expect("a shell");
     let text = String::from_utf8(output.stdout).expect("text");
     text.split_terminator(END).map(str::to_owned).collect()

@@ -29,11 +29,12 @@ pub(crate) mod web_ui;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::support::skips::{Need, probe, skip};
+use crate::support::process::{Child, Command};
+use crate::support::skips::{Need, probe, require, skip};
 pub(crate) use crate::support::until;
 
 /// A server in its own process, which is killed when the test ends.
@@ -47,9 +48,8 @@ pub(crate) struct ServerProcess {
 impl ServerProcess {
     /// Serves the store in `dir`.
     pub(crate) fn start(dir: &Path, options: &[&str]) -> ServerProcess {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.arg("--db").arg(dir).args(["serve", "--listen", "127.0.0.1:0", "-q"]).args(options);
-        command.stderr(Stdio::piped());
         ServerProcess::run(command, options.contains(&"--http"))
     }
 
@@ -59,7 +59,6 @@ impl ServerProcess {
         has_http: bool,
     ) -> ServerProcess {
         let mut process = command.borrow_mut().stdout(Stdio::piped()).spawn().expect("it starts");
-        keep_errors(&mut process);
         let mut output = BufReader::new(process.stdout.as_mut().expect("its output"));
         let mut port = || {
             let mut line = String::new();
@@ -74,15 +73,6 @@ impl ServerProcess {
 
     pub(crate) fn connect(&self) -> Connection {
         Connection::to(self.port)
-    }
-}
-
-/// Forwards a process's standard error, if it is piped, to the test's captured output, which is
-/// shown only if the test fails.
-pub(crate) fn keep_errors(process: &mut Child) {
-    if let Some(errors) = process.stderr.take() {
-        let lines = BufReader::new(errors).lines().map_while(Result::ok);
-        std::thread::spawn(move || lines.for_each(|line| eprintln!("{line}")));
     }
 }
 
@@ -104,45 +94,36 @@ pub(crate) fn free_port() -> u16 {
     ports.find(|port| TcpStream::connect(("127.0.0.1", *port)).is_err()).expect("a port")
 }
 
-/// Another program's process, which is killed when the test ends.
-struct ExternalProcess(Child);
-
-impl ExternalProcess {
-    /// Starts the program and waits until it listens on `port`. Returns `None` if the program is
-    /// not installed.
-    fn start(need: Need, command: &mut Command, port: u16) -> Option<ExternalProcess> {
-        let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let process = started.inspect_err(|_| skip(need)).ok().map(ExternalProcess)?;
-        until("it listens", || TcpStream::connect(("127.0.0.1", port)).ok());
-        Some(process)
-    }
-}
-
-impl Drop for ExternalProcess {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts another program, and waits until it listens on `port`. Returns `None` if the program is
+/// not installed.
+fn start_listener(need: Need, command: &mut Command, port: u16) -> Option<Child> {
+    let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let process = started.inspect_err(|_| skip(need)).ok()?;
+    until("it listens", || TcpStream::connect(("127.0.0.1", port)).ok());
+    Some(process)
 }
 
 /// The user and group id of the unprivileged user `nobody`.
 const NOBODY: u32 = 65534;
 
-/// Recursively changes a directory's owner to `nobody`. This needs root; without it, returns false
-/// so that the test is skipped.
-fn chown_to_nobody(path: &Path) -> bool {
-    let mut command = Command::new("chown");
-    command.args(["-R", &format!("{NOBODY}:{NOBODY}")]).arg(path);
-    probe(Need::Root, &mut command)
+/// Gives a directory and its content to `nobody`, with a copy of `beach`, because the build may be
+/// in a private directory. Records a skip and returns false unless that user can run the copy.
+fn chown_to_nobody(dir: &Path) -> bool {
+    // Another process makes the copy. A child of another test could otherwise inherit the open
+    // file, and the system refuses to run a file that is open for writing.
+    let script = format!(r#"cp "$0" beach && chown -R {NOBODY}:{NOBODY} ."#);
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_beach")]).current_dir(dir);
+    require(Need::Root, rustix::process::geteuid().is_root())
+        && probe(Need::Root, &mut shell)
+        && probe(Need::Root, beach_as_nobody(dir).arg("--version"))
 }
 
-impl Drop for ServerProcess {
-    fn drop(&mut self) {
-        // It may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// Returns the command that runs `beach` as `nobody`, in a directory of [`chown_to_nobody`].
+fn beach_as_nobody(dir: &Path) -> Command {
+    let mut command = Command::new(dir.join("beach"));
+    command.user(NOBODY).current_dir(dir);
+    command
 }
 
 /// A minimal RESP client that returns replies as raw bytes.

@@ -11,8 +11,8 @@ mod source;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
+use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
 /// Text files by path, relative to the repository's root.
@@ -55,7 +55,7 @@ impl Tree {
 
 fn listed_by_git(root: &Path) -> Option<Vec<String>> {
     let args = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-    let output = Command::new("git").arg("-C").arg(root).args(args).output().ok()?;
+    let output = Command::toolchain("git").arg("-C").arg(root).args(args).output().ok()?;
     let names = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
     let names: Vec<String> =
         names.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect();
@@ -108,8 +108,8 @@ fn every_source_file_is_part_of_the_crate() {
 }
 
 #[test]
-fn no_file_contains_a_private_path() {
-    assert_none(&docs::private_words(&Tree::repository()));
+fn tests_start_their_children_through_the_shared_command() {
+    assert_none(&layers::unguarded_children(&Tree::repository()));
 }
 
 #[test]

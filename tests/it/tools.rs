@@ -10,9 +10,12 @@ mod bench;
 mod bulk;
 mod checkpoint;
 mod compact;
+#[cfg(target_os = "linux")]
+mod container;
 mod corruption;
 mod cost;
 mod disk;
+mod dump_file;
 mod examples;
 mod habits;
 pub(crate) mod help;
@@ -48,11 +51,12 @@ use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
-use assert_cmd::Command;
 use tempfile::TempDir;
+
+use crate::support::process::{Child, Command};
 
 /// A timeout that is longer than any of these tests needs on a busy machine.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -110,10 +114,7 @@ impl TestDir {
 
     /// Starts a process that runs while the test continues; all its streams are pipes.
     fn start(&self, words: &[&str]) -> RunningProcess {
-        let mut command = std::process::Command::new(BEACH);
-        command.arg("--db").arg(self.db()).args(words).env_remove("BEACH_DB");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        RunningProcess(Some(command.spawn().expect("the program")))
+        RunningProcess::start(self.beach().args(words))
     }
 
     /// Starts a process that holds the store's lock until its input ends.
@@ -155,10 +156,7 @@ fn file_states(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, i64, i64)> {
 
 /// The command `beach`, without `--db`.
 fn bare() -> Command {
-    let mut command = Command::new(BEACH);
-    command.env_remove("BEACH_DB").env_remove("NO_COLOR");
-    command.timeout(2 * MINUTE);
-    command
+    Command::new(BEACH)
 }
 
 /// Returns a put operation as a line of input for `apply`.
@@ -229,16 +227,21 @@ impl RunResult {
     }
 }
 
-/// A running process, killed if the test ends first.
-struct RunningProcess(Option<Child>);
+/// A running process whose standard streams are pipes.
+struct RunningProcess(Child);
 
 impl RunningProcess {
-    fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("it was not waited for yet")
+    fn start(command: &mut Command) -> RunningProcess {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        RunningProcess(command.spawn().expect("the program"))
     }
 
-    fn pid(&mut self) -> u32 {
-        self.child().id()
+    fn child(&mut self) -> &mut Child {
+        &mut self.0
+    }
+
+    fn pid(&self) -> u32 {
+        self.0.id()
     }
 
     fn write(&mut self, text: &str) {
@@ -262,22 +265,11 @@ impl RunningProcess {
     }
 
     fn signal(&mut self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_child(self.child());
-        rustix::process::kill_process(pid, signal).expect("it is alive");
+        self.0.signal(signal);
     }
 
     /// Closes the process's standard input, and waits until it exits.
-    fn wait(mut self) -> RunResult {
-        let child = self.0.take().expect("it was not waited for yet");
-        RunResult::from(child.wait_with_output().expect("its end"))
-    }
-}
-
-impl Drop for RunningProcess {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.0.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+    fn wait(self) -> RunResult {
+        RunResult::from(self.0.wait_with_output().expect("its end"))
     }
 }

@@ -3,10 +3,11 @@
 //! The child is selected by the name of the running test, so renaming a test cannot make the child run nothing.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 
 use tempfile::TempDir;
 
+use super::process::Command;
 use super::test_name;
 
 /// This variable is set in the child. Its value is the argument that the parent passed.
@@ -21,7 +22,7 @@ pub(crate) fn argument() -> Option<PathBuf> {
 pub(crate) fn command(argument: impl AsRef<Path>) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("the path of this program"));
     command.args(["--exact", &test_name(), "--include-ignored", "--nocapture", "--test-threads=1"]);
-    command.env(ARGUMENT, argument.as_ref());
+    command.env(ARGUMENT, argument.as_ref()).inherit(&[super::skips::ALLOWED_SKIPS]);
     command
 }
 
@@ -48,4 +49,29 @@ pub(crate) fn run_ok(body: impl FnOnce(&Path)) -> Option<TempDir> {
     let (dir, status) = run(body)?;
     assert!(status.success(), "the child ended with {status}");
     Some(dir)
+}
+
+/// Runs the calling test again in a child, and requires that it succeeds there. Returns true in the
+/// child, and false in the parent.
+#[must_use]
+pub(crate) fn run_again() -> bool {
+    run_ok(|_| ()).is_none()
+}
+
+/// Runs `body` in a child in which no file can grow beyond `size` bytes. A larger write fails there
+/// on every file system, and cannot fill a disk.
+#[cfg(unix)]
+pub(crate) fn with_file_size_limit(size: u64, body: impl FnOnce(&Path)) {
+    use rustix::process::{Resource, Rlimit, setrlimit};
+
+    run_ok(|dir| {
+        // SAFETY: ignoring a signal runs no code.
+        #[expect(unsafe_code, reason = "signal dispositions have no safe wrapper")]
+        unsafe {
+            libc::signal(libc::SIGXFSZ, libc::SIG_IGN);
+        }
+        let limit = Rlimit { current: Some(size), maximum: Some(size) };
+        setrlimit(Resource::Fsize, limit).expect("a lower limit");
+        body(dir);
+    });
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "they use files and processes, but no store")]
 
 pub(crate) mod child;
+pub(crate) mod process;
 mod skip_log;
 pub(crate) mod skips;
 

@@ -4,12 +4,12 @@
 
 use std::fs::File;
 use std::io::Write as _;
-use std::process::{Command, Stdio};
 
+use super::process::Command;
 use super::{skip_log, test_name};
 
 /// If this variable is set, it lists the names of the needs that may be missing, and any other skip fails its test.
-const ALLOWED_SKIPS: &str = "BEACH_ALLOWED_SKIPS";
+pub(super) const ALLOWED_SKIPS: &str = "BEACH_ALLOWED_SKIPS";
 
 /// Something that a test needs besides Rust and a C compiler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString)]
@@ -27,6 +27,7 @@ pub(crate) enum Need {
     Man,
     Mount,
     NodeClients,
+    OpenFiles,
     OrdinaryUser,
     OtherRedisVersions,
     Prometheus,
@@ -34,9 +35,11 @@ pub(crate) enum Need {
     PythonClients,
     Redis,
     Root,
+    SecondFileSystem,
     Sqlite,
     Strace,
     Systemd,
+    Terminal,
     UtilLinux,
     Wasm,
 }
@@ -53,20 +56,25 @@ impl Need {
             Need::FileSystem => "set TMPDIR to a directory on ext4",
             Need::Fuse => "apt-get install bindfs, and run as root",
             Need::GoClients => "apt-get install golang-go golang-github-gomodule-redigo-dev",
-            Need::Linux => "run on Linux, with /proc, /dev/full and /dev/shm",
+            Need::Linux => "run on Linux, with /proc and /dev/full",
             Need::Man => "apt-get install man-db",
             Need::Mount => "run as root, on a machine that allows unshare and mount",
             Need::NodeClients => "apt-get install npm; npm install --prefix tests/clients",
+            Need::OpenFiles => "raise the hard limit on open files to 4096, with ulimit -Hn",
             Need::OrdinaryUser => "run as a user other than root",
             Need::OtherRedisVersions => "set BEACH_MODELS=DIR/redis-server:DIR/valkey-server",
             Need::Prometheus => "apt-get install prometheus prometheus-redis-exporter",
             Need::Python => "apt-get install python3",
             Need::PythonClients => "pip install -r tests/clients/requirements.txt",
             Need::Redis => "apt-get install redis-server",
-            Need::Root => "run as root",
+            Need::Root => "run as root, with its capabilities",
+            Need::SecondFileSystem => {
+                "put TMPDIR on another file system than /dev/shm or the build"
+            }
             Need::Sqlite => "apt-get install sqlite3 python3",
             Need::Strace => "apt-get install strace, and allow ptrace",
             Need::Systemd => "apt-get install systemd",
+            Need::Terminal => "allow pseudo-terminals, with /dev/ptmx",
             Need::UtilLinux => "apt-get install util-linux bsdutils",
             Need::Wasm => {
                 "rustup target add wasm32-unknown-unknown; run cargo test-full, or set BEACH_SITE"
@@ -111,7 +119,7 @@ pub(crate) fn require(need: Need, is_met: bool) -> bool {
 #[must_use]
 #[track_caller]
 pub(crate) fn probe(need: Need, command: &mut Command) -> bool {
-    require(need, command.stdin(Stdio::null()).output().is_ok_and(|it| it.status.success()))
+    require(need, command.output().is_ok_and(|it| it.status.success()))
 }
 
 /// The same as [`probe`], for a line of `sh`.
@@ -119,4 +127,24 @@ pub(crate) fn probe(need: Need, command: &mut Command) -> bool {
 #[track_caller]
 pub(crate) fn has(need: Need, line: &str) -> bool {
     probe(need, Command::new("sh").args(["-c", line]))
+}
+
+/// Returns whether this is Linux, and records a skip if it is not.
+#[must_use]
+#[track_caller]
+pub(crate) fn is_linux() -> bool {
+    require(Need::Linux, cfg!(target_os = "linux"))
+}
+
+/// Raises this process's limit on open files, and returns whether it allows `count` files. Records
+/// a skip if it does not.
+#[cfg(unix)]
+#[must_use]
+#[track_caller]
+pub(crate) fn can_open_files(count: u64) -> bool {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    let limit = getrlimit(Resource::Nofile);
+    let raise = || setrlimit(Resource::Nofile, Rlimit { current: Some(count), ..limit }).is_ok();
+    require(Need::OpenFiles, limit.current.is_none_or(|current| current >= count) || raise())
 }

@@ -242,6 +242,11 @@ pub(crate) struct DumpArgs {
     /// The output format
     #[arg(long, default_value = "ndjson")]
     pub format: Format,
+    /// Write the dump to this file instead of standard output
+    ///
+    /// The file is created or replaced only after the whole dump has been written and fsynced.
+    #[arg(short, long, value_name = "FILE", alias = "output")]
+    pub out: Option<PathBuf>,
     /// Write the dump for a spreadsheet
     ///
     /// This adds a byte order mark, and escapes cells that would run as formulas.

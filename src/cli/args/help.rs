@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 
 use super::groups::{self, OTHER_PROGRAMS};
 use crate::cli::Status;
-use crate::cli::output::preferred_width;
+use crate::cli::output::terminal::preferred_width;
 
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///

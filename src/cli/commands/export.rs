@@ -1,12 +1,18 @@
 //! `dump`: exports a store as NDJSON, TSV or CSV.
 
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
 use super::pairs::PairSource;
 use super::range;
 use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::DumpArgs;
+use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
-use crate::cli::{Args, CliResult, CommandError, Output, ProgressBar, plural};
+use crate::cli::{
+    Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields, plural,
+};
 use crate::inspect::versions::KeyRange;
 
 /// The progress bar moves after this many records.
@@ -23,7 +29,9 @@ pub(super) fn dump(
     if args.common.json && format != Format::Ndjson {
         return Err(CommandError::Usage("--json works only with --format ndjson".to_owned()));
     }
-    let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal: out.is_terminal() };
+    let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
+    let is_for_terminal = path.is_none() && out.is_terminal();
+    let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal };
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {
@@ -39,7 +47,8 @@ pub(super) fn dump(
             .map(|(name, it)| (Some(name).filter(|_| it != Keyspace::DEFAULT), it))
             .collect(),
     };
-    let mut exporter = Exporter::start(format, style, out)?;
+    let destination = Destination::open(path, args.store.dir()?)?;
+    let mut exporter = Exporter::start(destination, format, style, out)?;
     for (name, keyspace) in keyspaces {
         warn_if_unknown(args, keyspace, out);
         let mut record = Record { keyspace: name, ..Record::default() };
@@ -63,18 +72,77 @@ fn warn_if_unknown(args: &Args, keyspace: Keyspace, out: &mut Output) {
     }
 }
 
-/// A dump that is being written to standard output.
+/// Where a dump is written.
+enum Destination {
+    Stdout,
+    File {
+        file: BufWriter<AtomicFile>,
+        path: PathBuf,
+        /// Defers a signal until the temporary file has been removed.
+        signals: Option<ShutdownGuard>,
+    },
+}
+
+impl Destination {
+    fn open(path: Option<&Path>, store: &Path) -> CliResult<Destination> {
+        let Some(path) = path else { return Ok(Destination::Stdout) };
+        if cfg!(target_family = "wasm") {
+            return Err(CommandError::needs_the_program());
+        }
+        if is_in_directory(path, store) {
+            let path = path.display();
+            let what = format!("{path} is in the store's directory; write the dump elsewhere");
+            return Err(CommandError::Usage(what));
+        }
+        // A write to a named pipe can block, and a signal must then end the command at once.
+        let signals = (path.is_file() || !path.exists()).then(ShutdownGuard::begin);
+        let file = AtomicFile::create(path, NewPermissions::OfStore(store));
+        let file = file.map_err(CommandError::file("write", path))?;
+        let file = BufWriter::with_capacity(64 << 10, file);
+        Ok(Destination::File { file, path: path.to_owned(), signals })
+    }
+
+    /// Calls `write` with the stream of the dump.
+    fn write<T>(
+        &mut self,
+        out: &mut Output,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
+    ) -> CliResult<T> {
+        match self {
+            Destination::Stdout => write(out).map_err(CommandError::output),
+            Destination::File { file, path, signals } => {
+                signals.iter().try_for_each(ShutdownGuard::check)?;
+                write(file).map_err(|error| CommandError::file("write", path)(error))
+            }
+        }
+    }
+}
+
+/// Whether a file, which need not exist, is directly in `dir`.
+fn is_in_directory(file: &Path, dir: &Path) -> bool {
+    let resolved = file.canonicalize().or_else(|_| std::path::absolute(file));
+    let parent = resolved.ok().and_then(|it| it.parent()?.canonicalize().ok());
+    parent.is_some() && parent == dir.canonicalize().ok()
+}
+
+/// A dump that is being written.
 struct Exporter {
+    destination: Destination,
     writer: DumpWriter,
     progress: ProgressBar,
     count: u64,
 }
 
 impl Exporter {
-    fn start(format: Format, style: DumpStyle, out: &mut Output) -> CliResult<Exporter> {
+    fn start(
+        mut destination: Destination,
+        format: Format,
+        style: DumpStyle,
+        out: &mut Output,
+    ) -> CliResult<Exporter> {
         let progress = out.count_bar("dump", None);
-        let writer = DumpWriter::start(format, style, out).map_err(CommandError::output)?;
-        Ok(Exporter { writer, progress, count: 0 })
+        let writer = destination.write(out, |stream| DumpWriter::start(format, style, stream))?;
+        Ok(Exporter { destination, writer, progress, count: 0 })
     }
 
     fn write(&mut self, record: &Record, out: &mut Output) -> CliResult<()> {
@@ -82,11 +150,17 @@ impl Exporter {
         if self.count.is_multiple_of(PROGRESS_STEP) {
             self.progress.set(self.count);
         }
-        self.writer.record(record, out).map_err(CommandError::output)
+        self.destination.write(out, |stream| self.writer.record(record, stream))
     }
 
-    fn finish(self, out: &mut Output) -> CliResult<()> {
-        let total = self.writer.finish(out).map_err(CommandError::output)?;
+    fn finish(mut self, out: &mut Output) -> CliResult<()> {
+        let total = self.destination.write(out, |stream| self.writer.finish(stream))?;
+        if let Destination::File { file, path, signals: _signals } = self.destination {
+            let file = file.into_inner().map_err(io::IntoInnerError::into_error);
+            file.and_then(AtomicFile::commit).map_err(CommandError::file("write", &path))?;
+            let crc32 = format!("{:08x}", total.crc32);
+            out.report(fields!("summary", records: total.records, crc32, complete: true))?;
+        }
         out.flush_stdout()?;
         drop(self.progress);
         if let count @ 1.. = self.writer.formulas() {

@@ -68,9 +68,40 @@ fn to_argument(word: Vec<u8>) -> OsString {
 
 /// Splits a line into words like a shell; `None` if a quote is still open.
 fn split(line: &[u8]) -> Option<Vec<OsString>> {
+    match cfg!(windows) {
+        true => split_posix(&protect_path_separators(line)),
+        false => split_posix(line),
+    }
+}
+
+fn split_posix(line: &[u8]) -> Option<Vec<OsString>> {
     let mut words = shlex::bytes::Shlex::new(line);
     let found = words.by_ref().map(to_argument).collect();
     (!words.had_error).then_some(found)
+}
+
+/// Doubles each unquoted backslash before an ordinary character, so that a Windows path such as
+/// `D:\backups` keeps it. A backslash still escapes white space, a quote, `#` or another backslash.
+fn protect_path_separators(line: &[u8]) -> Vec<u8> {
+    let mut protected = Vec::with_capacity(line.len());
+    let mut quote = None;
+    let mut bytes = line.iter().copied();
+    while let Some(byte) = bytes.next() {
+        protected.push(byte);
+        match (quote, byte) {
+            (None, b'\'' | b'"') => quote = Some(byte),
+            (Some(open), _) if byte == open => quote = None,
+            (None | Some(b'"'), b'\\') => {
+                let Some(next) = bytes.next() else { break };
+                if quote.is_none() && !next.is_ascii_whitespace() && !b"\\'\"#".contains(&next) {
+                    protected.push(b'\\');
+                }
+                protected.push(next);
+            }
+            _ => {}
+        }
+    }
+    protected
 }
 
 /// Returns the quote that is still open at the end of `text`, or an empty string if `text` ends
@@ -300,3 +331,24 @@ impl Hinter for LineHelper {
 }
 impl Highlighter for LineHelper {}
 impl Helper for LineHelper {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_windows_path_keeps_its_backslashes_and_escapes_still_work() {
+        for (line, expected) in [
+            (r"backup D:\backups\shop", &["backup", r"D:\backups\shop"][..]),
+            (r"put a\ b C:\\temp\new", &["put", "a b", r"C:\temp\new"]),
+            (
+                r#"'\\host\share' "C:\a \"b\" \c" \'d\e"#,
+                &[r"\\host\share", r#"C:\a "b" \c"#, r"'d\e"],
+            ),
+            ("put \\\nk \\#v", &["put", "k", "#v"]),
+        ] {
+            let words = split_posix(&protect_path_separators(line.as_bytes()));
+            assert_eq!(words.expect(line), expected);
+        }
+    }
+}

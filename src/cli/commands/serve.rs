@@ -5,7 +5,7 @@ mod log;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -29,8 +29,9 @@ use log::LogFormat;
 /// The maximum memtable size, in bytes. Larger memtables would make recovery after a crash slow.
 const MEMTABLE_SIZE_MAX: u64 = 64 << 20;
 
-/// Below this `--memory`, in bytes, memtables are so small that the server flushes constantly.
-const MEMORY_SIZE_MIN: u64 = 4 << 20;
+/// The default of `--memory`.
+static DEFAULT_MEMORY: LazyLock<String> =
+    LazyLock::new(|| format!("{}M", Options::default_memory_size() >> 20));
 
 /// `serve`.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,8 +57,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "BEACH_BACKUP_DIR", value_name = "DIR", value_parser = parse_dir)]
     pub backup_dir: Option<String>,
     /// Total memory for memtables, Bloom filters, indexes and block cache, in bytes or with a unit
-    /// like 512M
-    #[arg(long, env = "BEACH_MEMORY", value_name = "SIZE", default_value = "256M", value_parser = parse_size)]
+    /// like 512M; the default is at most a quarter of a container's memory limit
+    #[arg(long, env = "BEACH_MEMORY", value_name = "SIZE", default_value = DEFAULT_MEMORY.as_str(), value_parser = parse_size)]
     pub memory: u64,
     #[command(flatten)]
     pub compression: CompressionArgs,
@@ -183,11 +184,11 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
         );
         return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
     }
-    let memory_warning = (serve_args.memory < MEMORY_SIZE_MIN).then(|| {
+    let memory_warning = (serve_args.memory < Options::MEMORY_SIZE_MIN).then(|| {
         format!(
             "--memory is only {}, so the server would flush constantly and cache almost nothing; give at least {}M",
             size(serve_args.memory),
-            MEMORY_SIZE_MIN >> 20
+            Options::MEMORY_SIZE_MIN >> 20
         )
     });
     serve_args.compression.warning().into_iter().for_each(|warning| out.warn(warning));
@@ -203,10 +204,13 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let _log = log.map_err(CommandError::trying("start the log"))?;
     let listener = Arc::clone(&options.feed) as Arc<dyn Listener>;
     let clock = if options.cluster.is_some() { Clock::Written } else { Clock::System };
-    let set = |it: Options| {
-        let memtable_size = (serve_args.memory / 4).min(MEMTABLE_SIZE_MAX);
-        let it = it.memory_size(serve_args.memory).memtable_size(memtable_size).clock(clock);
-        serve_args.compression.apply(it).listener(Arc::clone(&listener))
+    let set = |mut it: Options| {
+        // The default options have this budget already, and do not reduce the retained WALs with it.
+        if serve_args.memory != Options::default_memory_size() {
+            let memtable_size = (serve_args.memory / 4).min(MEMTABLE_SIZE_MAX);
+            it = it.memory_size(serve_args.memory).memtable_size(memtable_size);
+        }
+        serve_args.compression.apply(it.clock(clock)).listener(Arc::clone(&listener))
     };
     let db = store::open_writer_silently(args, true, set)?;
     match serve_args.log {
@@ -236,7 +240,11 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
             error.kind()
         )
     });
-    for what in [memory_warning, socket_warning].into_iter().flatten() {
+    let backup_error = options.backup_dir.as_ref().and_then(|it| check_writable(it.as_ref()).err());
+    let backup_warning = backup_error.map(|error| {
+        format!("BACKUP will fail until this user may write to --backup-dir: {error}")
+    });
+    for what in [memory_warning, socket_warning, backup_warning].into_iter().flatten() {
         // With --log, standard error is reserved for the log.
         if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }
@@ -380,11 +388,7 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
     if let Some(options) = &options.cluster {
         cluster::check(db.as_deref(), dir, options)?;
     }
-    for dir in options.backup_dir.iter().map(Path::new).chain([dir]) {
-        // A missing directory would be created, so its closest existing parent must be writable.
-        let absolute = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
-        OsVfs::check_writable(absolute.ancestors().find(|it| it.exists()).unwrap_or(&absolute))?;
-    }
+    options.backup_dir.iter().map(Path::new).chain([dir]).try_for_each(check_writable)?;
     if let Some(db) = &db {
         check_files(dir)?;
         // A full disk is only a warning: after a clean shutdown the server still starts on most
@@ -400,6 +404,13 @@ fn check(args: &Args, options: &ServerOptions, out: &mut Output) -> CliResult {
         out.line(option)?;
     }
     out.end(Status::Done, fields!(options: options))
+}
+
+/// Checks that this user can create files in a directory. A missing directory would be created, so
+/// its closest existing parent must be writable.
+fn check_writable(dir: &Path) -> CliResult<()> {
+    let absolute = std::path::absolute(dir).map_err(CommandError::file("find", dir))?;
+    Ok(OsVfs::check_writable(absolute.ancestors().find(|it| it.exists()).unwrap_or(&absolute))?)
 }
 
 /// Checks that this user can open the files that a server writes to, since another user may have

@@ -1,12 +1,12 @@
 //! `user`: adds, changes and removes users in a server's users file.
 #![allow(clippy::disallowed_methods, reason = "the users file is not part of the store")]
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{Cursor, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use super::input;
+use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -87,21 +87,10 @@ pub(super) fn read_password(file: &Path) -> CliResult<String> {
 /// Atomically writes or replaces a file that contains secrets. An existing file keeps its owner and
 /// permissions; a new file is readable only by its owner.
 pub(super) fn write_secret(file: &Path, text: &str) -> CliResult<()> {
-    let mut new = file.as_os_str().to_owned();
-    new.push(".new");
-    let new = PathBuf::from(new);
     let write = || {
-        let mut written =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        if let Ok(old) = fs::metadata(file) {
-            // Only root can change the owner. For other users this fails, and only the permissions
-            // are kept.
-            let _ = fchown(&written, Some(old.uid()), Some(old.gid()));
-            written.set_permissions(old.permissions())?;
-        }
-        written.write_all(text.as_bytes())?;
-        written.sync_all()?;
-        fs::rename(&new, file)
+        let mut new = AtomicFile::create(file, NewPermissions::Secret)?;
+        new.write_all(text.as_bytes())?;
+        new.commit()
     };
     write().map_err(CommandError::file("write", file))
 }

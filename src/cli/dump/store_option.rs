@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use crate::cli::{CliResult, CommandError};
+use crate::cli::{CliResult, CommandError, wildcards};
+use crate::vfs::os::OsVfs;
 
 /// The `--db DIR` option of a dump program.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -19,7 +20,11 @@ impl StoreOption {
     /// Returns the given paths, followed by `--db`. If there are none, returns the fallback or
     /// `$BEACH_DB`. An empty `BEACH_DB` counts as unset.
     pub(super) fn paths(&self, given: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
-        let paths: Vec<_> = given.iter().chain(&self.db).cloned().collect();
+        let mut paths: Vec<_> = match cfg!(windows) {
+            true => given.iter().flat_map(|path| wildcards::expand(&OsVfs, path)).collect(),
+            false => given.to_vec(),
+        };
+        paths.extend(self.db.clone());
         if !paths.is_empty() {
             return Ok(paths);
         }

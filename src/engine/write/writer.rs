@@ -160,7 +160,9 @@ impl StoreWriter {
             failed_flushes: AtomicU32::new(0),
             has_pending_mark: AtomicBool::new(false),
             flusher: OnceLock::new(),
-            old_logs: RetainedWals::new(options.old_logs_size.unwrap_or(options.memtable_size)),
+            old_logs: RetainedWals::new(
+                options.old_logs_size.unwrap_or(options.default_old_logs_size),
+            ),
             compactor: OnceLock::new(),
             compactions: Compactions::default(),
             throttle: Throttle::default(),

@@ -47,6 +47,14 @@ struct DataFiles {
     count: u64,
 }
 
+/// Whether this is the name of an engine's text log or of another file that no read needs.
+fn is_without_data(name: &str) -> bool {
+    matches!(name, "LOG" | "IDENTITY")
+        || name.starts_with("LOG.old")
+        || matches!(ForeignName::of(name), ForeignName::Marker(..))
+        || vfs::is_desktop_metadata(name)
+}
+
 pub(super) fn is_unrecoverable(found: &Finding) -> bool {
     found.is_damage() && !found.is_bit_corrected()
 }
@@ -190,7 +198,19 @@ impl ForeignStore {
             if live_files::is_dir(vfs, &path) {
                 continue;
             }
-            let Some(file) = opener.open(&path, count)? else { continue };
+            // The lock file is empty, and on Windows a running engine lets no other program open it.
+            if name == filename::LOCK {
+                self.others.push((ByteUse::Names, 0));
+                continue;
+            }
+            let file = match opener.open(&path, count) {
+                Err(error) if is_without_data(name) => {
+                    self.hints.push(format!("{error}; that file holds no keys, so it was skipped"));
+                    continue;
+                }
+                opened => opened?,
+            };
+            let Some(file) = file else { continue };
             // If both `.ldb` and `.sst` exist, LevelDB uses `.ldb`. It comes later in this loop, so
             // it replaces the other.
             let (what, file) = match ForeignName::of(name) {
@@ -209,7 +229,7 @@ impl ForeignStore {
                 ForeignName::Manifest if manifest == Some(&path) => (ByteUse::Manifest, Some(file)),
                 ForeignName::Manifest => (ByteUse::History, Some(file)),
                 ForeignName::Marker(..) => (ByteUse::Names, Some(file)),
-                _ if name == "CURRENT" || name == "LOCK" => (ByteUse::Names, Some(file)),
+                _ if name == filename::CURRENT => (ByteUse::Names, Some(file)),
                 _ => (ByteUse::Unknown, Some(file)),
             };
             let Some(file) = file else { continue };

@@ -3,7 +3,9 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use super::*;
-use crate::support::skips::{Need, require, skip};
+use crate::support::child;
+use crate::support::process::Command;
+use crate::support::skips::{Need, is_linux, require, skip};
 use crate::vfs::Advice;
 use crate::vfs::read_all;
 
@@ -105,66 +107,39 @@ fn allocated_space_is_zeros_and_really_there() -> Result<()> {
     Ok(())
 }
 
-/// Allocating more than any disk holds fails, and leaves the file unchanged.
-#[test]
-fn a_failed_allocation_gives_the_space_back() -> Result<()> {
-    let dir = scratch();
-    let file = OsVfs.create(&dir.path().join("f"))?;
-    file.write_at(b"kept", 0)?;
-    let error = file.allocate(1 << 62, Fill::Reserve).expect_err("no disk is so large");
-    assert!(error.to_string().starts_with("could not extend "), "{error}");
-    assert_eq!(read_all(&*file, 99)?, b"kept");
-    Ok(())
-}
+/// The limit on the size of files, in the tests that need a write to fail.
+const SIZE_LIMIT: u64 = 64 << 10;
 
-/// Extends a file sparsely to the largest size that its file system allows, and returns that size.
-fn extend_to_max_file_size(path: &Path) -> u64 {
-    let hole = fs::File::options().write(true).open(path).expect("open");
-    let (mut largest, mut too_large) = (1_u64, 1_u64 << 63);
-    while too_large - largest > 1 {
-        let size = largest.midpoint(too_large);
-        match hole.set_len(size) {
-            Ok(()) => largest = size,
-            Err(_) => too_large = size,
+/// Writing zeros succeeds up to the size limit and then fails. The file is truncated again.
+#[test]
+fn a_failed_allocation_gives_the_space_back() {
+    child::with_file_size_limit(SIZE_LIMIT, |dir| {
+        for (name, fill) in [("reserve", Fill::Reserve), ("zeros", Fill::Zeros)] {
+            let file = OsVfs.create(&dir.join(name)).expect("a file");
+            file.write_at(b"kept", 0).expect("written");
+            let error = file.allocate(2 * SIZE_LIMIT, fill).expect_err("too large");
+            assert!(error.to_string().starts_with("could not extend "), "{error}");
+            assert_eq!(read_all(&*file, 99).expect("read"), b"kept");
         }
-    }
-    hole.set_len(largest).expect("as before");
-    largest
-}
-
-/// The file is sparse and just below the largest size that its file system allows, so writing zeros
-/// succeeds for a page or so and then fails. The pages that were written are truncated again.
-#[test]
-fn zeros_written_before_a_failure_are_taken_back() -> Result<()> {
-    let dir = scratch();
-    let path = dir.path().join("f");
-    let file = OsVfs.create(&path)?;
-    let largest = extend_to_max_file_size(&path);
-    let old = largest - 10_000;
-    fs::File::options().write(true).open(&path).and_then(|it| it.set_len(old)).expect("smaller");
-    file.allocate(largest + 4096, Fill::Zeros).expect_err("too large");
-    assert_eq!(file.size()?, old);
-    Ok(())
+    });
 }
 
 /// The file has the maximum size. A write past its end changes nothing, and `is_refusal` is true. A
 /// write across the end writes some bytes first, so `is_refusal` is false, although the system's
 /// error is the same.
 #[test]
-fn a_write_is_refused_only_if_nothing_was_written() -> Result<()> {
-    let dir = scratch();
-    let path = dir.path().join("f");
-    let file = OsVfs.create(&path)?;
-    let largest = extend_to_max_file_size(&path);
-    let refused = file.write_at(&[1; 10], largest).expect_err("too large");
-    assert!(crate::vfs::is_refusal(&refused), "{refused}");
-    assert_eq!(file.size()?, largest);
-    let cut = file.write_at(&[1; 20_000], largest - 10_000).expect_err("too large");
-    assert!(!crate::vfs::is_refusal(&cut), "{cut}");
-    assert_eq!(cut.to_string(), refused.to_string());
-    let mut last = [0; 10];
-    assert_eq!((file.read_at(&mut last, largest - 10_000)?, last), (10, [1; 10]));
-    Ok(())
+fn a_write_is_refused_only_if_nothing_was_written() {
+    child::with_file_size_limit(SIZE_LIMIT, |dir| {
+        let file = OsVfs.create(&dir.join("f")).expect("a file");
+        file.allocate(SIZE_LIMIT, Fill::Zeros).expect("it fits");
+        let refused = file.write_at(&[1; 10], SIZE_LIMIT).expect_err("too large");
+        assert!(crate::vfs::is_refusal(&refused), "{refused}");
+        assert_eq!(file.size().expect("a size"), SIZE_LIMIT);
+        let cut = file.write_at(&[1; 20_000], SIZE_LIMIT - 10_000).expect_err("too large");
+        assert!(!crate::vfs::is_refusal(&cut), "{cut}");
+        assert_eq!(cut.to_string(), refused.to_string());
+        assert!(read_all(&*file, SIZE_LIMIT).expect("read").ends_with(&[1; 10_000]));
+    });
 }
 
 /// A handle opened for reading cannot write, and reading through it does not update the access
@@ -182,7 +157,10 @@ fn a_reader_changes_nothing() -> Result<()> {
     let reader = OsVfs.open(&path, Access::Read)?;
     assert_eq!(read_all(&*reader, 99)?, b"content");
     assert!(reader.write_at(b"x", 0).is_err());
-    assert_eq!(path.metadata().expect("metadata").accessed().expect("atime"), long_ago);
+    // Only Linux has `O_NOATIME`.
+    if is_linux() {
+        assert_eq!(path.metadata().expect("metadata").accessed().expect("atime"), long_ago);
+    }
     Ok(())
 }
 
@@ -258,7 +236,10 @@ fn a_listing_is_sorted_and_only_of_readable_names() -> Result<()> {
     for name in ["b", "CURRENT", "a"] {
         OsVfs.create(&dir.path().join(name))?;
     }
-    OsVfs.create(&dir.path().join(std::ffi::OsStr::from_bytes(b"\xff\xfe")))?;
+    // APFS and some other file systems refuse such a name.
+    if OsVfs.create(&dir.path().join(std::ffi::OsStr::from_bytes(b"\xff\xfe"))).is_err() {
+        skip(Need::FileSystem);
+    }
     assert_eq!(OsVfs.list(dir.path())?, ["CURRENT", "a", "b"]);
     assert!(OsVfs.list(&dir.path().join("absent")).expect_err("absent").is_not_found());
     Ok(())
@@ -336,7 +317,7 @@ fn a_directory_that_cannot_be_synced_is_reported() -> Result<()> {
 }
 
 /// Simulates another machine, which sees only the file lock and not the directory lock. Its pids
-/// are meaningless on this machine, so the error names no pid.
+/// are meaningless on this machine, so the error names no pid if `/proc/locks` can show that.
 #[test]
 fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     use rustix::fs::{FlockOperation, flock};
@@ -348,7 +329,9 @@ fn the_lock_excludes_machines_that_see_only_files() -> Result<()> {
     fs::write(&path, format!("{}\n", std::process::id())).expect("write");
     lock(&other).expect("it is free");
     match OsVfs.lock(&path, b"1\n") {
-        Err(Error::Locked { pid, .. }) => assert_eq!(pid, None),
+        Err(Error::Locked { pid, .. }) => {
+            assert_eq!(pid, (!Path::new("/proc/locks").exists()).then(std::process::id));
+        }
         refused => panic!("{refused:?}"),
     }
     drop(other);
@@ -426,7 +409,7 @@ fn a_lock_that_cannot_be_taken_is_an_io_error() {
     fs::write(&path, b"").expect("write");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o444)).expect("permissions");
     // Root may write to the file all the same.
-    if require(Need::OrdinaryUser, !rustix::process::geteuid().is_root()) {
+    if require(Need::OrdinaryUser, fs::File::options().write(true).open(&path).is_err()) {
         let error = OsVfs.lock(&path, b"1\n").expect_err("the file is read-only");
         assert_eq!(error.io_kind(), Some(ErrorKind::PermissionDenied));
     }
@@ -441,20 +424,11 @@ fn a_dropped_lock_is_free_even_while_processes_are_started() {
     std::thread::scope(|scope| {
         let starter = scope.spawn(|| {
             for _ in 0..300 {
-                std::process::Command::new("true").status().expect("a process");
+                Command::new("true").status().expect("a process");
             }
         });
         let attempts = (0..).take_while(|attempt| *attempt < 20_000 || !starter.is_finished());
-        attempts.for_each(|_| {
-            drop(
-                OsVfs
-                    .lock(
-                        &path, b"1
-",
-                    )
-                    .expect("the lock is free"),
-            )
-        });
+        attempts.for_each(|_| drop(OsVfs.lock(&path, b"1\n").expect("the lock is free")));
     });
 }
 

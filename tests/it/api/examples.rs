@@ -1,7 +1,8 @@
 //! The programs in `examples`, as users run them.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use crate::support::process::Command;
 
 /// Whether a program is newer than all of its sources, which Cargo lists in the file `NAME.d` beside it.
 #[allow(clippy::disallowed_methods, reason = "it reads build output, not a store")]
@@ -24,15 +25,7 @@ fn run(name: &str) -> String {
     let mut command = match is_up_to_date(&built) {
         true => Command::new(built),
         false => {
-            let mut cargo = Command::new(env!("CARGO"));
-            // Cargo sets these variables for this test. Build scripts watch them, and would run again.
-            let is_of_package = |name: &String| {
-                name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
-            };
-            let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-            for name in names.filter(is_of_package) {
-                cargo.env_remove(name);
-            }
+            let mut cargo = Command::toolchain(env!("CARGO"));
             cargo.args(["run", "--quiet", "--example", name]);
             let root = Path::new(env!("CARGO_MANIFEST_DIR"));
             cargo.arg("--manifest-path").arg(root.join("Cargo.toml"));

@@ -28,9 +28,9 @@ fn a_transaction_reads_a_value_that_the_cache_has_no_room_for() -> Result<()> {
 #[test]
 #[cfg(unix)]
 fn a_store_with_more_sstables_than_open_files_works() -> Result<()> {
-    use std::process::Command;
-
     use beachdb::runtime::inline::SplitMix64;
+
+    use crate::support::process::Command;
 
     let (_home, dir) = sand();
     let (db, mut random) = (Options::new().table_size(4 << 10).open(&dir)?, SplitMix64::new(1));

@@ -36,6 +36,7 @@ fn fill(db: &Db, tables: u64, pairs: u64, value_size: usize) -> Result<()> {
 #[allow(clippy::disallowed_methods)] // Test-only: sleeps, and inspects its own process.
 #[cfg(target_os = "linux")]
 fn open_files(dir: &std::path::Path) -> usize {
+    let dir = &dir.canonicalize().expect("a directory");
     let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");
     let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
     targets.filter(|path| path.starts_with(dir) && path.extension() == Some("sst".as_ref())).count()
@@ -51,6 +52,7 @@ fn the_space_of_a_removed_wal_is_freed_in_chunks() -> Result<()> {
     let notes = std::sync::Arc::<parking_lot::Mutex<String>>::default();
     let vfs = std::sync::Arc::new(cold_reads::Recording(beachdb::vfs::os::OsVfs, notes.clone()));
     let db = without_compactions().memtable_size(3 << 20).vfs(vfs).open(&sand)?;
+    let sand = sand.canonicalize().expect("a directory");
     let removed = || {
         let open = std::fs::read_dir("/proc/self/fd").expect("the process's own files");
         let targets = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::{Instant, SystemTime};
 
 use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
@@ -13,6 +13,7 @@ use beachdb::{Db, Durability, Error, Options, Result, WriteBatch};
 use super::{sand, texts};
 use crate::support::by_tier;
 use crate::support::child;
+use crate::support::process::Child;
 
 /// Returns the size and the modification time of a directory and of each file in it.
 fn dir_state(dir: &Path) -> BTreeMap<String, (u64, SystemTime)> {

@@ -1,9 +1,8 @@
 //! What the members of a cluster report about failures.
 
-use std::process::Command;
-
 use super::*;
 use crate::server::changes::follow as follow_changes;
+use crate::support::process::Command;
 
 impl TestCluster {
     /// Starts three servers that write their server logs to files.
@@ -23,7 +22,7 @@ impl TestCluster {
         let own = format!("127.0.0.1:{}", self.peer_ports[number - 1]);
         let path = self.dir(number).with_extension("log");
         let log = fs::File::options().create(true).append(true).open(path).expect("a file");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.arg("--db").arg(self.dir(number)).args(["serve", "-q", "--log", "text"]);
         command.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--peer-listen", &own]);
         command.args(["--node", &number.to_string(), "--election-timeout", election_timeout]);

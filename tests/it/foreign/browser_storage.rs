@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::leveldb::StoreCopy;
 use super::logs::{PLAIN, encode_log, manifest};
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 use crate::tools::terminal;
 
 const CHAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/leveldb/indexeddb/chat.leveldb");
@@ -109,7 +110,7 @@ fn columns(store: &StoreCopy, line: &str, status: i32, indexes: &[usize]) -> Str
 #[test]
 fn records_and_rows_have_the_values_that_chromium_stored() {
     let scan = |option| -> Vec<Value> {
-        let mut command = assert_cmd::Command::cargo_bin("beach").expect("the program");
+        let mut command = Command::new("beach");
         let ran = command.current_dir(CHAT).args(["--db", ".", "scan", "--json", option]).assert();
         let text = String::from_utf8(ran.success().get_output().stdout.clone()).expect("text");
         text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
@@ -137,13 +138,16 @@ fn records_and_rows_have_the_values_that_chromium_stored() {
 
 #[test]
 fn a_terminal_shows_records_unless_an_option_refers_to_rows() {
+    if !terminal::is_available() {
+        return;
+    }
     for (line, has_records) in [
         ("scan --match ru", true),
         ("find ru", true),
         ("scan --match ru --enc escape", false),
         ("find --match ru --values --physical", false),
     ] {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.args(["--db", CHAT, "--decode"]).args(line.split(' '));
         let (is_success, shown) = terminal::run(command);
         assert!(is_success && shown.contains("Привет"), "{shown}");

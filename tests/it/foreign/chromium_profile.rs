@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::server::web_ui::visit;
+use crate::support::process::Command;
 
 /// One test covers the whole profile, because starting the browser takes most of the time.
 #[test]
@@ -50,7 +51,7 @@ fn a_new_profile_is_read_as_the_page_stored_it() {
 
 /// Runs a command that must succeed, and returns its output.
 fn beach(db: &Path, line: &str) -> String {
-    let mut command = assert_cmd::Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     let result = command.env("BEACH_DB", db).args(line.split(' ')).assert().success();
     String::from_utf8_lossy(&result.get_output().stdout).into_owned()
 }

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::{Db, Error, Options};
 
+use crate::support::process::Command;
+
 type Files = &'static [(&'static str, &'static [u8])];
 
 const LEVELDB_MANIFEST: &[u8] = b"\x56\xf9\xb8\xf8\x1c\0\x01\x01\x1aleveldb.BytewiseComparator";
@@ -169,7 +171,7 @@ fn every_tool_refuses_another_database() {
         make(&dir, files);
         let before = content(&dir);
         let refuses = |tool: &str, words: &[&str]| {
-            let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
+            let mut command = Command::new(tool);
             let output = command.current_dir(&dir).args(words).output().expect("it runs");
             let said = String::from_utf8_lossy(&output.stderr).into_owned();
             assert_eq!(output.status.code(), Some(5), "{tool} {words:?}: {said}");

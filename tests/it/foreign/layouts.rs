@@ -2,10 +2,10 @@
 #![allow(clippy::disallowed_methods, reason = "these tests move other programs' files")]
 
 use std::fs;
-use std::process::Command;
 
 use super::leveldb::StoreCopy;
 use super::rocksdb::copy;
+use crate::support::process::Command;
 
 fn shell(store: &StoreCopy, script: &str) {
     let mut shell = Command::new("sh");
@@ -115,4 +115,18 @@ fn an_absent_key_hints_at_the_other_column_families() {
     {
         assert_eq!(store.beach(line).2.contains("for --in"), has_hint, "{line}");
     }
+}
+
+/// On Windows, a running engine does not share these files. A link to itself cannot be opened
+/// either, not even by root.
+#[test]
+fn an_unopenable_file_without_keys_does_not_stop_a_read() {
+    let store = copy("prepared");
+    let lines = ["scan", "check", "du", "wal db", "sst db", "manifest db", "find --prefix a"];
+    let results = || lines.map(|line| store.beach(line).0);
+    let before = (results(), store.beach("scan").1);
+    shell(&store, "cd db; for name in LOCK LOG IDENTITY; do rm -f $name; ln -s $name $name; done");
+    assert_eq!((results(), store.beach("scan").1), before);
+    shell(&store, "cd db; ln -s 000099.log 000099.log");
+    assert_eq!(store.beach("scan").0, 5, "a WAL may hold keys");
 }

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use crate::inspect::schema::assert_valid;
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 /// For each fixture, the number of pairs that its own engine lists, and their [`digest`].
 const LISTED: [(&str, usize, u32); 9] = [
@@ -64,7 +65,7 @@ impl StoreCopy {
 
     /// Runs a tool, and returns its exit status, standard output and standard error.
     pub(super) fn tool(&self, tool: &str, line: &str, input: &str) -> (i32, String, String) {
-        let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
+        let mut command = Command::new(tool);
         command.current_dir(self.0.path()).env("BEACH_DB", "db").args(line.split(' '));
         let output = command.write_stdin(input).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

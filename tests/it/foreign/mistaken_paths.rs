@@ -6,11 +6,12 @@ use std::os::unix::fs::symlink;
 use std::time::Duration;
 
 use super::leveldb::StoreCopy;
+use crate::support::process::Command;
 
 /// Runs `beach` next to the store, and returns its exit status and standard error. The status is
 /// `None` if the command hangs.
 fn run_with_timeout(store: &StoreCopy, line: &str) -> (Option<i32>, String) {
-    let mut command = assert_cmd::Command::cargo_bin("beach").expect("the tool");
+    let mut command = Command::new("beach");
     command.current_dir(store.path("..")).args(line.split(' ')).timeout(Duration::from_secs(30));
     let output = command.output().expect("it runs");
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -28,7 +29,7 @@ fn no_command_waits_for_a_named_pipe() {
     assert_eq!(store.beach("--db own put a 1").0, 0);
     for dir in ["db", "own"] {
         let path = store.path("..").join(dir);
-        assert_cmd::Command::new("mkfifo").arg(path.join("pipe")).assert().success();
+        Command::new("mkfifo").arg(path.join("pipe")).assert().success();
         symlink("pipe", path.join("link")).expect("a link");
         for verb in ["check", "du", "scan", "wal", "sst", "manifest"] {
             let (status, said) = run_with_timeout(&store, &format!("{verb} --db {dir}"));

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::leveldb::StoreCopy;
 use crate::inspect::schema::assert_valid;
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 /// The number of lines in a listing, and the CRC-32 of the sorted lines.
 type Digest = (usize, u32);
@@ -178,7 +179,7 @@ fn column_families_are_recovered_from_the_sstables_alone() {
     }
     let script =
         r#"ulimit -n 100; "$0" keyspaces; "$0" scan --in dictionary; "$0" check | tail -1"#;
-    let mut shell = std::process::Command::new("sh");
+    let mut shell = Command::new("sh");
     shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.path(""));
     let printed = String::from_utf8(shell.output().expect("it runs").stdout).expect("text");
     let expected = format!("default\nblobs\nreverse\ndictionary\n{sound}damaged: ");

@@ -15,6 +15,7 @@ use beachdb::vfs::{Access, File, Vfs};
 
 use crate::inspect::schema::assert_valid;
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
@@ -102,7 +103,7 @@ fn line(key: &[u8], seqno: u64, kind: &str, value: &[u8]) -> String {
 fn tool(bytes: &[u8], line: &str) -> (i32, String, String, Option<Vec<u8>>) {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("it"), bytes).expect("a file");
-    let mut command = assert_cmd::Command::cargo_bin("beach-sstDump").expect("the tool");
+    let mut command = Command::new("beach-sstDump");
     let words = line.split(' ').map(|it| it.strip_prefix('@').map_or(it.into(), fixture));
     let output = command.current_dir(&dir).args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

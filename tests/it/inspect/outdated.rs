@@ -10,6 +10,7 @@ use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, Strategy, WriteBatch};
 
 use super::stores::{BEACH, Beach};
+use crate::support::process::Command;
 
 /// Creates a store whose newest SSTable, which has the last writes, is corrupt. An older SSTable
 /// has earlier values of the keys. The newest value of `kate` is only in the WAL. The directory
@@ -104,8 +105,7 @@ fn lost_writes_are_recovered_from_retained_wals() {
     let hint = ran.err.lines().last().expect("a hint");
     // Write times have a resolution of one second.
     std::thread::sleep(std::time::Duration::from_millis(2100));
-    let line = hint.replace("beach ", concat!("'", env!("CARGO_BIN_EXE_beach"), "' "));
-    assert_cmd::Command::new("sh").args(["-c", &line]).current_dir(beach.home()).assert().success();
+    Command::new("sh").args(["-c", hint]).current_dir(beach.home()).assert().success();
     let differences = beach.run(BEACH, &["diff", "sound", "new"]);
     assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }

@@ -7,6 +7,7 @@ use beachdb::{Db, Durability, Options, WriteBatch};
 use serde_json::Value;
 
 use super::schema;
+use crate::support::process::Command;
 
 pub(super) const BEACH: &str = "beach";
 pub(super) const WAL: &str = "beach-walDump";
@@ -128,7 +129,7 @@ impl Beach {
 
     /// Runs a tool in the temporary directory, where the store's path is `sand`.
     pub(super) fn run(&self, tool: &str, words: &[&str]) -> ToolOutput {
-        let mut command = assert_cmd::Command::cargo_bin(tool).expect("the tool");
+        let mut command = Command::new(tool);
         let output = command.current_dir(self.home()).args(words).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
         let code = output.status.code().expect("an exit");

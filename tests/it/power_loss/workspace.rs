@@ -2,7 +2,7 @@
 
 use std::os::unix::process::ExitStatusExt as _;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::{Trial, can_trace};
 
@@ -83,7 +83,7 @@ fn ctrl_c_during_the_setup_the_program_or_a_check_leaves_no_process() {
     for (setup, program, check) in [(hang, write, "true"), ("", hang, "true"), ("", write, hang)] {
         let trial = Trial::new(setup, program, check);
         let mut child = trial.start("--wait 600");
-        kill_process(Pid::from_child(&child), Signal::INT).expect("a signal");
+        child.signal(Signal::INT);
         assert_eq!(child.wait().expect("a status").signal(), Some(Signal::INT.as_raw()));
         assert_eq!(trial.read("pids").lines().count(), 2);
         trial.run("for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);

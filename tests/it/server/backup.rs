@@ -2,10 +2,8 @@
 //! recognised as backups.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, chown};
-use std::os::unix::process::CommandExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,7 +11,8 @@ use std::time::Duration;
 use beachdb::server::{RespClient, RespValue};
 
 use super::service::beach;
-use super::{NOBODY, chown_to_nobody, served};
+use super::{beach_as_nobody, chown_to_nobody, served};
+use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
 /// Creates a store in a temporary directory, with one SSTable and one pair that is only in the WAL.
@@ -119,14 +118,23 @@ fn a_backup_of_a_busy_server_holds_every_acknowledged_write() {
     writer.join().expect("the writer");
 }
 
+/// Returns a temporary directory on another file system than `near`, or records a skip.
+fn dir_on_another_file_system(near: &Path) -> Option<tempfile::TempDir> {
+    let device = |path: &Path| fs::metadata(path).expect("a directory").dev();
+    let candidates = ["/dev/shm", env!("CARGO_TARGET_TMPDIR")].map(tempfile::tempdir_in);
+    let found = candidates.into_iter().flatten().find(|dir| device(dir.path()) != device(near));
+    if found.is_none() {
+        skip(Need::SecondFileSystem);
+    }
+    found
+}
+
 /// Unchanged SSTables are hard links to the store's files. On another file system, they are hard
 /// links to the previous backup's files.
 #[test]
 fn a_backup_takes_space_only_for_new_tables() {
     let (home, dir) = store();
-    let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
-        return skip(Need::Linux);
-    };
+    let Some(elsewhere) = dir_on_another_file_system(home.path()) else { return };
     let file = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino())).expect("a file");
     for (backups, is_linked) in
         [(home.path().join("backups"), true), (elsewhere.path().into(), false)]
@@ -168,7 +176,8 @@ fn corrupt_files_are_neither_restored_nor_backed_up() {
     damage(&largest_table(&dir));
     let fresh = home.path().join("fresh");
     let (code, _, error) = beach(&dir, &["backup", text(&fresh)]);
-    assert!(code == 3 && error.contains(text(&largest_table(&dir))), "{error}");
+    let table = largest_table(&dir).canonicalize().expect("a file");
+    assert!(code == 3 && error.contains(text(&table)), "{error}");
     assert_eq!(names(&fresh), ["LOCK"]);
     back_up(&dir, &fresh, &["--no-verify"]);
 }
@@ -185,7 +194,7 @@ fn an_interrupted_backup_is_not_treated_as_a_backup() {
         if was_cut && delay >= 40 {
             break;
         }
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.arg("--db").arg(&dir).args(["-q", "backup"]).arg(&backups);
         let mut process = command.stdout(std::process::Stdio::null()).spawn().expect("it starts");
         std::thread::sleep(Duration::from_micros(500 * delay));
@@ -254,11 +263,14 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
     }
     for path in [&old, &left, &backups.join("LOCK")] {
         chown(path, Some(0), Some(0)).expect("root's again");
+        // These are the permissions that the usual umask gives.
+        let mode = if path.is_dir() { 0o755 } else { 0o644 };
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("permissions");
     }
     for round in 1..=3 {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = beach_as_nobody(home.path());
         command.arg("--db").arg(&dir).args(["-q", "backup", "--keep", "1"]).arg(&backups);
-        let made = command.uid(NOBODY).gid(NOBODY).output().expect("it runs");
+        let made = command.output().expect("it runs");
         let error = String::from_utf8(made.stderr).expect("text");
         assert!(made.status.success(), "{error}");
         let remains: Vec<_> = error.lines().filter(|line| line.contains("denied")).collect();
@@ -279,9 +291,7 @@ fn a_backup_succeeds_despite_leftovers_owned_by_root() {
 #[test]
 fn a_backup_on_the_same_disk_as_its_store_prints_a_warning() {
     let (home, dir) = store();
-    let Ok(elsewhere) = tempfile::tempdir_in("/dev/shm") else {
-        return skip(Need::Linux);
-    };
+    let Some(elsewhere) = dir_on_another_file_system(home.path()) else { return };
     for (backups, is_near) in [(home.path(), true), (elsewhere.path(), false)] {
         let backups = backups.join("backups");
         for (options, may_say) in [(&[][..], true), (&["--json"], false), (&["-q"], false)] {

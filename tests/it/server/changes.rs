@@ -3,18 +3,19 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
 
 use super::http::http_call;
-use super::{ExternalProcess, ServerProcess, served};
+use super::{ServerProcess, served};
+use crate::support::process::Command;
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
 /// Runs a shell command line in `dir`, and returns its exit status and standard output.
 fn shell(dir: &Path, line: &str) -> (i32, String) {
-    let line = line.replace("beach ", concat!(env!("CARGO_BIN_EXE_beach"), " -q "));
+    let line = line.replace("beach ", "beach -q ");
     let ran = Command::new("sh").args(["-c", &line]).current_dir(dir).output().expect("a shell");
     (ran.status.code().expect("a status"), String::from_utf8(ran.stdout).expect("text"))
 }
@@ -79,12 +80,12 @@ fn applying_the_change_feed_reproduces_the_store() {
 fn consumers_receive_each_transaction_as_it_commits() {
     for durability in ["sync", "none"] {
         let (home, server) = served(&[HTTP, &["--durability", durability]].concat());
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command
             .args(["changes", "--since", "now", "--follow", "--db"])
             .arg(home.path().join("sand"));
-        let mut tool = ExternalProcess(command.stdout(Stdio::piped()).spawn().expect("it starts"));
-        let printed = BufReader::new(tool.0.stdout.take().expect("a pipe")).lines();
+        let mut tool = command.stdout(Stdio::piped()).spawn().expect("it starts");
+        let printed = BufReader::new(tool.stdout.take().expect("a pipe")).lines();
         let both: [Box<dyn Iterator<Item = String>>; 2] = [
             Box::new(follow(&server, "since=now")),
             Box::new(printed.map(|it| it.expect("a line"))),

@@ -2,9 +2,10 @@
 //! Node and Go.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use super::{ExternalProcess, ServerProcess, free_port, served};
+use super::{ServerProcess, free_port, served};
+use crate::support::process::Command;
 use crate::support::skips::{Need, has, require};
 
 /// Makes Go use the libraries that Debian installs.
@@ -93,8 +94,9 @@ fn python_node_and_go_clients_work() {
         ),
         ("go", &["list", "github.com/gomodule/redigo/redis"], "run clients.go", 1),
     ] {
-        let run =
-            |args: &[&str]| Command::new(interpreter).args(args).envs(GO).current_dir(dir).output();
+        let run = |args: &[&str]| {
+            Command::toolchain(interpreter).args(args).envs(GO).current_dir(dir).output()
+        };
         if !require(clients_of(interpreter), run(probe).is_ok_and(|output| output.status.success()))
         {
             continue;
@@ -115,7 +117,7 @@ fn python_node_and_go_clients_work() {
 fn locks_and_rate_limits_hold_through_a_kill() {
     let (home, port) = (tempfile::tempdir().expect("a directory"), free_port());
     let start = || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.args(["--db", "sand", "serve", "-q", "--listen", &format!("127.0.0.1:{port}")]);
         ServerProcess::run(command.current_dir(home.path()), false)
     };
@@ -126,7 +128,7 @@ fn locks_and_rate_limits_hold_through_a_kill() {
         ("node", &["--input-type=module", "-e", modules], "scripts.mjs", 3),
     ] {
         let command = |args: &[&str]| {
-            let mut command = Command::new(interpreter);
+            let mut command = Command::toolchain(interpreter);
             command.args(args).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients"));
             command
         };
@@ -137,17 +139,17 @@ fn locks_and_rate_limits_hold_through_a_kill() {
             continue;
         }
         let mut job = command(&[script, &port.to_string()]);
-        let job = job.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
-        let (mut job, mut said) = (ExternalProcess(job), String::new());
-        for line in BufReader::new(job.0.stdout.take().expect("its output")).lines() {
+        let mut job = job.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
+        let mut said = String::new();
+        for line in BufReader::new(job.stdout.take().expect("its output")).lines() {
             said += &line.expect("a line");
             if said.ends_with("kill") {
                 drop(server);
                 server = start();
-                writeln!(job.0.stdin.as_mut().expect("its input")).expect("it listens");
+                writeln!(job.stdin.as_mut().expect("its input")).expect("it listens");
             }
         }
-        assert!(job.0.wait().expect("it ends").success(), "{script}: {said}");
+        assert!(job.wait().expect("it ends").success(), "{script}: {said}");
         assert_eq!((said.matches("ok:").count(), said.matches("kill").count()), (parts, 3));
     }
 }

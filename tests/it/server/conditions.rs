@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -11,6 +10,7 @@ use super::http::{HTTP, http_call};
 use super::served;
 use super::service::beach;
 use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
 use crate::support::skips::require;
 
 /// Expands a short notation such as `put key=a value=1; commit` into JSON lines.
@@ -205,8 +205,9 @@ fn nothing_is_counted_twice_when_replies_are_lost() {
         ),
         ("go", &["list", "github.com/gomodule/redigo/redis"], "run counting.go", "expect", ""),
     ] {
-        let run =
-            |args: &[&str]| Command::new(interpreter).args(args).envs(GO).current_dir(dir).output();
+        let run = |args: &[&str]| {
+            Command::toolchain(interpreter).args(args).envs(GO).current_dir(dir).output()
+        };
         if !require(clients_of(interpreter), run(probe).is_ok_and(|output| output.status.success()))
         {
             continue;

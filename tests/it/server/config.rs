@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::chown;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{NOBODY, ServerProcess, chown_to_nobody, request, served};
+use super::{ServerProcess, beach_as_nobody, chown_to_nobody, request, served};
+use crate::support::process::Command;
 use crate::support::skips::{Need, skip};
 
 fn beach(words: &[&str], dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
-    command.args(words).current_dir(dir).env_remove("BEACH_DB");
+    let mut command = Command::new("beach");
+    command.args(words).current_dir(dir);
     command
 }
 
@@ -133,11 +134,29 @@ fn check_config_fails_if_the_server_would_not_start() {
     for (store, what) in [("sand", "000001.wal: permission denied"), ("volume", "lost+found")] {
         let serve = |options: &[&str]| {
             let words = ["--db", store, "serve", "--listen", "127.0.0.1:0"];
-            run_to_completion(beach(&words, home).args(options).uid(NOBODY).gid(NOBODY))
+            run_to_completion(beach_as_nobody(home).args(words).args(options))
         };
         let (checked, started) = (serve(&["--check-config"]), serve(&[]));
         assert!(started.0 == Some(5) && started.2.contains(what), "{started:?}");
         assert_eq!(checked, started);
+    }
+}
+
+/// No user can create a directory below a file.
+#[test]
+fn a_server_warns_at_its_start_if_it_cannot_write_backups() {
+    let home = tempfile::tempdir().expect("a directory");
+    fs::write(home.path().join("file"), "").expect("written");
+    for (backups, warns) in [("file/backups", true), ("new/backups", false)] {
+        let log = home.path().join("log");
+        let words = ["--db", "sand", "serve", "--listen", "127.0.0.1:0", "--log", "text"];
+        let mut command = beach(&words, home.path());
+        command.args(["--backup-dir", backups]).stderr(fs::File::create(&log).expect("a file"));
+        let mut server = ServerProcess::run(command, false);
+        server.process.signal(Signal::TERM);
+        assert!(server.process.wait().expect("an end").success());
+        let log = fs::read_to_string(log).expect("a log");
+        assert_eq!(log.contains("WARN BACKUP will fail"), warns, "{log}");
     }
 }
 
@@ -273,23 +292,21 @@ fn systemd_is_notified_of_readiness_liveness_reload_and_shutdown() {
         let mut server = ServerProcess::run(command, false);
         assert_eq!(told(), "READY=1");
         assert_eq!([told(), told()], ["WATCHDOG=1"; 2]);
-        let pid = server.process.id().to_string();
-        let signal = |name: &str| Command::new("kill").args([name, &pid]).status().expect("kill");
-        signal("-HUP");
+        server.process.signal(Signal::HUP);
         let reloading = not_alive().expect("a message");
         let since = reloading.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").expect("a time");
         assert!(since.parse::<u64>().is_ok_and(|us| us > 0), "{reloading}");
         let reloaded = "READY=1\nSTATUS=reloaded users, certificate and key";
         assert_eq!(not_alive().as_deref(), Some(reloaded));
         // A hung event loop sends no watchdog messages.
-        signal("-STOP");
+        server.process.signal(Signal::STOP);
         socket.set_read_timeout(Some(Duration::from_millis(2500))).expect("an option");
         let mut bytes = [0; 200];
         let silent = (0..3).any(|_| socket.recv(&mut bytes).is_err());
         assert!(silent);
         socket.set_read_timeout(Some(Duration::from_secs(60))).expect("an option");
-        signal("-CONT");
-        signal("-TERM");
+        server.process.signal(Signal::CONT);
+        server.process.signal(Signal::TERM);
         assert_eq!(not_alive().as_deref(), Some("STOPPING=1"));
         assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     }
@@ -303,7 +320,8 @@ fn the_systemd_unit_is_valid() {
     fs::write(home.path().join("beach.conf"), &conf).expect("written");
     assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
     let unit = include_str!("../../../docs/beachdb.service");
-    let installed = unit.replace("/usr/local/bin/beach", env!("CARGO_BIN_EXE_beach"));
+    let installed =
+        unit.replace("/usr/local/bin/beach", &format!("'{}'", env!("CARGO_BIN_EXE_beach")));
     assert_ne!(unit, installed);
     let file = home.path().join("beachdb.service");
     fs::write(&file, installed).expect("written");

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::http::http_call;
 use super::{ServerProcess, served};
+use crate::support::process::Command;
 
 const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
@@ -102,7 +103,7 @@ impl EventStream {
 }
 
 fn stats(dir: &std::path::Path) -> Value {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     let output = command.arg("--db").arg(dir).args(["stats", "--json"]).output().expect("it runs");
     let line = output.stdout.split(|byte| *byte == b'\n').next().expect("a line");
     serde_json::from_slice(line).expect("JSON")
@@ -185,7 +186,7 @@ fn events_require_permission_to_read_all_keys() {
     drop(server);
     let file = home.path().join("users.txt");
     let user = |options: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.current_dir(home.path()).args(["user", "users.txt"]).args(options);
         let output = command.output().expect("it runs");
         assert!(output.status.success(), "{output:?}");
@@ -211,8 +212,7 @@ fn events_require_permission_to_read_all_keys() {
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     assert!(lines.any(|line| line.starts_with("data: {\"t\":\"hello\"")));
     user(&["ann", "--remove"]);
-    let reload = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
-    assert!(reload.expect("kill").success());
+    server.process.signal(Signal::HUP);
     // Counting the lines blocks until the server ends the stream.
     assert!(lines.count() < 100);
 }

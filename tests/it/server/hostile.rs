@@ -2,13 +2,15 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use super::http::http_call;
 use super::{Connection, ServerProcess, request, served};
-use crate::support::skips::{Need, require};
+use crate::support::process::Command;
+use crate::support::skips::is_linux;
 
 /// Returns the resident memory of the server's process, in bytes.
 fn memory(server: &ServerProcess) -> u64 {
@@ -18,7 +20,7 @@ fn memory(server: &ServerProcess) -> u64 {
 /// Returns a memory size from the server's `/proc/PID/status`, in bytes.
 fn status(server: &ServerProcess, name: &str) -> u64 {
     let path = format!("/proc/{}/status", server.process.id());
-    if !require(Need::Linux, cfg!(target_os = "linux")) {
+    if !is_linux() {
         return 0;
     }
     let status = std::fs::read_to_string(path).expect("the status of the server");
@@ -349,8 +351,8 @@ fn a_long_search_does_not_delay_shutdown() {
     }
     client.send(&request(&["KEYS", &format!("*{}b*", "a".repeat(5000))]));
     std::thread::sleep(Duration::from_millis(300));
-    let (pid, began) = (server.process.id().to_string(), Instant::now());
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("kill").success());
+    let began = Instant::now();
+    server.process.signal(Signal::TERM);
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
     assert!(began.elapsed() < Duration::from_secs(12), "{:?}", began.elapsed());
 }

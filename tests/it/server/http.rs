@@ -3,14 +3,15 @@
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 
+use rustix::process::Signal;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{ServerProcess, read_reply, request, served, until};
+use crate::support::process::Command;
 
 pub(super) const HTTP: &[&str] = &["--http", "127.0.0.1:0"];
 
@@ -333,7 +334,7 @@ fn clients_over_the_limit_are_refused_over_tls() {
     let [certificate, key] = create_certificate(home.path(), "tls");
     let mut command = Command::new("sh");
     let beach = env!("CARGO_BIN_EXE_beach");
-    let run = "ulimit -n 300; exec \"$@\"";
+    let run = "ulimit -n 256; exec \"$@\"";
     command.args(["-c", run, "sh", beach, "-q", "--db"]).arg(home.path().join("sand"));
     command.args(["serve", "--listen", "127.0.0.1:0", "--tls-cert", &certificate]);
     let server = ServerProcess::run(command.arg("--tls-key").arg(&key), false);
@@ -364,6 +365,9 @@ fn clients_over_the_limit_are_refused_over_tls() {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_client_that_reads_nothing_is_disconnected_over_tls() {
+    if !crate::support::skips::is_linux() {
+        return;
+    }
     let home = tempfile::tempdir().expect("a directory");
     let [certificate, key] = create_certificate(home.path(), "tls");
     let server = ServerProcess::start(
@@ -454,7 +458,7 @@ fn health_checks_and_metrics_are_accurate() {
 
 fn create_certificate(home: &Path, name: &str) -> [String; 2] {
     let path = home.join(name);
-    let made = Command::new(env!("CARGO_BIN_EXE_beach")).arg("cert").arg(&path).output();
+    let made = Command::new("beach").arg("cert").arg(&path).output();
     assert!(made.expect("it runs").status.success());
     ["pem", "key"].map(|end| format!("{}.{end}", path.display()))
 }
@@ -499,8 +503,7 @@ fn tls_works_and_its_certificate_is_reloaded_on_sighup() {
     let [new, new_key] = create_certificate(home.path(), "new");
     std::fs::rename(&new_key, &key).expect("replaced");
     std::fs::copy(&new, &certificate).expect("replaced");
-    let told = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
-    assert!(told.expect("kill").success());
+    server.process.signal(Signal::HUP);
     let is_new = |_: &i32| connect_tls(server.port, &new).is_ok();
     assert!((0..100).any(|tries| is_new(&tries) || {
         std::thread::sleep(std::time::Duration::from_millis(50));

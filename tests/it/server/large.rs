@@ -22,8 +22,11 @@ fn is_reply(reply: &[u8], value: &[u8]) -> bool {
 }
 
 /// Returns the server's peak resident memory in MiB, excluding file-backed pages such as its
-/// executable.
+/// executable. On other systems than Linux, records a skip and returns 0.
 fn peak_mib(server: &ServerProcess) -> usize {
+    if !crate::support::skips::is_linux() {
+        return 0;
+    }
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.process.id()))
         .expect("its state");
     let kib = |name| {

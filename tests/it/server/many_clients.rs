@@ -2,21 +2,25 @@
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use super::{Connection, ServerProcess, request, served};
-use crate::support::skips::{Need, require};
+use crate::support::process::Command;
+use crate::support::skips::{can_open_files, is_linux};
 
 /// A thousand clients log in as the same user at once, as after a restart. Real clients time out
 /// after a few seconds.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_thousand_clients_log_in_at_once() {
+    if !can_open_files(4096) {
+        return;
+    }
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt");
-    let made =
-        Command::new(env!("CARGO_BIN_EXE_beach")).arg("user").arg(&users).arg("app").output();
+    let made = Command::new("beach").arg("user").arg(&users).arg("app").output();
     let password = String::from_utf8(made.expect("it runs").stdout).expect("text");
     let password = password.trim();
     let users = users.display().to_string();
@@ -42,8 +46,7 @@ fn a_thousand_clients_log_in_at_once() {
     assert!(client.call(&["AUTH", "app", "y"]).starts_with("-WRONGPASS"));
     // The hashing is also skipped once the server is shutting down.
     clients.iter_mut().zip(guesses).for_each(|(client, guess)| client.send(&guess));
-    let process = rustix::process::Pid::from_child(&server.process);
-    rustix::process::kill_process(process, rustix::process::Signal::TERM).expect("it is alive");
+    server.process.signal(Signal::TERM);
     assert!(server.process.wait().expect("its end").success());
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
@@ -55,9 +58,7 @@ fn a_login_does_not_wait_for_long_commands() {
     let home = tempfile::tempdir().expect("a directory");
     let users = home.path().join("users.txt").display().to_string();
     let [first, second] = ["first", "second"].map(|name| {
-        let made = Command::new(env!("CARGO_BIN_EXE_beach"))
-            .args(["user", &users, name, "--role", "write"])
-            .output();
+        let made = Command::new("beach").args(["user", &users, name, "--role", "write"]).output();
         String::from_utf8(made.expect("it runs").stdout).expect("text").trim().to_owned()
     });
     let options = ["--users", &users, "--durability", "none"];
@@ -111,16 +112,18 @@ fn a_pipeline_is_answered_however_long_it_is() {
 #[test]
 fn the_listen_backlog_holds_hundreds_of_connections() {
     let (_home, server) = served(&[]);
-    let process = rustix::process::Pid::from_child(&server.process);
-    let signal = |signal| rustix::process::kill_process(process, signal).expect("it is alive");
-    signal(rustix::process::Signal::STOP);
+    // The kernel caps every backlog. The default cap is 128 on macOS and before Linux 5.4.
+    let cap = std::fs::read_to_string("/proc/sys/net/core/somaxconn").ok();
+    let count = cap.and_then(|it| it.trim().parse().ok()).unwrap_or(128).min(600);
+    server.process.signal(Signal::STOP);
     let address = SocketAddr::from(([127, 0, 0, 1], server.port));
-    let connect = |_| TcpStream::connect_timeout(&address, Duration::from_millis(900));
-    let clients: Result<Vec<TcpStream>, _> = (0..600).map(connect).collect();
-    signal(rustix::process::Signal::CONT);
-    let mut clients = clients.expect("all are connected");
-    clients[599].write_all(&request(&["PING"])).expect("sent");
-    assert_eq!(super::read_reply(&mut std::io::BufReader::new(&clients[599])), b"+PONG\r\n");
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(900));
+    let mut first = connect().expect("it is queued");
+    // A connection stays in the backlog after its client has closed it, so few descriptors suffice.
+    (1..count).for_each(|_| drop(connect().expect("it is queued")));
+    server.process.signal(Signal::CONT);
+    first.write_all(&request(&["PING"])).expect("sent");
+    assert_eq!(super::read_reply(&mut std::io::BufReader::new(first)), b"+PONG\r\n");
 }
 
 /// With TCP keepalive, a connection to a vanished client is eventually closed, and an idle
@@ -129,7 +132,7 @@ fn the_listen_backlog_holds_hundreds_of_connections() {
 fn connections_use_tcp_keepalive() {
     let (_home, server) = served(&["--http", "127.0.0.1:0"]);
     let (client, web) = (server.connect(), Connection::to(server.http.expect("HTTP")));
-    if !require(Need::Linux, cfg!(target_os = "linux")) {
+    if !is_linux() {
         return;
     }
     for port in [server.port, server.http.expect("HTTP")] {

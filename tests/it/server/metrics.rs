@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use super::http::{http_call, http_call_port};
 use super::service::beach;
-use super::{Connection, ExternalProcess, ServerProcess, free_port, served, until};
+use super::{Connection, ServerProcess, free_port, served, start_listener, until};
+use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, skip};
 
 /// Starts a server with HTTP on a store that has an SSTable to read from.
@@ -139,7 +140,7 @@ fn the_dashboard_uses_only_existing_metrics_and_labels() {
 
 /// Prometheus in its own process, which scrapes servers every second.
 struct Prometheus {
-    _process: ExternalProcess,
+    _process: Child,
     port: u16,
 }
 
@@ -157,10 +158,7 @@ impl Prometheus {
         command.arg(format!("--config.file={}", config.display()));
         command.arg(format!("--storage.tsdb.path={}", home.join("figures").display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        Some(Prometheus {
-            _process: ExternalProcess::start(Need::Prometheus, &mut command, port)?,
-            port,
-        })
+        Some(Prometheus { _process: start_listener(Need::Prometheus, &mut command, port)?, port })
     }
 
     /// Runs a query and returns its result, or `None` if it has no numeric sample yet.
@@ -210,7 +208,7 @@ fn the_exporter_for_redis_feeds_prometheus() {
     command.arg(format!("-redis.addr=127.0.0.1:{}", server.port));
     command.arg(format!("-web.listen-address=127.0.0.1:{port}"));
     command.args(["-count-keys=db0=job:*", "-check-keys-batch-size=50"]);
-    let Some(_exporter) = ExternalProcess::start(Need::Prometheus, &mut command, port) else {
+    let Some(_exporter) = start_listener(Need::Prometheus, &mut command, port) else {
         return;
     };
     let Some(prometheus) = Prometheus::start(home.path(), &[port]) else { return };

@@ -2,15 +2,17 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
+
+use rustix::process::Signal;
 
 use super::http::http_call;
 use super::{Connection, ServerProcess, request};
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 /// Creates a user and returns the password.
 pub(super) fn user(file: &Path, words: &[&str]) -> String {
-    let made = Command::new(env!("CARGO_BIN_EXE_beach")).arg("user").arg(file).args(words).output();
+    let made = Command::new("beach").arg("user").arg(file).args(words).output();
     let made = made.expect("it runs");
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     String::from_utf8(made.stdout).expect("text").trim().to_owned()
@@ -174,8 +176,7 @@ fn permissions_apply_over_http_and_a_removed_user_is_disconnected() {
     assert_eq!(http_call(&server, "GET /health/ready", "").status, 200);
     let mut alice = log_in(&server, "alice", &password);
     user(&users, &["alice", "--remove"]);
-    let told = Command::new("kill").args(["-HUP", &server.process.id().to_string()]).status();
-    assert!(told.expect("kill").success());
+    server.process.signal(Signal::HUP);
     assert!((0..200).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(20));
         alice.try_call(&["GET", "shop:1"]).is_empty()

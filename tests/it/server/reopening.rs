@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
@@ -13,8 +13,10 @@ use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Error, Options, Result};
+use rustix::process::Signal;
 
 use super::{Connection, ServerProcess};
+use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, skip};
 
 /// A server in this process.
@@ -68,7 +70,8 @@ const UNKNOWN: &str = "-ERR the outcome is unknown";
 #[test]
 fn a_server_reopens_its_store_after_a_failed_sync() {
     let home = tempfile::tempdir().expect("a directory");
-    let dir = home.path().join("sand");
+    // The server resolves symbolic links, which the simulated disk does not have.
+    let dir = home.path().canonicalize().expect("a directory").join("sand");
     // The server uses the real directory to check whether the disk works.
     fs::create_dir(&dir).expect("a directory");
     let sim = SimVfs::new();
@@ -171,8 +174,10 @@ impl FailingSyncs {
 impl Drop for FailingSyncs {
     fn drop(&mut self) {
         // On SIGINT, `strace` detaches from the process.
-        let _ = Command::new("kill").args(["-INT", &self.0.id().to_string()]).status();
-        let _ = self.0.wait();
+        if let Ok(None) = self.0.try_wait() {
+            self.0.signal(Signal::INT);
+            let _ = self.0.wait();
+        }
     }
 }
 
@@ -181,7 +186,7 @@ impl Drop for FailingSyncs {
 fn keys_can_be_read_while_the_disk_fails() {
     let home = tempfile::tempdir().expect("a directory");
     let (dir, log) = (home.path().join("sand"), home.path().join("log"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     command.arg("--db").arg(&dir).args(["serve", "--listen", "127.0.0.1:0", "--log", "text"]);
     command.stderr(File::create(&log).expect("a file"));
     let mut server = ServerProcess::run(command, false);

@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use super::backup::{back_up, store, text};
 use super::service::beach;
+use crate::support::process::Command;
 
 fn keep_one(dir: &Path, backups: &Path) -> String {
     let (status, _, messages) = beach(dir, &["-q", "backup", text(backups), "--keep", "1"]);

@@ -7,18 +7,18 @@
 mod scripts;
 
 use std::path::Path;
-use std::process::Command;
 
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::SplitMix64;
 use beachdb::runtime::threads::ThreadRuntime;
 
-use super::{Connection, ExternalProcess, ServerProcess, free_port, read_reply, request};
+use super::{Connection, ServerProcess, free_port, read_reply, request, start_listener};
 use crate::support::by_tier;
+use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, skip};
 
 /// Starts Redis without persistence, and returns its process and port.
-fn redis(program: &Path, dir: &Path) -> Option<(ExternalProcess, u16)> {
+fn redis(program: &Path, dir: &Path) -> Option<(Child, u16)> {
     let port = free_port();
     let mut command = Command::new(program);
     command.args([
@@ -32,7 +32,7 @@ fn redis(program: &Path, dir: &Path) -> Option<(ExternalProcess, u16)> {
         "no",
     ]);
     command.args(["--enable-debug-command", "yes", "--dir"]).arg(dir);
-    let process = ExternalProcess::start(Need::Redis, &mut command, port)?;
+    let process = start_listener(Need::Redis, &mut command, port)?;
     // Disable active expiry: Redis would remove expired keys at unpredictable times, and may notify
     // watchers only then.
     Connection::to(port).call(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::permissions::{log_in, user};
 use super::{Connection, ServerProcess, request, served, until};
@@ -141,7 +141,7 @@ fn a_script_that_hangs_can_be_stopped() {
 
     hangs(&mut client, "EVAL", "redis.call('set', 'half', 1)", 10);
     is_running(&mut reader);
-    kill_process(Pid::from_child(&server.process), Signal::TERM).expect("a signal");
+    server.process.signal(Signal::TERM);
     assert!(reply(&mut client).contains("the server is stopping"));
     assert!(until("it ends", || server.process.try_wait().expect("a status")).success());
     let server = ServerProcess::start(&home.path().join("sand"), &[]);

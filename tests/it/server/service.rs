@@ -3,17 +3,19 @@
 
 use std::fs::File;
 use std::os::unix::net::UnixListener;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use beachdb::{Db, Options, Strategy};
+use rustix::process::Signal;
 
 use super::{ServerProcess, request, served};
 use crate::support::by_tier;
+use crate::support::process::Command;
 use crate::support::skips::{Need, has, skip};
 
 pub(super) fn beach(dir: &std::path::Path, words: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     let output: Output = command.arg("--db").arg(dir).args(words).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
@@ -29,8 +31,7 @@ fn a_server_answers_all_received_requests_before_it_shuts_down() {
         (0..5000).flat_map(|number| request(&["SET", &format!("k{number}"), "v"])).collect();
     client.send(&requests);
     assert_eq!(client.read_reply(), b"+OK\r\n");
-    let pid = server.process.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().expect("kill").success());
+    server.process.signal(Signal::TERM);
     let answered =
         1 + std::iter::from_fn(|| Some(client.read_reply()).filter(|it| it == b"+OK\r\n")).count();
     assert_eq!(server.process.wait().expect("an end").code(), Some(0));
@@ -154,7 +155,7 @@ fn a_checkpoint_replaces_only_a_checkpoint() {
 fn a_refused_commit_is_reported_and_writes_resume() {
     let home = tempfile::tempdir().expect("a directory");
     let log = home.path().join("log");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     command.arg("--db").arg(home.path().join("sand")).stderr(File::create(&log).expect("a file"));
     command.args(["serve", "--listen", "127.0.0.1:0", "--durability", "none", "--log", "text"]);
     let server = ServerProcess::run(command, false);
@@ -221,7 +222,7 @@ fn a_server_without_a_unix_socket_prints_a_warning() {
     // A directory at the socket's path keeps the server from binding it.
     std::fs::create_dir(dir.join("SOCKET")).expect("a directory");
     for options in [&[][..], &["--log", "text"]] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.arg("--db").arg(&dir).args(["serve", "-q", "--listen", "127.0.0.1:0"]);
         command.args(options).stderr(File::create(&log).expect("a file"));
         let mut server = ServerProcess::run(command, false);
@@ -374,7 +375,7 @@ fn a_full_disk_is_survived() {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", FULL_DISK]);
     let home = tempfile::tempdir().expect("a directory");
-    command.env("BEACH", env!("CARGO_BIN_EXE_beach")).env("DIR", home.path()).stdin(Stdio::null());
+    command.env("BEACH", env!("CARGO_BIN_EXE_beach")).env("DIR", home.path());
     let output = command.output().expect("the shell runs");
     let said = String::from_utf8_lossy(&output.stdout);
     let wanted = "0 put early\n1\n5 put late\nand why\n0\n0 get early\n0 del early\n1 get early\n0 put late\n0 get late\n";

@@ -2,13 +2,13 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use super::http::{HTTP, http_call};
 use super::{ServerProcess, served, until};
+use crate::support::process::Command;
 
 const MEMORY: &[&str] = &["--http", "127.0.0.1:0", "--memory", "16M", "--durability", "none"];
 
@@ -119,7 +119,7 @@ fn http_writes_in_progress_complete_during_a_shutdown() {
         assert_eq!(status(&stream), 100);
         stream
     });
-    kill_process(Pid::from_child(&server.process), Signal::TERM).expect("it is alive");
+    server.process.signal(Signal::TERM);
     until("it stops listening", || TcpStream::connect(("127.0.0.1", server.port)).err());
     for (mut stream, (_, body, wanted)) in streams.into_iter().zip(writes) {
         stream.write_all(body.as_bytes()).expect("sent");

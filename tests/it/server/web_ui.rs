@@ -3,14 +3,16 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use beachdb::{Db, Options, WriteBatch};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::service::beach;
 use super::{ServerProcess, request, served};
+use crate::support::process::{Child, Command};
 use crate::support::skips::{Need, require};
 
 /// Runs a scenario of `tests/clients/page.mjs` and returns its report, or `None` if Chromium or
@@ -18,7 +20,10 @@ use crate::support::skips::{Need, require};
 pub(crate) fn visit(what: &str, address: &str, home: &Path) -> Option<Value> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients");
     let env = [("BEACH", Path::new(env!("CARGO_BIN_EXE_beach"))), ("BEACH_STORES", home)];
-    let node = |args: &[&str]| Command::new("node").args(args).envs(env).current_dir(dir).output();
+    let node = |args: &[&str]| {
+        let mut node = Command::toolchain("node");
+        node.args(args).envs(env).inherit(&["CHROMIUM"]).current_dir(dir).output()
+    };
     let probe = "import 'puppeteer-core'; import fs from 'fs'; fs.statSync(process.env.CHROMIUM ?? '/usr/bin/chromium')";
     if !require(
         Need::Browser,
@@ -43,7 +48,7 @@ pub(super) struct WebUiProcess {
 impl WebUiProcess {
     /// Starts the process, with `home` as its temporary directory.
     pub(super) fn start(words: &[&str], home: &Path) -> WebUiProcess {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+        let mut command = Command::new("beach");
         command.args(words).args(["--no-browser", "--http", "127.0.0.1:0"]).env("TMPDIR", home);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let mut line = String::new();
@@ -55,21 +60,10 @@ impl WebUiProcess {
 
     /// Stops the process with SIGINT, and checks that it has removed its files.
     pub(super) fn stop(mut self, home: &Path) {
-        let pid = self.process.id().to_string();
-        assert!(Command::new("kill").args(["-INT", &pid]).status().expect("kill").success());
+        self.process.signal(Signal::INT);
         assert_eq!(self.process.wait().expect("an end").code(), Some(0));
         let mut left = std::fs::read_dir(home).expect("a directory").flatten();
         assert!(!left.any(|it| it.file_name().to_string_lossy().starts_with("beach-")));
-    }
-}
-
-impl Drop for WebUiProcess {
-    fn drop(&mut self) {
-        // Its child processes end with it.
-        if let Ok(None) = self.process.try_wait() {
-            let _ = Command::new("kill").args(["-INT", &self.process.id().to_string()]).status();
-            let _ = self.process.wait();
-        }
     }
 }
 

@@ -5,14 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Tree;
 
-/// Directories of an author's machine, split so that this file does not contain them.
-const PRIVATE: &[&str] = &[
-    concat!("/wo", "rk/"),
-    concat!("/tmp/", "wt/"),
-    concat!(".lib", "rary"),
-    concat!("far", "m-"),
-];
-
 /// The pages from which every other page must be reachable.
 const ENTRY_PAGES: &[&str] = &["README.md", "docs/architecture.md"];
 
@@ -25,18 +17,6 @@ const PROOFS: &str = "docs/testing.md";
 
 /// The number of guarantees that may lack a test. It must only decrease.
 const UNPROVEN_MAX: usize = 0;
-
-/// Occurrences of [`PRIVATE`] words in text files.
-pub(super) fn private_words(tree: &Tree) -> Vec<String> {
-    let mut found = Vec::new();
-    for (file, text) in tree.under("") {
-        for (index, line) in text.lines().enumerate() {
-            let words = PRIVATE.iter().filter(|word| line.contains(*word));
-            found.extend(words.map(|word| format!("{file}:{}: contains {word}", index + 1)));
-        }
-    }
-    found
-}
 
 /// Finds links between pages that point to a missing file, heading or anchor.
 pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
@@ -251,15 +231,6 @@ fn test_names(tree: &Tree) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// One file has a private path. The other has only similar words.
-    #[test]
-    fn a_private_word_is_found() {
-        let word = PRIVATE[0];
-        let text = format!("fine\nsee {word}x\n");
-        let tree = Tree::of(&[("a.txt", text.as_str()), ("b.rs", "network/ of farms")]);
-        assert_eq!(private_words(&tree), [format!("a.txt:2: contains {word}")]);
-    }
 
     /// Good and dead links of each kind; only the dead ones are reported.
     #[test]

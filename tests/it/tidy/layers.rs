@@ -26,6 +26,7 @@ const FILE_USERS: &[&str] = &[
     "src/server/",
     "src/backup.rs",
     "src/bin/site.rs",
+    "src/runtime/cgroup.rs",
     "src/runtime/trace.rs",
     "src/runtime/trace/",
     "src/runtime/streams.rs",
@@ -90,6 +91,21 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
             found.extend(edge_breach(file, &spelled).map(|why| at.clone() + &why));
             if file != "src/lib.rs" && (file, spelled.as_str()) != OLD_PATH {
                 found.extend(library.breach(file, &path).map(|why| at + &why));
+            }
+        }
+    }
+    found
+}
+
+/// Finds tests that could start a process without the guarantees of `support::process`.
+pub(super) fn unguarded_children(tree: &Tree) -> Vec<String> {
+    let unit_tests = tree.under("src/").filter(|(file, _)| file.contains("/tests"));
+    let mut found = Vec::new();
+    for (file, text) in tree.under("tests/it/").chain(unit_tests) {
+        for path in source::paths(&source::read(text).tokens) {
+            let spelled = path.segments.join("::");
+            if spelled.starts_with("std::process::Command") || spelled.starts_with("assert_cmd::") {
+                found.push(format!("{file}:{}: use support::process, not {spelled}", path.line));
             }
         }
     }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{RunResult, TestDir, bare};
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 /// Runs `beach bench` with these arguments, without a store.
 fn bench(place: &TestDir, words: &[&str]) -> RunResult {
@@ -211,7 +212,7 @@ fn a_usage_error_exits_with_2() {
 #[test]
 fn a_signal_ends_a_run_and_removes_its_store() {
     let place = TestDir::new();
-    let mut command = std::process::Command::new(super::BEACH);
+    let mut command = Command::new(super::BEACH);
     command.args([
         "bench",
         "fillseq",
@@ -222,10 +223,10 @@ fn a_signal_ends_a_run_and_removes_its_store() {
         "3600",
         "--json",
     ]);
-    command.env("TMPDIR", place.0.path()).env_remove("BEACH_DB");
+    command.env("TMPDIR", place.0.path());
     command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
     command.stderr(std::process::Stdio::piped());
-    let mut running = super::RunningProcess(Some(command.spawn().expect("the program")));
+    let mut running = super::RunningProcess(command.spawn().expect("the program"));
     // The setup and the fill are reported together, before the endless workload begins.
     assert!(running.read_line().starts_with("{\"t\":\"setup\""));
     running.signal(rustix::process::Signal::INT);

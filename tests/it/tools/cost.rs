@@ -1,9 +1,8 @@
 //! The cost of a put: one fsync, no new SSTable, and few bytes.
 
-use std::process::Command;
-
 use super::{BEACH, TestDir};
 use crate::support::by_tier;
+use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 fn bytes(place: &TestDir) -> usize {

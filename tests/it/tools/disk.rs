@@ -1,8 +1,7 @@
 //! Full disks, for standard output and for the store, and file systems with missing features.
 
-use std::process::Command;
-
 use super::{BEACH, RunResult, TestDir};
+use crate::support::process::Command;
 use crate::support::skips::{Need, probe, require, skip};
 
 /// With standard output redirected to `/dev/full`, each command fails with a message.

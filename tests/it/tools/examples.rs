@@ -7,17 +7,16 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::os::unix::process::CommandExt as _;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{BEACH, MINUTE, TestDir, help, terminal};
+use super::{MINUTE, TestDir, help, terminal};
 use crate::server::free_port;
+use crate::support::process::{Child, Command, search_path};
 use crate::support::skips::{Need, has};
 
 /// Pairs of a substring of a long-running command line and the output that shows that the command
@@ -39,11 +38,6 @@ const MARK: char = '\x1e';
 
 /// The number of example blocks that run in parallel. Many blocks spend most of their time waiting.
 const SHELLS: usize = 4;
-
-/// Returns the directory that holds the built executables.
-fn programs() -> &'static Path {
-    Path::new(BEACH).parent().expect("a directory")
-}
 
 /// Returns the example blocks of a command and all its subcommands. The help is printed for a
 /// narrow terminal, where clap wraps as much as it can.
@@ -83,11 +77,11 @@ impl Shell {
         }
         // Stub out `open`, which would start a browser on macOS.
         std::os::unix::fs::symlink("/usr/bin/true", place.path("bin/open")).expect("a link");
-        let path = std::env::var("PATH").expect("a path");
-        let path = format!("{}:{}:{path}", programs().display(), place.path("bin").display());
+        let path = std::env::join_paths([vec![place.path("bin")], search_path()].concat());
+        let path = path.expect("a search path");
         let (keyboard, terminal) = terminal::open();
         let mut command = Command::new("bash");
-        command.current_dir(place.path("empty")).process_group(0).env_clear().env("PATH", path);
+        command.current_dir(place.path("empty")).env("PATH", path);
         command.env("HOME", place.path("home")).env("TMPDIR", place.path("tmp"));
         command.envs([("TERM", "xterm"), ("CLICOLOR", "0"), ("MANPAGER", "cat")]);
         command.env("BEACH_LISTEN", "127.0.0.1:0").stdin(Stdio::piped());
@@ -172,13 +166,6 @@ impl Shell {
     }
 }
 
-impl Drop for Shell {
-    fn drop(&mut self) {
-        let _ = self.signal(Signal::KILL);
-        let _ = self.bash.wait();
-    }
-}
-
 /// Runs a block of examples. Afterwards none of its servers may be running, and `~` may hold only
 /// the prompt's history.
 fn run_block(lines: &[String]) -> Result<(), String> {
@@ -196,7 +183,7 @@ fn run_block(lines: &[String]) -> Result<(), String> {
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn every_example_in_the_help_works_in_an_empty_directory() {
-    if !has(Need::Bash, "bash --version") {
+    if !has(Need::Bash, "bash --version") || !terminal::is_available() {
         return;
     }
     let all = ["beach", "beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"];
@@ -232,7 +219,7 @@ fn every_example_in_the_help_works_in_an_empty_directory() {
 /// server that does not start.
 #[test]
 fn a_broken_example_is_detected() {
-    if !has(Need::Bash, "bash --version") {
+    if !has(Need::Bash, "bash --version") || !terminal::is_available() {
         return;
     }
     for (line, why) in [

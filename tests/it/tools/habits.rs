@@ -1,8 +1,7 @@
 //! Command lines that people type from habit, and the alternative spellings of options.
 
-use std::path::Path;
-
-use super::{BEACH, RunResult, TestDir, bare};
+use super::{RunResult, TestDir, bare};
+use crate::support::process::Command;
 
 /// Runs `beach` without `--db`, in the directory that contains the store `db`.
 fn run(place: &TestDir, line: &str) -> RunResult {
@@ -98,7 +97,7 @@ fn beach_runs_the_dump_programs() {
         ("--enc hex sst get db 70656172", "beach-sstDump", "get db 70656172 --enc hex"),
         ("manifest lsm --db db", "beach-manifest", "lsm db"),
     ] {
-        let mut command = assert_cmd::Command::new(Path::new(BEACH).with_file_name(program));
+        let mut command = Command::new(program);
         command.current_dir(place.0.path()).args(words.split(' '));
         run(&place, line).expect(0).prints(RunResult::of(&mut command).expect(0).out);
     }

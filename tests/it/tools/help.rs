@@ -1,18 +1,11 @@
 //! The layout of the help of all five programs, and the command `help`.
 
-use std::path::Path;
-
-use super::{BEACH, RunResult, TestDir};
-
-fn program(name: &str) -> assert_cmd::Command {
-    let mut command = assert_cmd::Command::new(Path::new(BEACH).with_file_name(name));
-    command.env_remove("BEACH_DB").env_remove("CLICOLOR_FORCE");
-    command
-}
+use super::{RunResult, TestDir};
+use crate::support::process::Command;
 
 /// Returns the output of a command line, which starts with the program's name, at this width.
 pub(super) fn output(words: &[&str], columns: &str) -> String {
-    let ran = RunResult::of(program(words[0]).args(&words[1..]).env("COLUMNS", columns));
+    let ran = RunResult::of(Command::new(words[0]).args(&words[1..]).env("COLUMNS", columns));
     ran.expect(0).quietly().text().to_owned()
 }
 
@@ -91,6 +84,6 @@ fn a_command_names_only_the_global_options_that_apply_but_accepts_all() {
 fn a_dump_program_still_reads_a_store_named_help() {
     let place = TestDir::with(&[("tide", "low")]);
     std::fs::rename(place.db(), place.path("help")).expect("renamed");
-    let ran = RunResult::of(program("beach-walDump").arg("help").current_dir(place.0.path()));
+    let ran = RunResult::of(Command::new("beach-walDump").arg("help").current_dir(place.0.path()));
     assert!(ran.expect(0).text().contains("tide"));
 }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::{TestDir, operation};
 use crate::inspect::schema::{assert_valid, schemas};
+use crate::support::process::Command;
 
 /// Checks the output against the command's schema.
 fn valid(verb: &str, ran: &super::RunResult) {
@@ -195,7 +196,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     seen.extend(fields("bench", &second));
 
     // Run a server, put it under load, and stop it.
-    let mut served = std::process::Command::new(super::BEACH);
+    let mut served = Command::new(super::BEACH);
     served
         .args(["serve", "--json", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--db"])
         .arg(place.path("served"));
@@ -208,8 +209,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     let load = ["bench", "--json", "--ops", "500", "--server", address];
     let load = super::RunResult::of(super::bare().args(load)).expect(0);
     seen.extend(fields("bench-server", &load));
-    let pid = server.id().to_string();
-    std::process::Command::new("kill").arg(&pid).status().expect("kill");
+    server.signal(rustix::process::Signal::TERM);
     std::io::Read::read_to_string(&mut output, &mut line).expect("the rest");
     assert!(server.wait().expect("an end").success());
     let served = super::RunResult { code: 0, out: line.into_bytes(), err: String::new() };

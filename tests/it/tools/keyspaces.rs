@@ -1,6 +1,7 @@
 //! Keyspaces (`--in`, `keyspaces`) and TTLs (`--ttl`, `ttl`).
 
 use super::TestDir;
+use crate::support::process::Command;
 
 /// Data put into a keyspace is visible to every command with that keyspace, and to no other.
 #[test]
@@ -93,7 +94,7 @@ fn the_dump_tools_name_keyspaces_by_number() {
     place.run(["--in", "users", "del", "--from", "b"]).expect(0);
     place.run(["--in", "users", "del", "--prefix", "c"]).expect(0);
     let tool = |name: &str, words: &[&str]| {
-        let mut command = assert_cmd::Command::cargo_bin(name).expect("the tool");
+        let mut command = Command::new(name);
         let output = command.current_dir(place.db()).args(words).output().expect("it runs");
         String::from_utf8(output.stdout).expect("text")
     };

@@ -3,9 +3,8 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStringExt as _;
 
-use assert_cmd::Command;
-
 use super::{BEACH, RunResult, TestDir};
+use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 /// Every possible byte, then some that are not UTF-8, and finally a line end.
@@ -283,8 +282,8 @@ fn a_terminal_gets_binary_values_escaped() {
     let place = TestDir::with(&[("text", "1\\2"), ("binary", "\u{1b}[2J")]);
     let on_terminal = |words: &str| {
         let line = format!("'{BEACH}' --db '{}' {words}", place.db().display());
-        let mut command = assert_cmd::Command::new("script");
-        RunResult::of(command.args(["-qec", &line, "/dev/null"]).env_remove("BEACH_DB")).expect(0)
+        let mut command = Command::new("script");
+        RunResult::of(command.args(["-qec", &line, "/dev/null"])).expect(0)
     };
     on_terminal("get text binary").prints("1\\2\r\n\\x1b[2J\r\n");
     on_terminal("get --raw binary").prints("\x1b[2J");
@@ -308,7 +307,7 @@ fn keys_and_values_are_decoded_where_they_are_shown() {
     let table = std::fs::read_dir(place.db()).expect("a store").flatten().map(|it| it.path());
     let table =
         table.into_iter().find(|it| it.extension() == Some(OsStr::new("sst"))).expect("a table");
-    let mut dump = Command::new(env!("CARGO_BIN_EXE_beach-sstDump"));
+    let mut dump = Command::new("beach-sstDump");
     let ran = RunResult::of(dump.args(wanted).arg("--entries").arg(table)).expect(0);
     assert!(ran.text().contains("\"1\"#1,PUT = \"{\"a\":1,\"b\":2}\""), "{}", ran.text());
 }

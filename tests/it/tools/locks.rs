@@ -37,7 +37,7 @@ fn eight_parallel_writers_all_succeed() {
 #[test]
 fn a_held_lock_is_waited_for_and_its_holder_named() {
     let place = TestDir::with(&[("held", "1")]);
-    let mut held = place.hold_lock();
+    let held = place.hold_lock();
     let pid = format!("process {}", held.pid());
     for words in [
         &["put", "k", "v"][..],
@@ -175,13 +175,15 @@ fn two_machines_do_not_write_one_store() {
 #[allow(clippy::disallowed_methods, reason = "the other process needs time to reach the lock")]
 fn a_piped_value_is_stored_whole_if_a_server_starts_during_the_wait() {
     use std::io::Write;
-    use std::process::{Command, Stdio};
+    use std::process::Stdio;
 
     use beachdb::server::{Server, ServerOptions};
 
+    use crate::support::process::Command;
+
     let dir = tempfile::tempdir().expect("a directory");
     let db = beachdb::Db::open(dir.path()).expect("a store");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach"));
+    let mut command = Command::new("beach");
     command.arg("--db").arg(dir.path()).args(["put", "--wait", "60", "key", "-"]);
     let mut put = command.stdin(Stdio::piped()).spawn().expect("it starts");
     // The value is larger than the pipe's buffer, so this write ends only when `put` is reading.

@@ -2,11 +2,12 @@
 //! address is in use.
 
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use rustix::process::Signal;
 
 use super::{BEACH, RunResult, RunningProcess, TestDir, bare};
+use crate::support::process::Command;
 
 /// Starts three web UIs at once, none of them with an explicit address.
 #[test]
@@ -16,8 +17,8 @@ fn web_uis_avoid_the_ports_of_a_server_and_of_each_other() {
     let pages = [&["play"][..], &["cluster", "demo"], &["play"]].map(|words| {
         let mut command = Command::new(BEACH);
         command.args(words).arg("--no-browser").env("TMPDIR", place.0.path());
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut page = RunningProcess(Some(command.spawn().expect("the program")));
+        command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut page = RunningProcess(command.spawn().expect("the program"));
         let line = page.read_line();
         let port = line.strip_prefix("http://127.0.0.1:").and_then(|it| it.split_once('/'));
         let port = port.expect("an address").0.to_owned();
@@ -58,7 +59,7 @@ fn a_server_prints_its_address_before_its_hint() {
     let mut command = Command::new("sh");
     command.args(["-c", r#"exec "$0" --db "$1" serve --listen 127.0.0.1:0 2>&1"#, BEACH]);
     let server = command.arg(place.db()).stdout(Stdio::piped()).spawn();
-    let mut server = RunningProcess(Some(server.expect("the program")));
+    let mut server = RunningProcess(server.expect("the program"));
     let lines = [server.read_line(), server.read_line()];
     assert!(lines[0].starts_with("listening on ") && lines[1].starts_with("try: "), "{lines:?}");
 }

@@ -3,21 +3,20 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::process::Command;
 
-use super::{BEACH, RunResult, TestDir, file_states};
+use super::{RunResult, TestDir, file_states};
+use crate::support::process::Command;
 
 /// Runs a script in the test's directory, with the usual umask.
 fn script(place: &TestDir, text: &str) -> RunResult {
-    let bin = std::path::Path::new(BEACH).parent().expect("a directory").display();
-    let script = format!("set -e; umask 022; export PATH=\"{bin}:$PATH\" BEACH_DB=db; {text}");
+    let script = format!("set -e; umask 022; export BEACH_DB=db; {text}");
     let output = Command::new("sh").args(["-c", &script]).current_dir(place.path("")).output();
     RunResult::from(output.expect("a shell")).expect(0)
 }
 
 const COPIES: &str = "beach put b 2; beach flush; beach put c 3; mkdir existing
     beach checkpoint copy; beach checkpoint existing; beach backup backups; beach --db restored restore backups
-    beach-walDump salvage db/*.wal -o salvaged.wal; beach-manifest html db -o history.html
+    beach-walDump salvage db/*.wal -o salvaged.wal; beach-manifest html db -o history.html; beach dump -o all.dump
     rm db/CURRENT; beach repair -o repaired || test $? = 6";
 
 #[test]
@@ -35,9 +34,14 @@ fn copies_and_new_files_are_as_private_as_the_store() {
         for dir in ["copy", "existing", "backups", "restored", "repaired"] {
             assert_eq!(mode(&place, dir), of_dirs, "{chmod}: {dir}");
         }
-        for file in
-            ["copy/CURRENT", "restored/CURRENT", "repaired/CURRENT", "salvaged.wal", "history.html"]
-        {
+        for file in [
+            "copy/CURRENT",
+            "restored/CURRENT",
+            "repaired/CURRENT",
+            "salvaged.wal",
+            "history.html",
+            "all.dump",
+        ] {
             assert_eq!(mode(&place, file), of_files, "{chmod}: {file}");
         }
         if chmod.ends_with('*') {

@@ -2,10 +2,12 @@
 
 use std::io::{BufReader, Read as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver};
 
-use super::{BEACH, MINUTE, RunningProcess, TestDir};
+use super::{MINUTE, RunningProcess, TestDir};
+use crate::support::process::Command;
+use crate::support::skips::{Need, has};
 
 /// The script has quotes, a comment, a value that spans two lines, and a `get` of an absent key.
 /// That `get` does not stop the script, but makes the exit status 1.
@@ -48,13 +50,12 @@ impl Terminal {
     fn open(place: &TestDir, state: Option<&Path>) -> Terminal {
         let mut command = Command::new("script");
         command
-            .args(["-qfec", &format!("{BEACH} --db db"), "/dev/null"])
+            .args(["-qfec", "beach --db db", "/dev/null"])
             .env("HOME", place.0.path())
-            .env_remove("XDG_STATE_HOME")
             .envs(state.map(|dir| ("XDG_STATE_HOME", dir)));
-        command.env("TERM", "xterm").env_remove("BEACH_DB").current_dir(place.0.path());
+        command.env("TERM", "xterm").current_dir(place.0.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut running = RunningProcess(Some(command.spawn().expect("script, of util-linux")));
+        let mut running = RunningProcess(command.spawn().expect("script, of util-linux"));
         let output = running.child().stdout.take().expect("an open output");
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
@@ -84,6 +85,9 @@ impl Terminal {
 /// the previous one's history.
 #[test]
 fn a_prompt_completes_remembers_and_survives_an_interrupt() {
+    if !has(Need::UtilLinux, "script -qec true /dev/null") {
+        return;
+    }
     let place = TestDir::with(&[("apple", "120"), ("beach", "sand")]);
     let mut terminal = Terminal::open(&place, None);
     terminal.wait_for("db> ");
@@ -121,7 +125,7 @@ fn a_script_holds_its_store_only_while_lines_are_waiting() {
     let place = TestDir::new();
     let lines: String = (0..60).map(|n| format!("incr visits {n}\nget visits\n")).collect();
     assert!(place.feed(&[], lines).expect(0).text().ends_with("\n1770\n1770\n"));
-    let mut log = Command::new(env!("CARGO_BIN_EXE_beach-walDump"));
+    let mut log = Command::new("beach-walDump");
     let log = log.arg(place.db()).output().expect("the log");
     let closed = String::from_utf8_lossy(&log.stdout).matches(" close ").count();
     assert!((1..=3).contains(&closed), "the store was closed {closed} times");

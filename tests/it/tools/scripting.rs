@@ -1,11 +1,9 @@
 //! The commands and options that scripts need. Each runs with and without a server.
 
-use std::path::Path;
-
-use assert_cmd::Command;
 use serde_json::Value;
 
-use super::{BEACH, MINUTE, RunResult, TestDir, bare};
+use super::{RunResult, TestDir, bare};
+use crate::support::process::Command;
 
 /// A put of the key `old` with a tag and an expiry time.
 const TAGGED: &str = r#"{"op":"put","key":"old","value":"1","tag":7,"expires_ms":9999999999999}"#;
@@ -27,11 +25,9 @@ fn entry(place: &TestDir, prefix: &str) -> Value {
 
 /// Runs the command that a range delete has printed, in a shell.
 fn undo(deleted: &RunResult) {
-    let programs = Path::new(BEACH).parent().expect("a directory");
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("a PATH"));
     let line = deleted.err.lines().last().expect("a command");
     let mut shell = Command::new("bash");
-    shell.args(["-o", "pipefail", "-c", line]).env("PATH", path).timeout(MINUTE);
+    shell.args(["-o", "pipefail", "-c", line]);
     RunResult::of(&mut shell).expect(0);
 }
 

@@ -1,21 +1,16 @@
 //! SIGINT, SIGTERM and SIGHUP end a command, and none of them harms the store.
 
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::{BEACH, RunResult, RunningProcess, TestDir, operation};
+use crate::support::process::Command;
 
 /// Each signal, with the exit status that a shell reports for it.
 const ALL: [(Signal, i32); 3] = [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)];
-
-/// Closes the process's standard input, and waits until it exits.
-fn wait_for_output(mut running: RunningProcess) -> Output {
-    let child = running.0.take().expect("it was not waited for yet");
-    child.wait_with_output().expect("its end")
-}
 
 /// The signal arrives after `apply` has acknowledged one batch and read half of the next. The
 /// acknowledged batch stays. The process must die from the signal itself, because otherwise a
@@ -65,7 +60,7 @@ fn a_signal_ends_a_blocked_command() {
         std::thread::sleep(Duration::from_millis(150));
         for mut running in [waiting, scanning] {
             running.signal(signal);
-            let output = wait_for_output(running);
+            let output = running.0.wait_with_output().expect("its end");
             assert_eq!(output.status.signal(), Some(signal.as_raw()));
             assert!(output.stderr.is_empty(), "{output:?}");
         }
@@ -81,7 +76,7 @@ fn a_signal_that_was_ignored_before_stays_ignored() {
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap "" INT HUP; exec "$0" --db "$1" apply --ack"#, BEACH]);
     command.arg(place.db()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = RunningProcess(Some(command.spawn().expect("the program")));
+    let mut running = RunningProcess(command.spawn().expect("the program"));
     for (key, signal) in [("a", Signal::INT), ("b", Signal::HUP), ("c", Signal::INT)] {
         running.write(&operation(key, "v"));
         assert!(running.read_line().contains("\"ack\""));
@@ -123,7 +118,7 @@ fn the_tour_cleans_up_after_a_signal() {
 fn interrupted_tour(place: &TestDir, signal: Signal) -> RunResult {
     let mut command = Command::new(BEACH);
     command.arg("tour").env("TMPDIR", place.0.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = RunningProcess(Some(command.spawn().expect("the program")));
+    let mut running = RunningProcess(command.spawn().expect("the program"));
     running.read_line();
     running.signal(signal);
     running.wait()

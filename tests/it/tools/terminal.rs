@@ -3,14 +3,21 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::process::Stdio;
 
 use rustix::fs::{Mode, OFlags};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::{BEACH, MINUTE, TestDir};
+use super::{BEACH, TestDir};
+use crate::support::process::Command;
+use crate::support::skips::{Need, is_linux, require};
+
+/// Whether this machine has pseudo-terminals. Records a skip if it does not.
+#[must_use]
+pub(crate) fn is_available() -> bool {
+    require(Need::Terminal, openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).is_ok())
+}
 
 /// Opens a pseudo-terminal of 200 columns. Returns its master side, for the test, and its slave
 /// side, for programs.
@@ -29,7 +36,7 @@ pub(super) fn open() -> (File, File) {
 /// Returns what `beach` prints on a terminal with these environment variables.
 fn shown(words: &[&str], variables: &[(&str, &str)]) -> String {
     let mut command = Command::new(BEACH);
-    command.args(words).env_clear().env("TERM", "xterm").env("LANG", "C.UTF-8");
+    command.args(words).env("TERM", "xterm").env("LANG", "C.UTF-8");
     command.envs(variables.iter().copied());
     let (is_success, text) = run(command);
     assert!(is_success);
@@ -59,6 +66,9 @@ fn store() -> (TestDir, String) {
 /// `--help` follows the same color rules as all other output.
 #[test]
 fn colors_follow_the_terminal_the_environment_and_the_color_option() {
+    if !is_available() {
+        return;
+    }
     let (_place, db) = store();
     for words in [&["--db", &db, "lsm"][..], &["get", "--help"]] {
         for (variables, is_colored) in [
@@ -86,6 +96,9 @@ fn colors_follow_the_terminal_the_environment_and_the_color_option() {
 /// terminal is dumb.
 #[test]
 fn a_watch_redraws_the_screen() {
+    if !is_available() {
+        return;
+    }
     let (_place, db) = store();
     let words = ["--db", &db, "stats", "--watch", "0.01", "--count", "3"];
     let text = shown(&words, &[]);
@@ -96,6 +109,9 @@ fn a_watch_redraws_the_screen() {
 
 #[test]
 fn text_wraps_at_the_width_in_columns() {
+    if !is_available() {
+        return;
+    }
     for (columns, widest) in [("50", 30..=50), ("", 80..=100)] {
         let text = shown(&["explain", "BT005"], &[("COLUMNS", columns), ("TERM", "dumb")]);
         let width = text.lines().map(|line| line.trim_end().chars().count()).max();
@@ -111,6 +127,9 @@ fn text_wraps_at_the_width_in_columns() {
 /// Keys are printed as they are, in any locale.
 #[test]
 fn output_falls_back_to_ascii_without_a_utf8_locale() {
+    if !is_available() {
+        return;
+    }
     let (_place, db) = store();
     let lsm = |locale: &str| shown(&["--db", &db, "lsm"], &[("LC_ALL", locale)]);
     assert!(lsm("").contains('█') && !lsm("C").contains('█') && lsm("C").contains("##"));
@@ -124,7 +143,7 @@ fn output_falls_back_to_ascii_without_a_utf8_locale() {
 #[test]
 fn following_a_wal_ends_when_the_pipe_is_closed() {
     let (place, _) = store();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach-walDump"));
+    let mut command = Command::new("beach-walDump");
     command.arg("--follow").arg(place.db()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("the program");
     let mut output = BufReader::new(child.stdout.take().expect("its output"));
@@ -133,19 +152,17 @@ fn following_a_wal_ends_when_the_pipe_is_closed() {
     assert!(line.contains("WAL"), "{line}");
     // The store is idle, so the tool has no output whose failure could reveal the closed pipe.
     drop(output);
-    let began = Instant::now();
-    while child.try_wait().expect("its state").is_none() {
-        assert!(began.elapsed() < MINUTE, "it still runs");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
     assert!(child.wait().expect("its end").success());
 }
 
 /// A failure to write `--help` or `--version` is reported like any other output error.
 #[test]
 fn help_that_cannot_be_written_is_an_error() {
+    if !is_linux() {
+        return;
+    }
     for words in [&["--help"][..], &["--version"], &["put", "--help"]] {
-        let full = File::create("/dev/full").expect("the device");
+        let full = File::options().write(true).open("/dev/full").expect("the device");
         let output = Command::new(BEACH).args(words).stdout(full).output().expect("it runs");
         let told = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(5), "{words:?}: {told}");

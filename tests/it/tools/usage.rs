@@ -1,6 +1,7 @@
 //! `--version`, shell completions, manual pages and usage errors.
 
 use super::{RunResult, bare};
+use crate::support::process::Command;
 use crate::support::skips::{Need, has};
 
 fn run(words: &[&str]) -> RunResult {
@@ -25,7 +26,7 @@ fn completions_and_manual_pages_are_generated() {
     }
     if has(Need::Bash, "bash --version") {
         let script = run(&["completions", "bash"]).out;
-        let mut shell = assert_cmd::Command::new("bash");
+        let mut shell = Command::new("bash");
         RunResult::of(shell.args(["-n", "/dev/stdin"]).write_stdin(script)).expect(0).quietly();
     }
     // zsh reads only one `#compdef` line per file, so that line must list all five programs.

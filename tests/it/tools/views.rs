@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use assert_cmd::Command;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Options, Result, WriteBatch};
 
 use super::{RunResult, TestDir};
+use crate::support::process::Command;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
@@ -20,8 +20,8 @@ fn fixture(name: &str) -> PathBuf {
 /// Runs a command line in `dir`, for a terminal of the given width.
 fn run(dir: &Path, line: &str, columns: usize) -> RunResult {
     let mut words = line.split(' ');
-    let mut command = Command::cargo_bin(words.next().expect("a program")).expect("the program");
-    command.args(words).current_dir(dir).env_remove("BEACH_DB").env("COLUMNS", columns.to_string());
+    let mut command = Command::new(words.next().expect("a program"));
+    command.args(words).current_dir(dir).env("COLUMNS", columns.to_string());
     RunResult::of(&mut command)
 }
 

@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::sync::Arc;
 
-use assert_cmd::Command;
 use beachdb::runtime::Runtime;
 use beachdb::runtime::inline::InlineRuntime;
 use beachdb::{Options, Result};
 
 use super::{RunResult, RunningProcess, TestDir};
+use crate::support::process::Command;
 
 const WAL_DUMP: &str = env!("CARGO_BIN_EXE_beach-walDump");
 
@@ -151,12 +151,12 @@ fn the_wal_of_a_crashed_process_can_be_inspected_after_the_next_write() -> Resul
 #[test]
 fn tail_starts_at_the_end_and_continues_across_flushes() {
     let place = TestDir::with(&[("before", "1")]);
-    let mut command = std::process::Command::new(WAL_DUMP);
+    let mut command = Command::new(WAL_DUMP);
     command.args(["--ops", "--tail"]).arg(place.db()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("the program");
     let mut lines =
         BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(|it| it.ok());
-    let _running = RunningProcess(Some(child));
+    let _running = RunningProcess(child);
     assert!(lines.next().expect("the header").contains("WAL"));
     for key in ["a", "b", "c"] {
         place.run(["put", key, "1"]).expect(0);

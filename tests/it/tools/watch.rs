@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{MINUTE, RunningProcess, TestDir};
@@ -55,7 +55,7 @@ fn a_watch_switches_between_the_files_and_a_server() {
         step(watch, || (), |it| it["reads_per_s"] == 0.0 && it["slowest_us"].is_null());
         step(watch, || drop(client.call(&["SET", "a", "2"])), |it| it["slowest_us"].is_u64());
         let signal = if hangs { Signal::STOP } else { Signal::KILL };
-        kill_process(Pid::from_child(&server.process), signal).expect("it is alive");
+        server.process.signal(signal);
         step(watch, || (), |it| it["source"] == "files" && it["reads_per_s"].is_null());
     }
 }

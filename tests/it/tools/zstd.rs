@@ -3,9 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use assert_cmd::Command;
-
 use super::{RunResult, TestDir};
+use crate::support::process::Command;
 use crate::zstd::{order, put_orders};
 
 fn orders() -> TestDir {
@@ -22,7 +21,7 @@ fn file_named(dir: &TestDir, part: &str) -> PathBuf {
 }
 
 fn sst_dump(dir: &TestDir, words: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_beach-sstDump"));
+    let mut command = Command::new("beach-sstDump");
     RunResult::of(command.args(words).arg(file_named(dir, ".sst"))).expect(0).text().to_owned()
 }
 

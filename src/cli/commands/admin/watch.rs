@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::output::BOLD;
+use crate::cli::output::terminal;
 use crate::cli::{Args, CliResult, Nullable, Output, Status, fields, plural, size, waiting};
 use crate::inspect::utc;
 use crate::runtime::Runtime;
@@ -79,8 +80,7 @@ pub(super) fn watch(
     out: &mut Output,
 ) -> CliResult {
     let dir = args.store.dir()?;
-    let is_dumb = std::env::var_os("TERM").is_none_or(|term| term == "dumb");
-    let redraws = out.is_terminal() && !out.is_json() && !is_dumb;
+    let redraws = out.is_terminal() && !out.is_json() && terminal::can_redraw();
     let mut files = None;
     let mut before = sample(dir, &mut files)?;
     let mut then = waiting::now();

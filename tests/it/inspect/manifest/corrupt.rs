@@ -19,6 +19,7 @@ use beachdb::{Error, Options};
 
 use super::super::stores::MANIFEST;
 use crate::support::by_tier;
+use crate::support::process::Command;
 
 type Files = Vec<(String, Vec<u8>)>;
 
@@ -199,7 +200,7 @@ fn every_kind_of_damage_has_a_fixture_and_a_dump() {
                 fs::write(dir.join(name), bytes).expect("a file");
             }
         }
-        let mut command = assert_cmd::Command::cargo_bin(MANIFEST).expect("the tool");
+        let mut command = Command::new(MANIFEST);
         let ran = command.current_dir(fixtures()).arg(code.id()).output().expect("it runs");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
         let status = ran.status.code().expect("an exit");
@@ -219,7 +220,7 @@ fn every_kind_of_damage_has_a_fixture_and_a_dump() {
 
         let found = format!("\"code\":\"{code}\"");
         for words in [&["check", "--json", code.id()][..], &["--json", code.id()]] {
-            let mut command = assert_cmd::Command::cargo_bin(MANIFEST).expect("the tool");
+            let mut command = Command::new(MANIFEST);
             let ran = command.current_dir(fixtures()).args(words).output().expect("it runs");
             let out = text(&ran.stdout);
             assert!(out.contains(&found), "{words:?} does not tell {code}: {ran:?}");

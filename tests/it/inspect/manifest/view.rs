@@ -4,10 +4,11 @@ use std::fs;
 
 use super::super::stores::{Beach, MANIFEST};
 use super::{on_disk, store_with_history};
+use crate::support::process::Command;
 
 /// Runs the terminal view, checks that it fits the width, and returns its status and its text.
 fn view(beach: &Beach, width: usize, words: &[&str]) -> (Option<i32>, String) {
-    let mut command = assert_cmd::Command::cargo_bin(MANIFEST).expect("the tool");
+    let mut command = Command::new(MANIFEST);
     command.current_dir(beach.home()).env("COLUMNS", width.to_string());
     let output = command.arg("--pretty").args(words).output().expect("it runs");
     let text = String::from_utf8(output.stdout).expect("text");
@@ -44,7 +45,7 @@ fn the_hint_does_not_call_counted_files_shortened() {
         let words: Vec<_> = line.split(' ').chain(["--db", "sand"]).collect();
         assert_eq!(beach.run("beach", &words).code, 0);
     }
-    let mut command = assert_cmd::Command::cargo_bin(MANIFEST).expect("the tool");
+    let mut command = Command::new(MANIFEST);
     command.current_dir(beach.home()).env("COLUMNS", "80").args(["--pretty", "sand"]);
     let hint = String::from_utf8(command.output().expect("it runs").stderr).expect("text");
     assert_eq!(hint, "some files are only counted; --physical names every file\n");

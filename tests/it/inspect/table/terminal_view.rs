@@ -8,6 +8,7 @@ use beachdb::inspect::Compression;
 
 use super::builders::{read, small, table};
 use crate::inspect::stores::{Beach, SST, ToolOutput};
+use crate::support::process::Command;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
@@ -15,7 +16,7 @@ fn fixture(name: &str) -> PathBuf {
 
 /// Runs the tool at 80 columns. An empty `beach_db` counts as unset.
 fn run(beach: &Beach, beach_db: &str, words: &[&str]) -> ToolOutput {
-    let mut command = assert_cmd::Command::cargo_bin(SST).expect("the tool");
+    let mut command = Command::new(SST);
     command.current_dir(beach.home()).env("COLUMNS", "80").env("BEACH_DB", beach_db);
     let output = command.args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");

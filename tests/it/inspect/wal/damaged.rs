@@ -11,6 +11,7 @@ use beachdb::{Durability, Options, WriteBatch};
 
 use crate::history::DIR;
 use crate::inspect::stores::WAL;
+use crate::support::process::Command;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/damaged")
@@ -91,7 +92,7 @@ fn the_output_for_corrupt_wals_matches_the_golden_files() {
         let mut bytes = log.clone();
         damage(&mut bytes, &at);
         assert_golden(&format!("{name}.wal"), &bytes);
-        let mut command = assert_cmd::Command::cargo_bin(WAL).expect("the tool");
+        let mut command = Command::new(WAL);
         let file = format!("{name}.wal");
         let ran = command.current_dir(folder()).args(["--ops", &file]).output().expect("it runs");
         assert_eq!(ran.status.code(), Some(*code), "{name}");

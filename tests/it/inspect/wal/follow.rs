@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{ChildStdout, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -14,9 +14,10 @@ use beachdb::inspect::wal::LogItem;
 use beachdb::vfs::os::OsVfs;
 use beachdb::vfs::{Access, Vfs};
 use beachdb::{Db, Durability, Error, WriteBatch};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::inspect::stores::{Beach, WAL};
+use crate::support::process::{Child, Command};
 
 /// A running `beach-walDump --follow` process, and the lines of its output.
 struct FollowProcess {
@@ -26,14 +27,12 @@ struct FollowProcess {
 
 impl FollowProcess {
     fn spawn(beach: &Beach, words: &[&str]) -> FollowProcess {
-        let mut child = Command::new(assert_cmd::cargo::cargo_bin(WAL))
+        let mut child = Command::new(WAL)
             .current_dir(beach.home())
             .args(words)
             .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
             .spawn()
             .expect("it starts");
-        crate::server::keep_errors(&mut child);
         let lines = reader(child.stdout.take().expect("a pipe"));
         FollowProcess { child, lines }
     }
@@ -56,16 +55,8 @@ impl FollowProcess {
     }
 
     fn stop(mut self, signal: Signal) -> ExitStatus {
-        kill_process(Pid::from_child(&self.child), signal).expect("a signal");
+        self.child.signal(signal);
         self.child.wait().expect("its end")
-    }
-}
-
-/// Kills the process, so that it does not run forever after a failed test.
-impl Drop for FollowProcess {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

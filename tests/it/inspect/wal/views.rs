@@ -1,6 +1,7 @@
 //! The terminal view of a WAL, the default view in a pipe, and the ways to name the store.
 
 use crate::inspect::stores::{BEACH, Beach, WAL};
+use crate::support::process::Command;
 
 /// Runs each command line of `beach` on a new store.
 fn store_after(lines: &[&str]) -> Beach {
@@ -75,7 +76,7 @@ fn corruption_appears_between_the_rows_around_it() {
 fn long_keys_and_values_are_shortened_to_the_width_with_one_hint() {
     let beach = store_after(&[&format!("put {} {}", "k".repeat(200), "v".repeat(200))]);
     for width in [40, 80, 120] {
-        let mut command = assert_cmd::Command::cargo_bin(WAL).expect("the tool");
+        let mut command = Command::new(WAL);
         command.env("COLUMNS", width.to_string()).current_dir(beach.home());
         let ran = command.args(["--pretty", "sand"]).output().expect("it runs");
         let out = String::from_utf8_lossy(&ran.stdout);
@@ -99,7 +100,7 @@ fn the_db_option_and_the_environment_variable_name_the_store() {
     let expected = beach.run(WAL, &["sand"]).out;
     assert_eq!(beach.run(WAL, &["--db", "sand"]).out, expected);
     let run = |variable: &str, words: &[&str]| {
-        let mut command = assert_cmd::Command::cargo_bin(WAL).expect("the tool");
+        let mut command = Command::new(WAL);
         command.env("BEACH_DB", variable).current_dir(beach.home()).args(words).assert()
     };
     run("sand", &[]).success().stdout(expected.clone());
