@@ -43,7 +43,7 @@ fn the_advised_command_supplies_a_renamed_wal_directory() {
     let store = with_wal_dir("/moved/away", "renamed");
     let (status, _, said) = store.beach("get a");
     let advice = said.lines().find_map(|it| it.split_once("run: ")).expect("advice").1;
-    shell(&store, &advice.replace("/PATH", "$PWD/renamed"));
+    shell(&store, &advice.replace("/PATH", r#""$PWD"/renamed"#));
     assert_eq!((status, store.beach("get a").0), (3, 0));
 }
 
