@@ -194,11 +194,11 @@ fn ambiguous_input_is_refused_with_a_hint() {
 fn a_refused_load_removes_nothing_that_was_stored() {
     let place = TestDir::new();
     let bad = place.file("bad.tsv", "a\t1\nnonsense\n");
-    let script = format!("put tide low\nload {}\n", bad.display());
+    let script = format!("put tide low\nload '{}'\n", bad.display());
     place.feed(&[], script).expect(2).stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("tide\tlow\n");
     let new = TestDir::new();
-    let script = format!("load --sorted {}\n", bad.display());
+    let script = format!("load --sorted '{}'\n", bad.display());
     new.feed(&[], script).expect(2).stderr_has("removed the new store");
     assert!(!new.db().exists());
     // An empty directory that already existed, for example for a service, is kept.

@@ -106,13 +106,14 @@ fn a_missing_keyspace_is_reported() {
     for name in ["audio", "audit", "prices"] {
         place.run(["--in", name, "put", "a", "1"]).expect(0);
     }
+    let db = place.db().display().to_string();
     let told = |name: &str, line: &str, code| {
-        let ran = place.run(["--in", name].into_iter().chain(line.split(' '))).expect(code);
+        let words = line.split(' ').map(|word| if word == "STORE" { db.as_str() } else { word });
+        let ran = place.run(["--in", name].into_iter().chain(words)).expect(code);
         ran.err.matches(&format!("has no keyspace {name}; the nearest name is audit\n")).count()
     };
     assert_eq!(told("audti", "compact", 0), 1);
-    let db = place.db().display().to_string();
-    assert_eq!(told("AUDIT", &format!("diff {db} {db}"), 0), 2);
+    assert_eq!(told("AUDIT", "diff STORE STORE", 0), 2);
     place.run(["keyspaces", "--drop", "price"]).expect(1).stderr_has("the nearest name is prices");
     for is_served in [false, true] {
         let _server = is_served.then(|| ServerProcess::start(&place.db(), &[]));
