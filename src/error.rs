@@ -155,6 +155,22 @@ impl Error {
     }
 }
 
+/// The result has the closest kind, and [`io::Error::downcast`] returns the original error.
+impl From<Error> for io::Error {
+    fn from(error: Error) -> io::Error {
+        let kind = match &error {
+            Error::Io { source, .. } => source.kind(),
+            Error::InvalidArgument(_) => io::ErrorKind::InvalidInput,
+            Error::Corruption(_) | Error::Codec(_) => io::ErrorKind::InvalidData,
+            Error::NoStore { .. } => io::ErrorKind::NotFound,
+            Error::Locked { .. } => io::ErrorKind::ResourceBusy,
+            Error::NotInMemory => io::ErrorKind::WouldBlock,
+            _ => io::ErrorKind::Other,
+        };
+        io::Error::new(kind, error)
+    }
+}
+
 /// Describes corruption: the file, the offset, what was found and what was expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Corruption {

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::compaction::Action;
 use super::compaction::run::Merged;
 use super::stats::SyncTimes;
+use crate::runtime::probe::Probe;
 
 /// A counter that only increases. Relaxed, since it is only for statistics and nothing depends on its order.
 #[derive(Debug, Default)]
@@ -58,6 +59,9 @@ impl HandleCounters {
         self.dropped_tombstones.add(merged.dropped_tombstones);
         self.expired.add(merged.expired);
         self.blocks_copied.add(merged.blocks_copied);
+        if merged.blocks_copied > 0 {
+            Probe::CopiedBlock.hit();
+        }
     }
 
     pub(crate) fn sync(&self, us: u64) {

@@ -43,5 +43,5 @@ pub use stats::{
 pub use write::future::WriteFuture;
 pub use write::ingest::{IngestWriter, TableBuilder};
 pub use write::notifier::NextWrite;
-pub use write::queue::Durability;
+pub use write::request::Durability;
 pub use write::transaction::{Transaction, UndoMark};

@@ -56,9 +56,20 @@ pub enum BottomCompression {
 impl BottomCompression {
     /// Returns a store's setting. The manifest records it as the store's format version.
     pub(crate) fn of(state: &state::State) -> BottomCompression {
-        match &state.store {
-            Some(store) if store.format_version == ZSTD_VERSION => BottomCompression::Zstd,
-            _ => BottomCompression::Inherit,
+        BottomCompression::of_version(state.store.as_ref().map_or(0, |store| store.format_version))
+    }
+
+    /// Returns the setting of a store with this format version.
+    pub(crate) fn of_version(version: u16) -> BottomCompression {
+        if version == ZSTD_VERSION { BottomCompression::Zstd } else { BottomCompression::Inherit }
+    }
+
+    /// The name of the setting on the command line.
+    #[cfg(feature = "cli")]
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            BottomCompression::Inherit => "lz4",
+            BottomCompression::Zstd => "zstd",
         }
     }
 

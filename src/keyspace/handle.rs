@@ -37,7 +37,8 @@ pub struct KeyspaceHandle<S = Db> {
 impl Db {
     /// Returns a handle to the keyspace with this name, and creates the keyspace if it is missing.
     /// A name has 1 to 255 bytes and no control characters. `default` is the keyspace that the
-    /// methods of `Db` use for plain keys.
+    /// methods of `Db` use for plain keys. A name cannot begin with `#`: `#7` opens the existing
+    /// keyspace with the number 7, whatever its name.
     ///
     /// The handle works only with this `Db` and its clones. On a read-only `Db`, a missing keyspace
     /// stays empty: open it again after a [`Db::refresh`].
@@ -151,6 +152,15 @@ impl<S: Readable> KeyspaceHandle<S> {
     /// Returns whether the keyspace has no key. It reads at most one pair.
     pub fn is_empty(&self) -> Result<bool> {
         Ok(self.first()?.is_none())
+    }
+}
+
+impl<S: Readable> IntoIterator for &KeyspaceHandle<S> {
+    type Item = Result<(HandleKey, Value)>;
+    type IntoIter = KeyspaceIter;
+
+    fn into_iter(self) -> KeyspaceIter {
+        self.iter()
     }
 }
 

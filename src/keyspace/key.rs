@@ -70,10 +70,23 @@ impl Key for BorrowedKey<'_> {
 ///
 /// The iterators of a `Db`, a snapshot or a transaction always yield plain bytes, even if a
 /// `HandleKey` selected their range. So iterate through the handle.
+///
+/// Two keys are equal only if they belong to the same keyspace. To compare the keys of two
+/// keyspaces, convert them with `to_vec`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HandleKey {
     scope: Scope,
     bytes: Vec<u8>,
+}
+
+impl HandleKey {
+    /// Returns the key as text.
+    ///
+    /// # Errors
+    /// If the key is not valid UTF-8.
+    pub fn to_str(&self) -> Result<&str, std::str::Utf8Error> {
+        str::from_utf8(&self.bytes)
+    }
 }
 
 impl Key for HandleKey {
@@ -125,7 +138,7 @@ impl<T: AsRef<[u8]> + ?Sized> PartialEq<T> for HandleKey {
 
 impl fmt::Debug for HandleKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "b\"{}\"", self.bytes.escape_ascii())
+        write!(f, "b\"{}\" in {}", self.bytes.escape_ascii(), self.scope.keyspace)
     }
 }
 

@@ -3,7 +3,8 @@
 use std::any::type_name;
 use std::fmt;
 use std::marker::PhantomData;
-use std::ops::{Bound, Range};
+use std::ops::Bound;
+use std::time::Duration;
 
 use super::handle::KeyspaceHandle;
 use super::iter::{FromPair, KeyspaceIter};
@@ -14,7 +15,6 @@ use super::writes::Writable;
 use crate::engine::{Db, Readable, Transaction, Value, WriteFuture};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
-use crate::format::tuple;
 use crate::types::SeqNo;
 
 /// A keyspace with keys of type `K` and values of type `V`. The keys sort as `K` does.
@@ -97,10 +97,16 @@ impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
         self.raw.range(encode_range(&range)).converted()
     }
 
-    /// The pairs whose tuple key begins with exactly these elements. `("tide",)` does not match a
-    /// key that begins with `"tide2"`.
+    /// The pairs whose key has this prefix. A string matches every key that begins with it. A tuple
+    /// matches whole elements, so `("tide",)` does not match a key that begins with `"tide2"`.
     pub fn prefix(&self, prefix: impl KeyPrefix<K>) -> KeyspaceIter<(K, V)> {
-        self.raw.range(prefix_range(&prefix)).converted()
+        self.raw.range(prefix.to_prefix_range()).converted()
+    }
+
+    /// Like `range`, with prefixes as bounds. For keys of type `(u64, String)`, `..=(7,)` selects
+    /// every key whose first element is at most 7.
+    pub fn prefix_range(&self, range: impl KeyRange<Key: KeyPrefix<K>>) -> KeyspaceIter<(K, V)> {
+        self.raw.range(encode_prefix_range(&range)).converted()
     }
 
     /// Every key in order. The values are not decoded.
@@ -126,6 +132,26 @@ impl<K: TypedKey, V: TypedValue, S: Readable> TypedKeyspace<K, V, S> {
     /// Returns whether the keyspace has no key.
     pub fn is_empty(&self) -> Result<bool> {
         self.raw.is_empty()
+    }
+}
+
+impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
+    /// Returns the values of `keys` from one snapshot, in the same order.
+    pub fn multi_get<Q: EncodeKey<K>>(
+        &self,
+        keys: impl IntoIterator<Item = Q>,
+    ) -> Result<Vec<Option<V>>> {
+        let keys: Vec<_> = keys.into_iter().map(|key| key.to_key_bytes()).collect();
+        let decode = |(key, value): (&Vec<u8>, Option<Value>)| {
+            value.map(|value| decode_value(key, &value)).transpose()
+        };
+        keys.iter().zip(self.raw.multi_get(&keys)?).map(decode).collect()
+    }
+
+    /// Returns the attributes for a value with a TTL of `lifetime`.
+    #[must_use]
+    pub fn expiring_in(&self, lifetime: Duration) -> Attributes {
+        self.raw.expiring_in(lifetime)
     }
 }
 
@@ -173,9 +199,9 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
         self.raw.delete_range(encode_range(&range))
     }
 
-    /// Deletes all tuple keys that begin with exactly these elements, with a single operation.
+    /// Deletes all keys that have this prefix, with a single operation.
     pub fn delete_prefix(&self, prefix: impl KeyPrefix<K>) -> Result<SeqNo> {
-        self.raw.delete_range(prefix_range(&prefix))
+        self.raw.delete_range(prefix.to_prefix_range())
     }
 
     /// Deletes all keys of this keyspace with a single operation.
@@ -212,6 +238,40 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V> {
     pub fn pop_first(&self) -> Result<Option<(K, V)>> {
         self.raw.db().transaction(|tx| self.within(tx).pop_first())
     }
+
+    /// Like `pop_first`, for the greatest key.
+    pub fn pop_last(&self) -> Result<Option<(K, V)>> {
+        self.raw.db().transaction(|tx| self.within(tx).pop_last())
+    }
+
+    /// Stores a key-value pair if the key is absent, and returns whether the pair was stored.
+    pub fn put_if_absent(&self, key: impl EncodeKey<K>, value: &V) -> Result<bool> {
+        self.raw.put_if_absent(key.to_key_bytes(), encode_value(value)?)
+    }
+
+    /// Adds `by` to an integer value, and returns the sum; see [`Db::increment`]. If the sum does
+    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
+    pub fn increment(&self, key: impl EncodeKey<K>, by: i64) -> Result<V>
+    where
+        V: TryFrom<i64>,
+    {
+        self.raw.db().transaction(|tx| self.within(tx).increment(key, by))
+    }
+}
+
+impl<K: TypedKey> TypedKeyspace<K, String> {
+    /// Like `put`, for a value that is not a `String` yet.
+    pub fn put_str(&self, key: impl EncodeKey<K>, value: &str) -> Result<SeqNo> {
+        self.raw.put(key.to_key_bytes(), value)
+    }
+}
+
+impl<K: TypedKey, W: Writable> TypedKeyspace<K, String, &mut W> {
+    /// Like `put`, for a value that is not a `String` yet.
+    pub fn put_str(&mut self, key: impl EncodeKey<K>, value: &str) -> &mut Self {
+        self.raw.put(key.to_key_bytes(), value);
+        self
+    }
 }
 
 /// The writes that go to a batch or a transaction.
@@ -245,9 +305,9 @@ impl<K: TypedKey, V: TypedValue, W: Writable> TypedKeyspace<K, V, &mut W> {
         self
     }
 
-    /// Deletes all tuple keys that begin with exactly these elements.
+    /// Deletes all keys that have this prefix.
     pub fn delete_prefix(&mut self, prefix: impl KeyPrefix<K>) -> &mut Self {
-        self.raw.delete_range(prefix_range(&prefix));
+        self.raw.delete_range(prefix.to_prefix_range());
         self
     }
 
@@ -262,11 +322,46 @@ impl<K: TypedKey, V: TypedValue> TypedKeyspace<K, V, &mut Transaction> {
     /// Removes and returns the pair with the smallest key. A pair that cannot be decoded is not
     /// removed.
     pub fn pop_first(&mut self) -> Result<Option<(K, V)>> {
-        let first = self.first()?;
-        if let Some((key, _)) = &first {
-            self.delete(key);
-        }
-        Ok(first)
+        Ok(self.first()?.inspect(|(key, _)| _ = self.delete(key)))
+    }
+
+    /// Like `pop_first`, for the greatest key.
+    pub fn pop_last(&mut self) -> Result<Option<(K, V)>> {
+        Ok(self.last()?.inspect(|(key, _)| _ = self.delete(key)))
+    }
+
+    /// Adds `by` to an integer value, and returns the sum; see [`Db::increment`]. If the sum does
+    /// not fit into `V`, the value stays unchanged and the error is [`Error::Codec`].
+    pub fn increment(&mut self, key: impl EncodeKey<K>, by: i64) -> Result<V>
+    where
+        V: TryFrom<i64>,
+    {
+        let key = key.to_key_bytes();
+        let before = self.raw.source.inner_mark();
+        let sum = self.raw.increment(&key, by)?;
+        V::try_from(sum).map_err(|_| {
+            self.raw.source.undo_to(before);
+            let (key, name) = (key.escape_ascii(), type_name::<V>());
+            Error::Codec(format!(
+                "cannot increment the key \"{key}\": {sum} does not fit into {name}"
+            ))
+        })
+    }
+}
+
+impl<K: TypedKey, V: TypedValue> KeyspaceIter<(K, V)> {
+    /// Yields only the keys. The values are not decoded.
+    pub fn keys(self) -> KeyspaceIter<K, true> {
+        self.converted()
+    }
+}
+
+impl<K: TypedKey, V: TypedValue, S: Readable> IntoIterator for &TypedKeyspace<K, V, S> {
+    type Item = Result<(K, V)>;
+    type IntoIter = KeyspaceIter<(K, V)>;
+
+    fn into_iter(self) -> KeyspaceIter<(K, V)> {
+        self.iter()
     }
 }
 
@@ -299,11 +394,23 @@ fn encode_range<K>(range: &impl KeyRange<Key: EncodeKey<K>>) -> (Bound<Vec<u8>>,
     (from.map(EncodeKey::to_key_bytes), to.map(EncodeKey::to_key_bytes))
 }
 
-/// A plain byte prefix would be wrong: the encoding of `"a"` is a prefix of the encoding of `"a\0"`.
-fn prefix_range<K>(prefix: &impl KeyPrefix<K>) -> Range<Vec<u8>> {
-    let from = prefix.to_prefix_bytes();
-    let to = [&from[..], &[tuple::ESCAPE]].concat();
-    from..to
+/// Converts bounds that are prefixes. An included prefix includes all its keys, and an excluded one
+/// excludes them all.
+fn encode_prefix_range<K>(
+    range: &impl KeyRange<Key: KeyPrefix<K>>,
+) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+    let (from, to) = range.ends();
+    let from = match from.map(KeyPrefix::to_prefix_range) {
+        Bound::Included(keys) => Bound::Included(keys.start),
+        Bound::Excluded(keys) => Bound::Included(keys.end),
+        Bound::Unbounded => Bound::Unbounded,
+    };
+    let to = match to.map(KeyPrefix::to_prefix_range) {
+        Bound::Included(keys) => Bound::Excluded(keys.end),
+        Bound::Excluded(keys) => Bound::Excluded(keys.start),
+        Bound::Unbounded => Bound::Unbounded,
+    };
+    (from, to)
 }
 
 fn encode_value<V: TypedValue>(value: &V) -> Result<Vec<u8>> {

@@ -1,10 +1,13 @@
 //! The Rust types that can be keys of a [`TypedKeyspace`](crate::TypedKeyspace).
 
-use super::key::NoBound;
-use crate::format::tuple::{KeyReader, KeyWriter};
+use std::ops::Range;
 
-/// A key type whose encoding sorts as the type itself does: an integer, `String`, `Vec<u8>`,
-/// `[u8; N]`, or a tuple of up to six key types.
+use super::key::NoBound;
+use crate::format::range_tombstone::after_prefix;
+use crate::format::tuple::{ESCAPE, KeyReader, KeyWriter};
+
+/// A key type whose encoding sorts as the type itself does: an integer, `bool`, `String`,
+/// `Vec<u8>`, `[u8; N]`, or a tuple of up to six key types.
 ///
 /// The encoding is a stored format, which `docs/formats/typed-keys.md` specifies. A type of your
 /// own delegates to one of these types:
@@ -53,10 +56,19 @@ pub trait EncodeKey<K> {
     }
 }
 
-/// The first elements of a tuple key of type `K`, such as `("tide",)` for `(String, i64)`.
+/// The beginning of a key of type `K`: the first elements of a tuple, such as `("tide",)` for
+/// `(String, i64)`, or the first characters or bytes of a `String` or a `Vec<u8>`.
 pub trait KeyPrefix<K> {
-    /// Returns the encoding of these elements.
+    /// Returns the encoding of this prefix.
     fn to_prefix_bytes(&self) -> Vec<u8>;
+
+    /// Returns the range of the encoded keys that have this prefix.
+    fn to_prefix_range(&self) -> Range<Vec<u8>> {
+        // A plain byte prefix would be wrong: the encoding of "a" is a prefix of that of "a\0".
+        let from = self.to_prefix_bytes();
+        let to = [&from[..], &[ESCAPE]].concat();
+        from..to
+    }
 }
 
 impl<K, T: EncodeKey<K> + ?Sized> EncodeKey<K> for &T {
@@ -65,11 +77,42 @@ impl<K, T: EncodeKey<K> + ?Sized> EncodeKey<K> for &T {
     }
 }
 
-impl<K, T: KeyPrefix<K>> KeyPrefix<K> for &T {
+impl<K, T: KeyPrefix<K> + ?Sized> KeyPrefix<K> for &T {
     fn to_prefix_bytes(&self) -> Vec<u8> {
         T::to_prefix_bytes(self)
     }
+
+    fn to_prefix_range(&self) -> Range<Vec<u8>> {
+        T::to_prefix_range(self)
+    }
 }
+
+impl<K> KeyPrefix<K> for NoBound {
+    fn to_prefix_bytes(&self) -> Vec<u8> {
+        match *self {}
+    }
+}
+
+/// Makes a string a prefix of longer strings. Its encoding only lacks the terminator.
+macro_rules! impl_string_prefix {
+    ($($key:ty: $prefix:ty),*) => {$(
+        impl KeyPrefix<$key> for $prefix {
+            fn to_prefix_bytes(&self) -> Vec<u8> {
+                let mut bytes = EncodeKey::<$key>::to_key_bytes(self);
+                bytes.pop();
+                bytes
+            }
+
+            fn to_prefix_range(&self) -> Range<Vec<u8>> {
+                let from = KeyPrefix::<$key>::to_prefix_bytes(self);
+                let to = after_prefix(&from).expect("a type code is below 0xff");
+                from..to
+            }
+        }
+    )*};
+}
+
+impl_string_prefix!(String: str, String: String, Vec<u8>: [u8], Vec<u8>: Vec<u8>);
 
 impl<K> EncodeKey<K> for NoBound {
     fn encode_key(&self, _: &mut KeyWriter) {
@@ -112,6 +155,18 @@ macro_rules! impl_integers {
 }
 
 impl_integers!(u8, i8; u16, i16; u32, i32; u64, i64; u128, i128; usize, isize);
+
+impl EncodeKey<bool> for bool {
+    fn encode_key(&self, writer: &mut KeyWriter) {
+        u8::from(*self).encode_key(writer);
+    }
+}
+
+impl TypedKey for bool {
+    fn decode_key(reader: &mut KeyReader<'_>) -> Option<bool> {
+        u8::decode_key(reader).filter(|number| *number <= 1).map(|number| number == 1)
+    }
+}
 
 impl EncodeKey<String> for str {
     fn encode_key(&self, writer: &mut KeyWriter) {

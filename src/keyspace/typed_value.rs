@@ -1,12 +1,15 @@
 //! The Rust types that can be values of a [`TypedKeyspace`](crate::TypedKeyspace).
 
+use super::typed_key::{EncodeKey, TypedKey};
+
 /// Any error that encoding or decoding a [`TypedValue`] reports. `?` converts other errors to it.
 pub type CodecError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A type that can be stored as a value.
 ///
 /// Numbers and `bool` are stored as text, so `beach get` shows them and `increment` works on
-/// integers. `String` and `Vec<u8>` are stored unchanged, and `()` as an empty value. For a type of
+/// integers. `String`, `Vec<u8>` and `[u8; N]` are stored unchanged, and `()` as an empty value. A
+/// tuple of key types is stored in the encoding of keys. For a type of
 /// your own, choose any format, for example JSON through serde:
 ///
 /// ```
@@ -78,3 +81,29 @@ impl TypedValue for () {
         if bytes.is_empty() { Ok(()) } else { Err("the value is not empty".into()) }
     }
 }
+
+impl<const N: usize> TypedValue for [u8; N] {
+    fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        Ok(self.to_vec())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<[u8; N], CodecError> {
+        bytes.try_into().map_err(|_| format!("the value has {} bytes", bytes.len()).into())
+    }
+}
+
+macro_rules! impl_tuples {
+    ($(($($element:ident)+))*) => {$(
+        impl<$($element: TypedKey),+> TypedValue for ($($element,)+) {
+            fn encode(&self) -> Result<Vec<u8>, CodecError> {
+                Ok(EncodeKey::<Self>::to_key_bytes(self))
+            }
+
+            fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+                Self::from_key_bytes(bytes).ok_or_else(|| "the value is not such a tuple".into())
+            }
+        }
+    )*};
+}
+
+impl_tuples!((A) (A B) (A B C) (A B C D) (A B C D E) (A B C D E F));

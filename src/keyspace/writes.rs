@@ -133,6 +133,12 @@ impl KeyspaceHandle {
         self.source.transaction(|tx| self.within(tx).pop_first())
     }
 
+    /// Atomically removes and returns the pair with the greatest key.
+    #[doc(alias("pop_max"))]
+    pub fn pop_last(&self) -> Result<Option<(HandleKey, Value)>> {
+        self.source.transaction(|tx| self.within(tx).pop_last())
+    }
+
     /// Compacts `range`; see [`Db::compact`](crate::Db::compact).
     pub fn compact(&self, range: impl KeyRange<Key: UserKey>) -> Result<()> {
         self.source.compact(self.scope.range(&range))
@@ -199,10 +205,11 @@ impl KeyspaceHandle<&mut Transaction> {
 
     /// Removes and returns the pair with the smallest key.
     pub fn pop_first(&mut self) -> Result<Option<(HandleKey, Value)>> {
-        let first = self.first()?;
-        if let Some((key, _)) = &first {
-            self.delete(key);
-        }
-        Ok(first)
+        Ok(self.first()?.inspect(|(key, _)| _ = self.delete(key)))
+    }
+
+    /// Removes and returns the pair with the greatest key.
+    pub fn pop_last(&mut self) -> Result<Option<(HandleKey, Value)>> {
+        Ok(self.last()?.inspect(|(key, _)| _ = self.delete(key)))
     }
 }

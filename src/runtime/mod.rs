@@ -19,6 +19,7 @@ pub mod limits;
 pub(crate) mod pages;
 #[doc(hidden)]
 pub mod parallel;
+pub(crate) mod probe;
 #[cfg(unix)]
 mod process_group;
 #[cfg(not(target_family = "wasm"))]

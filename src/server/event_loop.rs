@@ -454,7 +454,7 @@ impl EventLoop {
                 return format!("ERR the outcome is unknown: {why}");
             }
         };
-        if let Err(Error::Poisoned(why)) = self.state.db.sync() {
+        if let Err(Error::Poisoned(why)) = self.state.db.sync_committed() {
             if self.reopening.is_needed() {
                 return format!(
                     "MISCONF nothing was written: an earlier write failed ({why}), and the store has not been reopened yet"
@@ -480,7 +480,12 @@ impl EventLoop {
             // `CONFIG SET` has just enabled an fsync for every write. From now on, a reply must not
             // depend on data that is not durable.
             self.has_buffered_commits = false;
-            self.state.db.sync().err().into_iter().for_each(|error| self.reopen_or_stop(error));
+            self.state
+                .db
+                .sync_committed()
+                .err()
+                .into_iter()
+                .for_each(|error| self.reopen_or_stop(error));
         }
         let Some(connection) = &mut self.connections[index] else { return };
         connection.block_reason = reason;

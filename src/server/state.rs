@@ -345,7 +345,9 @@ impl ServerState {
         let is_full = is_full() && (!self.db.remove_old_logs() || is_full());
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
-                tracing::error!("the disk is nearly full: keys can only be read and deleted")
+                tracing::error!("the disk is nearly full: keys can only be read and deleted");
+                // A flush frees the WAL, which may hold mostly overwritten values.
+                self.wants_flush.store(true, Ordering::Release);
             }
             (true, false) => tracing::info!("the disk has enough free space again"),
             _ => {}

@@ -10,6 +10,7 @@ use super::reader::Table;
 use super::window::{BlockWindow, Direction};
 use crate::error::Result;
 use crate::format::block::{Block, HUGE_SIZE};
+use crate::runtime::probe::Probe;
 
 /// After this many cache misses on consecutive blocks, a scan reads ahead synchronously instead of
 /// only prefetching in the background.
@@ -85,6 +86,7 @@ impl ReadAhead {
                 // Ignore errors, which may concern a later block. Only a failure to read this block
                 // is reported.
                 let _ = self.window.read(table, handle, self.size, direction);
+                Probe::ReadAhead.hit();
                 self.size = (self.size * 2).min(WINDOW_MAX);
             }
         }

@@ -333,8 +333,7 @@ impl TableWriter {
         let Some(smallest) = self.smallest.take() else {
             return Err(Error::InvalidArgument("an SSTable needs at least one entry".to_owned()));
         };
-        self.finish_block()?;
-        self.finish_sample()?;
+        self.finish_last_block()?;
         let tombstones = std::mem::take(&mut self.ranges).into();
         let properties = Properties {
             smallest,

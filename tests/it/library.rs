@@ -1,6 +1,7 @@
 //! Tests keyspace handles, typed keys, borrowing transactions, async writes and in-memory stores.
 
 mod async_writes;
+mod combined;
 mod handles;
 mod in_memory;
 mod key_encoding;
@@ -8,6 +9,7 @@ mod other_store;
 mod reads;
 mod transactions;
 mod typed;
+mod typed_additions;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,12 +1,9 @@
-//! Checks the protocols for lock-free reads and for group commit, in every interleaving that the
-//! memory model allows.
+//! Checks the protocols for lock-free reads, in every interleaving that the memory model allows.
 //!
 //! These are models and not the engine's own code, because `loom` cannot run an arena of raw
 //! memory. Each model has the same atomics, in the same order and with the same memory orderings,
 //! as the code that it is named after. All but the rotation model are also run with a weaker
 //! ordering or a reordered step, and must then fail.
-
-mod queue;
 
 use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::sync::{Arc, Mutex};

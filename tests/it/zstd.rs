@@ -124,7 +124,7 @@ fn unusual_values_survive_at_any_place() {
     }
 }
 
-/// Zeroes each block that carries the dictionary, and then both. The engine and the inspection
+/// Zeroes each block that carries the dictionary, then the first two, and then all. The engine and the inspection
 /// tools must lose the same entries. Finally, the file loses its end.
 #[test]
 #[cfg(feature = "zstd")]
@@ -149,10 +149,11 @@ fn one_intact_copy_of_the_dictionary_is_enough() {
     };
     let (_, blocks) = inspect(&intact);
     let carriers: Vec<_> = blocks.iter().filter(|(bytes, _)| intact[bytes.end - 11] == 5).collect();
-    let [first, second] = carriers[..] else { panic!("{carriers:?}") };
-    for (lost, expected) in
-        [(&[first][..], ORDERS - first.1), (&[second], ORDERS - second.1), (&[first, second], 0)]
-    {
+    let [first, second, last] = carriers[..] else { panic!("{carriers:?}") };
+    assert_eq!(Some(last), blocks.last());
+    for lost in [&[first][..], &[second], &[first, second], &[first, second, last]] {
+        let rest = ORDERS - lost.iter().map(|(_, entries)| entries).sum::<u64>();
+        let expected = if lost.len() < 3 { rest } else { 0 };
         let mut bytes = intact.clone();
         lost.iter().for_each(|(range, _)| bytes[range.clone()].fill(0));
         assert_eq!(inspect(&bytes).0, expected);

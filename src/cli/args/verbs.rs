@@ -95,6 +95,9 @@ pub(crate) enum Verb {
         /// Atomically delete this keyspace and all its keys, instead of listing keyspaces
         #[arg(long, value_name = "KEYSPACE")]
         drop: Option<String>,
+        /// Give a name to a keyspace that has lost its name, and is listed as a number like #2
+        #[arg(long, num_args = 2, value_names = ["NUMBER", "NAME"], conflicts_with = "drop")]
+        set_name: Option<Vec<String>>,
     },
     /// Flush the data that is only in the WAL to an SSTable
     #[cfg_attr(target_family = "wasm", command(skip))]

@@ -81,9 +81,11 @@ pub(super) fn stats(
     table.row(format_args!("read amplification\t{}", stats.read_amplification));
     table.row(format_args!("write amplification\t{}", lsm::ratio(write)));
     table.row(format_args!("space amplification max\t{}", lsm::ratio(space)));
+    let compression = db.bottom_compression().name();
+    table.row(format_args!("compression\t{compression}"));
     out.table(&table)?;
     let costs = amplification(&stats);
-    out.end(Status::Done, fields!(..figures, ..costs))
+    out.end(Status::Done, fields!(..figures, ..costs, compression))
 }
 
 /// Shows statistics computed from the files of another engine's store.

@@ -34,7 +34,10 @@ pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>
         Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
         Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
         Verb::Get(_) | Verb::Exists { .. } | Verb::Scan(_) | Verb::Dump(_) => true,
-        Verb::Find(_) | Verb::Du(_) | Verb::Lsm(_) | Verb::Keyspaces { drop: None } => true,
+        Verb::Find(_)
+        | Verb::Du(_)
+        | Verb::Lsm(_)
+        | Verb::Keyspaces { drop: None, set_name: None } => true,
         Verb::Check { coverage: false } | Verb::Stats(StatsArgs { watch: None, .. }) => true,
         _ => false,
     };

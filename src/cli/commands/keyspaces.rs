@@ -1,9 +1,9 @@
-//! `keyspaces`: lists the keyspaces, or deletes one.
+//! `keyspaces`: lists the keyspaces, deletes one, or restores a lost name.
 
 use super::store_kind::StoreKind;
 use super::{foreign, store};
 use crate::Keyspace;
-use crate::cli::{Args, CliResult, Output, Status, fields};
+use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
 pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult {
@@ -24,7 +24,7 @@ pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult
 pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
     for (number, _) in found.iter().filter(|(name, _)| name.starts_with('#')) {
         out.hint(format_args!(
-            "the name of a keyspace is lost; use --in '{number}' to access its keys"
+            "the name of a keyspace is lost; use --in '{number}' to access its keys, or name it with: beach keyspaces --set-name '{number}' NAME"
         ));
     }
 }
@@ -41,6 +41,19 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
         return out.end(Status::Negative, fields!());
     }
     let seq = db.delete_prefix(keyspace)?;
+    store::close(db, false)?;
+    out.end(Status::Done, fields!(seq))
+}
+
+/// Gives a name to a keyspace that has none. `words` holds its number and the name.
+pub(super) fn set_name(args: &Args, words: &[String], out: &mut Output) -> CliResult {
+    let [number, name] = words else {
+        return Err(CommandError::Usage("--set-name can be given only once".to_owned()));
+    };
+    let keyspace: Keyspace =
+        format!("#{}", number.trim_start_matches('#')).parse().map_err(CommandError::Usage)?;
+    let db = store::open_writer(args, false, out)?;
+    let seq = db.name_keyspace(keyspace, name)?;
     store::close(db, false)?;
     out.end(Status::Done, fields!(seq))
 }

@@ -11,7 +11,7 @@ use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
 use crate::lab::sim::artifact::FaultScenario;
-use crate::lab::sim::damage::{self, DamageAnswers, DamageCounts};
+use crate::lab::sim::damage::{self, DamageAnswers, DamageCounts, extents};
 use crate::lab::sim::repair::{self, RepairCounts};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
@@ -21,7 +21,10 @@ use crate::runtime::threads::ThreadRuntime;
 pub(super) fn damage(args: &CampaignArgs, every_bit: bool, out: &mut Output) -> CliResult {
     let (ci, full) = if every_bit { (2, 30) } else { (40, 2_000) };
     let cycles = args.extent.cycles(ci, full);
-    let setup = |number| damage::setup(args.extent.seed + number);
+    let setup = |number| {
+        let seed = args.extent.seed + number;
+        extents::history(seed).filter(|_| !every_bit).unwrap_or_else(|| damage::setup(seed))
+    };
     let sweep = |setup: &TestCase, _| damage::sweep(setup, every_bit);
     let unknown = &FaultScenario::Damage { case: 0 };
     let stages = [("histories", cycles)];
@@ -76,7 +79,10 @@ fn print_rows(tally: &DamageCounts, out: &mut Output) -> CliResult<()> {
 /// Runs many histories (sequences of operations), then corrupts and repairs the resulting stores.
 pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let cycles = args.extent.cycles(100, 2_000);
-    let setup = |number| TestCase::churning(args.extent.seed + number);
+    let setup = |number| {
+        let seed = args.extent.seed + number;
+        extents::history(seed).unwrap_or_else(|| TestCase::churning(seed))
+    };
     let (unknown, sweep) =
         (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep(setup));
     let stages = [("histories", cycles)];

@@ -1,17 +1,18 @@
 //! `beach-crash power`, `faults`, `variants` and `mixed`: campaigns on the simulated disk.
 
+use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::sync::Arc;
 
 use indicatif::HumanCount;
 
 use super::campaign::{self, CampaignArgs};
-use crate::cli::{CliResult, Output, TextTable, counted, fields, waiting};
+use crate::cli::{CliResult, CommandError, Output, TextTable, counted, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::sim::artifact::FaultScenario;
 use crate::lab::sim::faults::{self, FaultCounts};
 use crate::lab::sim::metamorphic;
-use crate::lab::sim::mixed::{self, MixedCounts};
+use crate::lab::sim::mixed::{MixedCounts, ProbedCounts};
 use crate::lab::sim::power::{self, CheckedImages, PowerCounts};
 use crate::runtime::limits::processors;
 
@@ -221,6 +222,9 @@ pub(super) fn variants(args: &CampaignArgs, out: &mut Output) -> CliResult {
     campaign::conclude(args, cycles, &ended, fields!(variants, answers), &[], held, out)
 }
 
+/// A campaign with at least this many mixed histories must use every shortcut of the engine.
+const SHORTCUT_HISTORIES_MIN: u64 = 100;
+
 /// Runs histories that mix all kinds of steps.
 pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     // With `--duration`, the default number of histories is unlimited.
@@ -229,9 +233,9 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     let setup = |number| TestCase::mixed(seed + number);
     let ended =
         campaign::run_histories(args, out, &stages, &FaultScenario::Mixed {}, setup, |it, _| {
-            mixed::run(it)
+            ProbedCounts::run(it)
         })?;
-    let MixedCounts { histories, steps, happened } = ended.sum;
+    let MixedCounts { histories, steps, happened } = ended.sum.counts;
     out.line(format_args!(
         "ran {} with {}, {}, {} and {}",
         counted(histories, "history"),
@@ -240,6 +244,9 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
         counted(happened.compactions, "compaction"),
         counted(happened.checkpoints, "checkpoint"),
     ))?;
+    let shortcuts: Vec<_> = ended.sum.uses().collect();
+    let uses = shortcuts.iter().map(|(name, uses)| format!("{} {uses}", name.replace('_', " ")));
+    out.line(format_args!("shortcuts used: {}", Vec::from_iter(uses).join(", ")))?;
     if let Some((number, _)) = ended.failure {
         let seed = seed + number;
         out.line(format_args!("to try again: beach-crash mixed --seed {seed} --cycles 1"))?;
@@ -252,5 +259,14 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     ];
     let held =
         "nothing differed: every operation gave the same result as a simple model of the store";
-    campaign::conclude(args, histories, &ended, fields!(steps, ..happened), &coverage, held, out)
+    let unused = campaign::uncovered(&shortcuts).join(", no ").replace('_', " ");
+    let sums = fields!(steps, ..happened, shortcuts: BTreeMap::from_iter(shortcuts));
+    // Unlike the events above, the shortcuts must also occur in a campaign that ends by its duration.
+    if ended.failure.is_none() && histories >= SHORTCUT_HISTORIES_MIN && !unused.is_empty() {
+        out.summary(fields!(seed, cycles: histories, ..sums, violations: 0))?;
+        out.flush_stdout()?;
+        let what = format!("the campaign proves nothing: it covered no {unused}");
+        return Err(CommandError::Vacuous(what));
+    }
+    campaign::conclude(args, histories, &ended, sums, &coverage, held, out)
 }

@@ -44,11 +44,18 @@ pub enum Strategy {
     /// and space amplification.
     SizeTiered,
     /// Nothing is merged. When the SSTables exceed `size_max` bytes, the oldest are dropped **with
-    /// all their data**. Use it only for data that may be lost.
+    /// all their data**. Use it only for data that may be lost. The store keeps its own records,
+    /// such as the names of keyspaces, and a snapshot keeps its SSTables on disk while it lives.
     Fifo {
         /// Maximum total size of the SSTables, in bytes.
         size_max: u64,
     },
+}
+
+impl Strategy {
+    pub(crate) fn is_fifo(self) -> bool {
+        matches!(self, Strategy::Fifo { .. })
+    }
 }
 
 /// The SSTables of each level, as input to the picker. L0 is sorted newest first, and every other

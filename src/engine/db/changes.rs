@@ -294,11 +294,10 @@ impl Changes {
         let is_found = match (trail.last, trail.checksum) {
             _ if history != self.history_id(log_state.id, seqno) => return Ok(Some(replaced())),
             (0, 0) => true,
-            (0, checksum) => self
-                .durable
-                .ingests
-                .iter()
-                .any(|it| (it.id.seqno, it.id.checksum) == (seqno, checksum)),
+            (0, _) if seqno < self.durable.ingests_known_from && !self.knows_ingest() => {
+                return Ok(Some(too_old()));
+            }
+            (0, _) => self.knows_ingest(),
             _ => self.log.seek_past(trail)?,
         };
         // The last batch that the consumer read may be missing, because its WAL was removed or the
@@ -313,6 +312,12 @@ impl Changes {
             flushed if is_found || flushed == Some(seqno) => None,
             _ => Some(replaced()),
         })
+    }
+
+    /// Whether the history has the ingest that the current position follows.
+    fn knows_ingest(&self) -> bool {
+        let id = (self.at.seqno, self.at.trail.checksum);
+        self.durable.ingests.iter().any(|it| (it.id.seqno, it.id.checksum) == id)
     }
 
     fn history_id(&self, log: FileId, seqno: SeqNo) -> u64 {

@@ -83,7 +83,7 @@ struct CheckpointBuilder<'a> {
 
 impl Db {
     /// Creates a checkpoint in `dir`, which must be missing or empty. The checkpoint is an
-    /// independent store with its own identity. It holds every write acknowledged so far, in whole
+    /// independent store with its own identity. It holds every write acknowledged or queued so far, in whole
     /// batches, and is durable when this call returns.
     ///
     /// SSTables are hard-linked where the file system allows it, and copied otherwise. Writers are
@@ -109,6 +109,7 @@ impl Db {
         source: TableSource<'_>,
     ) -> Result<Checkpoint> {
         self.reader.check_may_wait()?;
+        self.writer.iter().for_each(|writer| writer.wait_for_queued_writes());
         let dir = or_current_dir(dir);
         prepare_dir(&*self.reader.options.vfs, dir)?;
         let own = &self.reader.files;

@@ -1,8 +1,9 @@
 //! Keyspace names. They are ordinary key-value pairs in the system keyspace, so WALs, snapshots and
 //! checkpoints include them like any other data.
 //!
-//! A name keeps its number forever, and a keyspace exists as long as it has a key. So a handle to a keyspace that was
-//! emptied still refers to the same keyspace as its name.
+//! A name keeps its number, and a keyspace exists as long as it has a key. So a handle to a keyspace
+//! that was emptied still refers to the same keyspace as its name. Only [`Db::name_keyspace`] moves
+//! a name.
 //!
 //! A new name gets the number after the highest assigned number. The writing handle reads all names
 //! when it first assigns one, and caches the highest number from then on. That is safe because only
@@ -20,7 +21,7 @@ use super::Db;
 use crate::engine::read::iter::Iter;
 use crate::engine::read::snapshot::Snapshot;
 use crate::engine::read::value::Value;
-use crate::engine::write::queue::Durability;
+use crate::engine::write::request::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
@@ -50,6 +51,28 @@ impl Db {
         // No sync is needed: writes to the keyspace come later in the WAL, so they cannot survive a
         // crash without the name.
         self.transact_with(Durability::Buffered, move |tx| get_or_assign(tx, &name))
+    }
+
+    /// Gives a name to a keyspace that has lost its name, and is therefore listed by number.
+    ///
+    /// The name may belong to an empty keyspace. That happens when a program opens the name after
+    /// it was lost. Handles that were opened with the name before this call still refer to the
+    /// empty keyspace, so open them again.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the keyspace is empty or has another name, or if the name is
+    /// invalid or belongs to a keyspace with keys; otherwise as [`Db::write`].
+    pub fn name_keyspace(&self, keyspace: Keyspace, name: &str) -> Result<SeqNo> {
+        Keyspace::check_name(name).map_err(Error::InvalidArgument)?;
+        self.transaction(|tx| {
+            check_new_name(tx, keyspace, name)?;
+            if keyspace == Keyspace::DEFAULT {
+                return Ok(tx.last_seqno());
+            }
+            let last = last_number(tx)?.max(keyspace);
+            tx.reader.last_keyspace.fetch_max(last.0, Ordering::Relaxed);
+            Ok(tx.put(name_key(name), keyspace.0.to_string()).last_seqno())
+        })
     }
 
     /// If `op` assigns a keyspace name, returns the keyspace and the name.
@@ -187,6 +210,31 @@ fn get_or_assign(tx: &mut Transaction, name: &str) -> Result<Keyspace> {
     }
     tx.put(name_key(name), next.0.to_string());
     Ok(next)
+}
+
+/// Checks that [`Db::name_keyspace`] may give this name to this keyspace.
+fn check_new_name(tx: &mut Transaction, keyspace: Keyspace, name: &str) -> Result<()> {
+    let refuse = |reason: String| {
+        Err(Error::InvalidArgument(format!("cannot name the keyspace {keyspace}: {reason}")))
+    };
+    let mut names = read_names(tx.prefix(name_key("")))?;
+    names.insert(Keyspace::DEFAULT, DEFAULT_NAME.to_owned());
+    let mut has_keys = |it: Keyspace| tx.prefix(it).next().transpose().map(|it| it.is_some());
+    if let Some(own) = names.get(&keyspace) {
+        return if own == name { Ok(()) } else { refuse(format!("it is named {own:?}")) };
+    }
+    if name.parse::<Keyspace>().is_ok() {
+        return refuse(format!("the name {name:?} is reserved"));
+    }
+    if keyspace <= Keyspace::SYSTEM || !has_keys(keyspace)? {
+        return refuse("it has no keys".to_owned());
+    }
+    match names.iter().find(|(_, known)| *known == name) {
+        Some((other, _)) if has_keys(*other)? => refuse(format!(
+            "{name:?} is the name of {other}, which has keys; choose another name, or move those keys first"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the highest keyspace number assigned so far.

@@ -30,7 +30,7 @@ use super::read::snapshot::Snapshot;
 use super::read::trace::Trace;
 use super::read::value::Value;
 use super::stats::Recovery;
-use super::write::queue::is_in_callback;
+use super::write::request::is_in_callback;
 use super::write::writer::StoreWriter;
 use crate::error::{self, Result};
 use crate::format::attributes::Attributes;

@@ -25,6 +25,12 @@ impl Db {
         self.writer()?.write(batch, crate::Durability::Buffered)
     }
 
+    /// Like [`Db::sync`], but does not wait for queued writes. The event loop must not commit the
+    /// requests that it has handed to the commit worker.
+    pub(crate) fn sync_committed(&self) -> Result<()> {
+        self.writer()?.sync()
+    }
+
     /// Runs a transaction outside the commit queue and discards its writes, to load the blocks that
     /// it reads into memory. The transaction sees concurrent writes, even partial batches, so
     /// nothing may depend on its result.

@@ -61,6 +61,12 @@ impl Db {
             .collect()
     }
 
+    /// The compression that the store remembers for its bottom level.
+    #[cfg(feature = "cli")]
+    pub(crate) fn bottom_compression(&self) -> crate::BottomCompression {
+        self.reader.superversion.load().version.bottom_compression
+    }
+
     /// Free and total space, in bytes, of the file system that holds the store, if the system reports them.
     #[must_use]
     pub fn disk_space(&self) -> Option<(u64, u64)> {

@@ -7,7 +7,7 @@ use super::Db;
 use crate::engine::write::future::WriteFuture;
 use crate::engine::write::ingest::IngestWriter;
 use crate::engine::write::notifier::NextWrite;
-use crate::engine::write::queue::Durability;
+use crate::engine::write::request::Durability;
 use crate::engine::write::transaction::Transaction;
 use crate::engine::write::writer::StoreWriter;
 use crate::error::{Error, Result};
@@ -22,6 +22,11 @@ impl Db {
     pub(super) fn writer(&self) -> Result<&StoreWriter> {
         self.reader.check_may_wait()?;
         self.writer.as_deref().ok_or(Error::ReadOnly)
+    }
+
+    /// Like `writer`, for a call that covers all earlier writes, including the asynchronous ones.
+    fn writer_after_queue(&self) -> Result<&StoreWriter> {
+        self.writer().inspect(|writer| writer.wait_for_queued_writes())
     }
 
     /// Stores a key-value pair; durable ([`Durability::Sync`]) when it returns.
@@ -373,21 +378,24 @@ impl Db {
         if notifier.is_closed() { Err(Error::Closed) } else { Ok(notifier.subscribe()) }
     }
 
-    /// Makes everything written so far durable.
+    /// Makes everything written so far durable. That includes the writes that
+    /// [`Db::write_async`] and [`Db::submit`] have queued, unless they fail: each reports its own
+    /// result. Inside a callback of `submit`, the call does not wait for later requests.
     ///
     /// # Errors
     /// As [`Db::write`]; a failed sync poisons the store.
     #[doc(alias("fsync", "persist", "flush_wal"))]
     pub fn sync(&self) -> Result<()> {
-        self.writer()?.sync()
+        self.writer_after_queue()?.sync()
     }
 
-    /// Flushes all memtables to SSTables, and returns when that is done.
+    /// Flushes all memtables to SSTables, and returns when that is done. Like [`Db::sync`], it
+    /// includes the queued writes.
     ///
     /// # Errors
     /// As [`Db::write`]. After a failure, all data is still in the WALs.
     pub fn flush(&self) -> Result<()> {
-        self.writer()?.flush()
+        self.writer_after_queue()?.flush()
     }
 
     /// Compacts everything in `range` into one sorted run, dropping the tombstones and old versions
@@ -404,7 +412,7 @@ impl Db {
         let bounds = KeyBounds::range_or_everything(range);
         self.reader.check_origin(bounds.origin)?;
         let (from, to) = bounds.outer();
-        self.writer()?.compact(from, to)
+        self.writer_after_queue()?.compact(from, to)
     }
 
     /// Compacts the whole store, as [`Db::compact`] does for a range. Also removes the retained
@@ -421,7 +429,7 @@ impl Db {
     /// # Errors
     /// As [`Db::compact`].
     pub fn wait_for_compactions(&self) -> Result<()> {
-        self.writer()?.wait_for_compactions()
+        self.writer_after_queue()?.wait_for_compactions()
     }
 
     /// Cancels the running compaction, which leaves the tree as it was before that job. This handle
@@ -454,7 +462,7 @@ impl Db {
     /// [`crate::Error::Corruption`] for invalid files; otherwise as [`IngestWriter::commit`].
     pub fn ingest<P: AsRef<Path>>(&self, files: impl IntoIterator<Item = P>) -> Result<SeqNo> {
         let files: Vec<_> = files.into_iter().map(|path| path.as_ref().to_owned()).collect();
-        self.writer()?.ingest(&files)
+        self.writer_after_queue()?.ingest(&files)
     }
 }
 

@@ -119,11 +119,6 @@ impl MemtableIter {
         self.position = None;
     }
 
-    /// Returns whether this iterator belongs to `memtable`.
-    pub(crate) fn belongs_to(&self, memtable: &Arc<Memtable>) -> bool {
-        Arc::ptr_eq(&self.memtable, memtable)
-    }
-
     /// Returns whether the range tombstone `range` is newer than all entries that the memtable has
     /// in its key range.
     #[must_use]

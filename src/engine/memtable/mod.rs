@@ -34,6 +34,7 @@ use crate::format::batch;
 use crate::format::key::Trailer;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones, ReaderBefore};
 use crate::format::timeline::Timeline;
+use crate::runtime::probe::Probe;
 use crate::types::{SeqNo, ValueKind};
 
 use arena::Adopted;
@@ -41,7 +42,7 @@ use entry::SearchKey;
 use hash_index::{HashIndex, HashLookup};
 use tree::{BPlusTree, PREFETCH_BATCH, TreeWriter};
 
-pub(crate) use dead_runs::DeadRuns;
+pub(crate) use dead_runs::{DeadRun, DeadRuns, ReadHorizon};
 pub use iter::MemtableIter;
 pub use value::MemValue;
 
@@ -53,8 +54,8 @@ pub struct Memtable {
     counters: MemtableCounters,
     /// Range tombstones, which are kept outside the tree. Initialised by the first range delete.
     ranges: OnceLock<RwLock<Arc<RangeTombstones>>>,
-    /// The ranges of deleted keys that scans can skip. Created once the memtable has many
-    /// tombstones; see [`MemtableWriter::allow_dead_runs`].
+    /// The ranges of dead keys that scans can skip. Created once there may be many such keys;
+    /// see [`MemtableWriter::allow_dead_runs`].
     dead_runs: OnceLock<DeadRuns>,
     /// The wall-clock times at which this memtable's entries were written, as recorded in its WALs.
     pub(crate) times: Mutex<Timeline>,
@@ -79,6 +80,8 @@ struct MemtableCounters {
     size: AtomicU64,
     entries: AtomicU64,
     tombstones: AtomicU64,
+    /// The number of values with attributes, which usually have a TTL.
+    expiring: AtomicU64,
     raw_key: AtomicU64,
     raw_value: AtomicU64,
     max_seqno: AtomicU64,
@@ -89,8 +92,9 @@ struct MemtableCounters {
 /// Memory used by a range tombstone besides its keys, in bytes.
 const RANGE_SIZE: u64 = 160;
 
-/// A memtable starts tracking [`DeadRuns`] once it has this many tombstones.
-const DEAD_RUNS_FROM: u64 = 32;
+/// A memtable tracks [`DeadRuns`] once it or the data below it has this many entries that are
+/// tombstones or can expire.
+pub(crate) const DEAD_RUNS_FROM: u64 = 32;
 
 impl Memtable {
     /// Creates an empty memtable and its only writer.
@@ -154,6 +158,12 @@ impl Memtable {
     #[inline]
     pub(crate) fn dead_runs(&self) -> Option<&DeadRuns> {
         self.dead_runs.get()
+    }
+
+    /// Whether the memtable has enough tombstones and values with a TTL to slow scans down.
+    #[inline]
+    pub(crate) fn may_have_dead_runs(&self) -> bool {
+        self.tombstones() + self.counters.expiring.load(Ordering::Relaxed) >= DEAD_RUNS_FROM
     }
 
     /// Returns the highest sequence number in the memtable, or 0 if it is empty.
@@ -257,14 +267,12 @@ impl MemtableWriter {
         self.count(user_key, trailer, value);
     }
 
-    /// Lets scans record runs of deleted keys once there are many tombstones. From then on, each
-    /// put has to check the runs.
-    ///
-    /// Call this only for the store's active memtable, because the runs describe committed writes.
+    /// Lets scans record runs of dead keys, if this memtable may have some or `has_dead_below` is
+    /// set. From then on, each put has to check the runs.
     #[inline]
-    pub(crate) fn allow_dead_runs(&mut self) {
-        if self.memtable.tombstones() >= DEAD_RUNS_FROM {
-            self.memtable.dead_runs.get_or_init(|| DeadRuns::new(self.memtable.max_seqno()));
+    pub(crate) fn allow_dead_runs(&mut self, has_dead_below: bool) {
+        if has_dead_below || self.memtable.may_have_dead_runs() {
+            self.memtable.dead_runs.get_or_init(DeadRuns::default);
         }
     }
 
@@ -292,6 +300,7 @@ impl MemtableWriter {
         }
         self.memtable.hash_index.get_or_init(|| index);
         self.hash_index_threshold = Some(u64::MAX);
+        Probe::BuiltHashIndex.hit();
     }
 
     /// Inserts an entry of any kind; a range tombstone takes effect with [`MemtableWriter::publish_ranges`].
@@ -330,6 +339,7 @@ impl MemtableWriter {
         let newest = counters.max_seqno.load(Ordering::Relaxed).max(trailer.seqno().0);
         counters.max_seqno.store(newest, Ordering::Relaxed);
         add(&counters.tombstones, u64::from(trailer.is_tombstone()));
+        add(&counters.expiring, u64::from(trailer.kind() == Some(ValueKind::PutWith)));
         add(&counters.raw_key, user_key.len() as u64);
         add(&counters.raw_value, value.len() as u64);
     }

@@ -53,6 +53,10 @@ use crate::vfs::{Access, Fill, Lock, Vfs};
 use load::{LoadedStore, MissingCurrent};
 use orphans::remove_orphans;
 
+/// After a change of compression, background compactions wait this many microseconds. A manual
+/// compaction often follows, and would rewrite the recompressed SSTables a second time.
+const RECOMPRESSION_DELAY_US: u64 = 1_000_000;
+
 /// How many times a writer tries to lock a directory that other processes are creating and removing
 /// concurrently.
 const LOCK_ATTEMPTS_MAX: usize = 10;
@@ -87,7 +91,7 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     let writer = Arc::new(writer);
     start_workers(&writer);
     writer.report(&opened_event(&writer.recovery));
-    writer.flush_if_many_logs();
+    writer.flush_if_replayed_too_much();
     Ok(writer)
 }
 
@@ -266,7 +270,7 @@ fn resume(
     manifest.roll_over_after_failure().map_err(WriteFailure::into_error)?;
     remove_orphans(&files, &manifest, loaded.state.logs_dropped_upto, loaded.names)?;
     let state = manifest.state().clone();
-    let write_state = WriteState {
+    let mut write_state = WriteState {
         memtable_logs: state.logs.keys().copied().collect(),
         wal,
         memtable: loaded.memtable_writer,
@@ -276,7 +280,13 @@ fn resume(
     let own = Some((lock, &write_state.wal));
     let reader =
         new_reader(options, files, counters, own, loaded.memtable, (&state, false), recovery)?;
-    Ok(StoreWriter::new(reader, manifest, write_state))
+    write_state.memtable.allow_dead_runs(reader.superversion.load().may_have_dead_runs());
+    let writer = StoreWriter::new(reader, manifest, write_state);
+    if compression != remembered {
+        let now_us = writer.files.runtime.monotonic_us();
+        writer.compactions.state.lock().retry_at_us = now_us + RECOMPRESSION_DELAY_US;
+    }
+    Ok(writer)
 }
 
 /// Continues writing in a WAL that was closed cleanly.
@@ -396,10 +406,13 @@ fn start_workers(writer: &Arc<StoreWriter>) {
 
 impl StoreWriter {
     /// Starts a flush if many crashes in a row have left many WALs. The flush at close is not
-    /// enough, because no process may ever close the store.
-    fn flush_if_many_logs(&self) {
+    /// enough, because no process may ever close the store. Also starts one if a handle with a
+    /// larger memory budget has left more writes than this handle should hold.
+    fn flush_if_replayed_too_much(&self) {
         let mut write_state = self.write_state.lock();
-        if self.recovery.clean || write_state.memtable_logs.len() <= LIVE_LOGS_MAX {
+        let has_many_logs = !self.recovery.clean && write_state.memtable_logs.len() > LIVE_LOGS_MAX;
+        let size_max = self.options.memtable_size.max(self.options.memory_size / 2);
+        if !has_many_logs && write_state.memtable.memtable().size_bytes() <= size_max {
             return;
         }
         if let Err(error) = self.rotate(&mut write_state, 0) {

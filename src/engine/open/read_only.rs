@@ -133,6 +133,7 @@ impl StoreReader {
     fn publish_loaded(&self, loaded: &mut LoadedStore) -> Result<()> {
         let previous = Arc::clone(&self.superversion.load().version);
         let version = Arc::new(Version::from_state(&loaded.state, &previous, &self.tables)?);
+        loaded.memtable_writer.allow_dead_runs(version.may_have_dead_runs());
         // A checkpoint of this handle needs file numbers above those of its SSTables.
         self.files.raise_next(loaded.next_number());
         *self.lifetime.lock() = loaded.state.counters;
@@ -217,12 +218,18 @@ fn load_read_only(vfs: &dyn Vfs, dir: &Path) -> Result<LoadedStore> {
     }
 }
 
-fn reader_of(held: StoreDir<'_>, options: &Options, loaded: LoadedStore) -> Result<StoreReader> {
+fn reader_of(
+    held: StoreDir<'_>,
+    options: &Options,
+    mut loaded: LoadedStore,
+) -> Result<StoreReader> {
     let next = loaded.next_number();
     let files = Arc::new(FileManager::new(options, held, loaded.store.id, next));
     let recovery = Recovery::of(&loaded, loaded.is_clean());
     let counters = Arc::new(HandleCounters::default());
     let state = (&loaded.state, loaded.has_plain_keys());
     let memtable = Arc::clone(&loaded.memtable);
-    new_reader(options.clone(), files, counters, None, memtable, state, recovery)
+    let reader = new_reader(options.clone(), files, counters, None, memtable, state, recovery)?;
+    loaded.memtable_writer.allow_dead_runs(reader.superversion.load().may_have_dead_runs());
+    Ok(reader)
 }

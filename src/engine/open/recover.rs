@@ -52,7 +52,9 @@ pub(super) fn recover(
     let log = files.create_log(fill, unsynced + TIME_MARK_SIZE * loaded.logs.len() as u64, 0)?;
     let added = vec![log.0];
     let mut wal = Wal::fresh(files, counters, log);
-    let mut edit = Edit { reason: Reason::Recovery, ..Edit::default() };
+    // A store that was closed cleanly needs a new WAL only because its format changes.
+    let reason = if loaded.is_clean() { Reason::Rotate } else { Reason::Recovery };
+    let mut edit = Edit { reason, ..Edit::default() };
     if unsynced > 0 {
         let edit = Edit { logs_added: added, ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;

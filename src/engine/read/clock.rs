@@ -18,8 +18,6 @@
 //! written time, and only the caller advances it. The results of reads and compactions then depend
 //! only on the replicated writes.
 
-use std::cell::Cell;
-use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -27,6 +25,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::get;
 use super::reader::{ReadPin, StoreReader};
+use super::transaction_scope::record_transaction_expiry;
 use crate::engine::memtable::Memtable;
 use crate::engine::options::Clock;
 use crate::engine::tree::superversion::SuperVersion;
@@ -385,55 +384,5 @@ impl StoreReader {
                 .store(self.files.runtime.monotonic_us() + PERSIST_DELAY_US, Ordering::SeqCst);
             worker.wake();
         }
-    }
-}
-
-thread_local! {
-    /// The store whose transaction this thread is running; null if there is none.
-    static RUNNING_IN: Cell<*const StoreReader> = const { Cell::new(ptr::null()) };
-    /// The latest time at which the running transaction found an expired value; 0 if it found none.
-    static RELIED_ON_MS: Cell<u64> = const { Cell::new(0) };
-}
-
-/// Records that a value had expired by `now_ms`, if this thread is running a transaction of this
-/// store.
-fn record_transaction_expiry(reader: &StoreReader, now_ms: u64) {
-    if is_in_transaction_of(reader) {
-        RELIED_ON_MS.set(RELIED_ON_MS.get().max(now_ms));
-    }
-}
-
-/// Whether this thread is running a transaction: a direct write from within would deadlock.
-#[inline]
-pub(super) fn is_in_transaction() -> bool {
-    !RUNNING_IN.get().is_null()
-}
-
-/// Whether this thread is running a transaction of this store.
-#[inline]
-pub(super) fn is_in_transaction_of(reader: &StoreReader) -> bool {
-    ptr::eq(RUNNING_IN.get(), reader)
-}
-
-/// Marks this thread as running a transaction, until dropped.
-pub(crate) struct TransactionScope;
-
-impl TransactionScope {
-    /// The latest time at which this thread's last transaction found an expired value; 0 if it
-    /// found none.
-    pub(crate) fn relied_on_ms() -> u64 {
-        RELIED_ON_MS.get()
-    }
-
-    pub(crate) fn begin(reader: &StoreReader) -> TransactionScope {
-        RUNNING_IN.set(reader);
-        RELIED_ON_MS.set(0);
-        TransactionScope
-    }
-}
-
-impl Drop for TransactionScope {
-    fn drop(&mut self) {
-        RUNNING_IN.set(ptr::null());
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::clock::{ReadPoint, UNKNOWN_MS};
 use super::merge::MergeIter;
 use super::reader::{ReadPin, StoreReader};
-use super::streak::DeletedStreak;
+use super::streak::DeadKeySkipper;
 use super::value::{Value, known_kind};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
@@ -19,6 +19,7 @@ use crate::format::attributes::{ATTRIBUTES_SIZE, Attributes};
 use crate::format::key::Trailer;
 use crate::format::keyspace::KeyBounds;
 use crate::format::range_tombstone::{Covered, RangeTombstone};
+use crate::runtime::probe::Probe;
 use crate::types::{SeqNo, ValueKind};
 
 /// A position among the key-value pairs of a consistent view of the store. Starts without a position.
@@ -46,6 +47,9 @@ pub struct Cursor {
     /// them.
     reader: Arc<StoreReader>,
     read_point: ReadPoint,
+    /// Every entry up to this sequence number is visible. It is below the read point's only if the
+    /// cursor reads uncommitted writes; a later entry is then visible or not depending on its source.
+    committed_seqno: SeqNo,
     bounds: KeyBounds,
     /// Cached [`KeyBounds::plain_below`]. A key whose first byte is below this value is not past
     /// the upper bound and has no keyspace prefix, so it needs no further check.
@@ -60,8 +64,8 @@ pub struct Cursor {
     /// Whether the merging iterator's current value starts with attributes.
     has_attributes: bool,
     ranges: Option<Box<RangeDeleteSkipper>>,
-    streak: Option<Box<DeletedStreak>>,
-    _pin: Option<ReadPin<Arc<StoreReader>>>,
+    dead_keys: Option<Box<DeadKeySkipper>>,
+    _pins: Vec<ReadPin<Arc<StoreReader>>>,
 }
 
 /// Skips the entries that range tombstones delete.
@@ -120,7 +124,7 @@ enum CursorState {
 impl Cursor {
     pub(crate) fn new(reader: &Arc<StoreReader>, mut bounds: KeyBounds) -> Cursor {
         bounds.origin = reader.direct_origin(bounds.origin);
-        let (superversion, at, _pin) = reader.current_read_point();
+        let (superversion, at, _pin) = reader.direct_read_point();
         Cursor::of(reader, &superversion, at, bounds)
     }
 
@@ -136,6 +140,7 @@ impl Cursor {
             merge: MergeIter::of(superversion),
             reader: Arc::clone(reader),
             read_point: at,
+            committed_seqno: superversion.growing_seqnos().fold(at.seqno, SeqNo::min),
             plain_below: bounds.plain_below(),
             bounds,
             state: CursorState::Unpositioned,
@@ -147,8 +152,8 @@ impl Cursor {
                 let (superversion, last) = (Arc::clone(superversion), RangeTombstone::default());
                 Box::new(RangeDeleteSkipper { superversion, last, deleted: 0 })
             }),
-            streak: DeletedStreak::of(superversion, at.seqno),
-            _pin: ReadPin::of(reader, superversion, at.seqno),
+            dead_keys: DeadKeySkipper::of(superversion, at),
+            _pins: ReadPin::of(reader, superversion, at.seqno),
         }
     }
 
@@ -304,31 +309,53 @@ impl Cursor {
 
     #[inline(always)]
     fn end_streak(&mut self) {
-        if let Some(streak) = &mut self.streak {
-            streak.end();
+        if let Some(dead_keys) = &mut self.dead_keys {
+            dead_keys.end();
         }
     }
 
-    /// Skips the current key, which has no value, and the following keys that are known to be
-    /// deleted. If none of the following keys is known to be deleted, returns false without moving.
-    fn skip_deleted(&mut self, newest: Trailer) -> Result<bool> {
+    /// Skips the current key, which has no value, and the following keys that are known to be dead.
+    /// If none of the following keys is known to be dead, returns false without moving.
+    fn skip_dead(&mut self, newest: Trailer, has_expired: bool) -> Result<bool> {
         if let Some(range) = self.ranges.as_mut().and_then(|ranges| ranges.seek_target()) {
             self.merge.skip(range)?;
-            self.end_streak();
+            self.dead_keys.iter_mut().for_each(|it| it.rely_on_range_delete(range.seqno));
+            Probe::SkippedDeletedRange.hit();
             return Ok(true);
         }
-        self.streak
-            .as_mut()
-            .map_or(Ok(false), |streak| streak.visit(&self.key, newest, &mut self.merge))
+        let Some(dead_keys) = &mut self.dead_keys else { return Ok(false) };
+        if !has_expired && newest.kind() != Some(ValueKind::Delete) {
+            dead_keys.end();
+            return Ok(false);
+        }
+        match dead_keys.visit(&self.key, newest.seqno(), &mut self.merge)? {
+            Some(0) => Ok(true),
+            Some(latest_ms) => self.record_skipped_expiry(latest_ms).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// Whether the merging iterator's current entry was written after the read point.
+    #[inline(always)]
+    fn is_too_new(&self, trailer: Trailer) -> bool {
+        trailer.seqno() > self.committed_seqno && trailer.seqno() > self.visible_in_source()
+    }
+
+    /// The last sequence number that the cursor sees in the source of the current entry.
+    fn visible_in_source(&self) -> SeqNo {
+        self.read_point.seqno.min(self.merge.last_seqno())
     }
 
     #[inline(always)]
     fn find_visible(&mut self, mut skip_key: bool) -> Result<()> {
         let mut skipped = 0;
         while let Some((user, trailer)) = self.merge.key() {
-            let is_too_new = trailer.seqno() > self.read_point.seqno;
+            let is_too_new = self.is_too_new(trailer);
             if is_too_new || skip_key && user == self.key.as_slice() {
                 if is_too_new && user != self.key.as_slice() {
+                    if !self.bounds.ends_after(user) {
+                        return Ok(());
+                    }
                     self.key.clear();
                     self.key.extend_from_slice(user);
                     (skip_key, skipped) = (false, 0);
@@ -336,11 +363,15 @@ impl Cursor {
                 skipped += 1;
                 if skipped % VERSION_STEPS_MAX > 0 {
                     self.merge.next()?;
-                } else if is_too_new {
-                    self.merge.advance(&self.key, Trailer::seek(self.read_point.seqno))?;
-                } else {
-                    self.merge.advance(&self.key, Trailer::LAST)?;
+                    continue;
                 }
+                Probe::SkippedVersions.hit();
+                let target = if is_too_new {
+                    Trailer::seek(self.visible_in_source())
+                } else {
+                    Trailer::LAST
+                };
+                self.merge.advance(&self.key, target)?;
                 continue;
             }
             let is_plain = user.first().is_some_and(|first| *first < self.plain_below);
@@ -357,9 +388,10 @@ impl Cursor {
                 return Ok(());
             }
             skip_key = true;
-            match self.skip_deleted(trailer)? {
+            let has_expired = self.has_attributes;
+            match self.skip_dead(trailer, has_expired)? {
                 true => {}
-                false if self.has_attributes => self.skip_expired()?,
+                false if has_expired => self.skip_expired()?,
                 false => self.merge.next()?,
             }
         }
@@ -372,14 +404,25 @@ impl Cursor {
         if now_ms == UNKNOWN_MS {
             return self.merge.next();
         }
-        match self.merge.skip_expired(now_ms)? {
-            // `is_unexpired` is called for its side effect: it records the expiry, so that the
-            // skipped entries stay expired as if they had been read.
-            Some(latest_ms) => {
-                self.reader.is_unexpired(Attributes::expiring(latest_ms), now_ms).map(drop)
-            }
-            None => self.merge.next(),
+        let Some(latest_ms) = self.merge.skip_expired(now_ms)? else { return self.merge.next() };
+        Probe::SkippedExpiredBlocks.hit();
+        self.record_skipped_expiry(latest_ms)
+    }
+
+    /// Treats skipped values that expired by `latest_ms` as if they had been read, so that they
+    /// stay expired.
+    fn record_skipped_expiry(&mut self, latest_ms: u64) -> Result<()> {
+        self.is_unexpired(Attributes::expiring(latest_ms)).map(drop)
+    }
+
+    /// Whether a value with these attributes is unexpired at the read point.
+    #[inline]
+    fn is_unexpired(&mut self, attributes: Attributes) -> Result<bool> {
+        let is_unexpired = self.reader.is_unexpired(attributes, self.read_point.now_ms)?;
+        if let (false, Some(dead_keys)) = (is_unexpired, &mut self.dead_keys) {
+            dead_keys.rely_on_expiry(attributes.expires_ms.unwrap_or(0));
         }
+        Ok(is_unexpired)
     }
 
     /// Whether the merging iterator's current entry is a value that is neither deleted nor expired.
@@ -396,7 +439,7 @@ impl Cursor {
             return Ok(!kind.is_tombstone());
         }
         let (attributes, _) = Attributes::of(kind, self.merge.value());
-        self.reader.is_unexpired(attributes, self.read_point.now_ms)
+        self.is_unexpired(attributes)
     }
 
     /// Moves back to the nearest pair whose newest visible version is not a tombstone. The merging
@@ -421,7 +464,8 @@ impl Cursor {
                 self.state = CursorState::Backward;
                 return Ok(());
             }
-            self.skip_deleted(newest)?;
+            // Only an expired value is still there.
+            self.skip_dead(newest, self.value.is_some())?;
         }
     }
 
@@ -446,6 +490,10 @@ impl Cursor {
             skipped += 1;
             if skipped == VERSION_STEPS_MAX {
                 self.merge.seek(&self.key, Trailer::seek(self.read_point.seqno))?;
+                while self.merge.key().is_some_and(|it| *it.0 == self.key && self.is_too_new(it.1))
+                {
+                    self.merge.next()?;
+                }
                 let found = self.merge.key().filter(|(user, _)| *user == self.key.as_slice());
                 if let Some((_, trailer)) = found {
                     (newest, self.value) = (trailer, self.value_if_put(trailer)?);
@@ -453,7 +501,7 @@ impl Cursor {
                 self.merge.seek_before(&self.key, Trailer::FIRST)?;
                 break;
             }
-            if trailer.seqno() <= self.read_point.seqno {
+            if !self.is_too_new(trailer) {
                 (newest, self.value) = (trailer, self.value_if_put(trailer)?);
             }
             self.merge.prev()?;
@@ -470,7 +518,7 @@ impl Cursor {
         }
         match &self.value {
             Some(value) if newest.kind() == Some(ValueKind::PutWith) => {
-                self.reader.is_unexpired(value.attributes(), self.read_point.now_ms)
+                self.is_unexpired(value.attributes())
             }
             value => Ok(value.is_some()),
         }

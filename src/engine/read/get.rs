@@ -77,6 +77,11 @@ impl StoreReader {
         observer: &mut impl ReadObserver,
     ) -> Result<Option<PinnedValue>> {
         self.check_process()?;
+        if snapshot.is_none()
+            && let Some(start) = self.transaction_start()
+        {
+            return self.get_in(&start.superversion, key, start.at, observer);
+        }
         let superversion = self.superversion.load();
         let seqno = snapshot.map_or_else(|| self.seqno_of(&superversion), |at| at.seqno);
         if self.has_plain_keys || snapshot.is_none() && superversion.memtable.ranges().is_some() {
@@ -87,6 +92,20 @@ impl StoreReader {
             return found;
         }
         self.unless_expired_at(key, found?, snapshot)
+    }
+
+    /// The value of `key` in a superversion that the caller holds.
+    #[inline(never)]
+    pub(super) fn get_in(
+        &self,
+        superversion: &SuperVersion,
+        key: &[u8],
+        at: ReadPoint,
+        observer: &mut impl ReadObserver,
+    ) -> Result<Option<PinnedValue>> {
+        self.check_process()?;
+        let Some(key) = self.as_stored(key) else { return Ok(None) };
+        self.unless_expired(get(superversion, key, at.seqno, observer)?, at.now_ms)
     }
 
     /// The slow path of `get`. It is used if the store predates keyspaces, or if a range tombstone
@@ -186,7 +205,7 @@ fn find(
     seqno: SeqNo,
     observer: &mut impl ReadObserver,
 ) -> Result<Option<(Trailer, ValueLocation)>> {
-    for memtable in superversion.memtables() {
+    for (memtable, seqno) in superversion.memtables_at(seqno) {
         let found = memtable.get(key, seqno);
         observer.memtable(found.as_ref());
         if let Some((trailer, value)) = found {

@@ -24,7 +24,7 @@ use crate::format::keyspace::{Key, KeyBounds};
 /// [`Iter::seek`] moves the front. A read error is yielded once, as an `Err`, and ends the
 /// iterator.
 pub struct Iter {
-    _pin: Option<ReadPin<Arc<StoreReader>>>,
+    _pins: Vec<ReadPin<Arc<StoreReader>>>,
     superversion: Arc<SuperVersion>,
     reader: Arc<StoreReader>,
     at: ReadPoint,
@@ -53,7 +53,7 @@ pub struct Iter {
 impl Iter {
     pub(crate) fn new(reader: &Arc<StoreReader>, mut bounds: KeyBounds) -> Iter {
         bounds.origin = reader.direct_origin(bounds.origin);
-        let (superversion, at, _pin) = reader.current_read_point();
+        let (superversion, at, _pin) = reader.direct_read_point();
         Iter::of(reader, superversion, at, bounds)
     }
 
@@ -65,7 +65,7 @@ impl Iter {
         bounds: KeyBounds,
     ) -> Iter {
         Iter {
-            _pin: ReadPin::of(reader, &superversion, at.seqno),
+            _pins: ReadPin::of(reader, &superversion, at.seqno),
             superversion,
             reader: Arc::clone(reader),
             at,

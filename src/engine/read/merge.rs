@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::value::Value;
-use crate::engine::memtable::{Memtable, MemtableIter};
+use crate::engine::memtable::MemtableIter;
 use crate::engine::tournament::{Contender, Tournament};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::engine::tree::table_cache::TableFile;
@@ -20,12 +20,16 @@ use crate::error::Result;
 use crate::format::key::{self, Trailer};
 use crate::format::range_tombstone::RangeTombstone;
 use crate::table::{self, TableIter};
-use crate::types::ValueKind;
+use crate::types::{SeqNo, ValueKind};
 
 /// One sorted source of internal keys.
 struct SortedSource {
     /// Length of the prefix that all keys of all sources share.
     common_prefix_size: usize,
+    /// The number of memtables that are newer than this source.
+    depth: usize,
+    /// Reads ignore this source's entries after this sequence number.
+    last_seqno: SeqNo,
     iter: SourceIter,
 }
 
@@ -292,10 +296,13 @@ impl MergeIter {
     /// Creates an iterator over all sources of a superversion. Empty memtables are left out, since
     /// they hold nothing visible yet.
     pub(crate) fn of(superversion: &Arc<SuperVersion>) -> MergeIter {
-        let memtables = superversion.memtables().filter(|memtable| !memtable.is_empty());
+        let memtables = superversion.memtables_at(SeqNo::MAX).enumerate();
         let mut sources: Vec<_> = memtables
-            .map(|memtable| SortedSource {
+            .filter(|(_, (memtable, _))| !memtable.is_empty())
+            .map(|(depth, (memtable, last_seqno))| SortedSource {
                 common_prefix_size: 0,
+                depth,
+                last_seqno,
                 iter: SourceIter::Memtable(memtable.iter()),
             })
             .collect();
@@ -306,6 +313,8 @@ impl MergeIter {
         for run in 0..superversion.version.runs().len() {
             sources.push(SortedSource {
                 common_prefix_size,
+                depth: superversion.immutables.len() + 1,
+                last_seqno: SeqNo::MAX,
                 iter: SourceIter::RunIter(RunIter::new(superversion, run)),
             });
         }
@@ -336,6 +345,11 @@ impl MergeIter {
     #[inline]
     pub(crate) fn key(&self) -> Option<(&[u8], Trailer)> {
         self.sources[self.tournament.winner()?].key()
+    }
+
+    /// The last sequence number that reads may see in the source of the current entry.
+    pub(super) fn last_seqno(&self) -> SeqNo {
+        self.tournament.winner().map_or(SeqNo::MAX, |winner| self.sources[winner].last_seqno)
     }
 
     /// The current value, as it is stored.
@@ -417,24 +431,21 @@ impl MergeIter {
         self.move_all(|_, source| source.skip(range, forward))
     }
 
-    /// Moves `memtable` and all older sources past `run`, a range of deleted keys that the iterator
-    /// has reached. Newer memtables do not move, since they may hold live keys in that range.
-    pub(super) fn skip_dead(
-        &mut self,
-        memtable: &Arc<Memtable>,
-        run: &Range<Vec<u8>>,
-    ) -> Result<()> {
-        let is_this_memtable = |source: &SortedSource| matches!(&source.iter, SourceIter::Memtable(it) if it.belongs_to(memtable));
-        let first = self.sources.iter().position(is_this_memtable).unwrap_or(self.sources.len());
+    /// Moves the memtable at `depth` and all older sources past `run`, a range of dead keys that the
+    /// iterator has reached. Newer memtables do not move, since they may hold live keys in that
+    /// range.
+    pub(super) fn skip_dead(&mut self, depth: usize, run: &Range<Vec<u8>>) -> Result<()> {
         let target = match self.forward {
             true => SeekTarget::From(&run.end, Trailer::FIRST),
             false => SeekTarget::Before(&run.start, Trailer::FIRST),
         };
         let is_inside =
             |(key, _): (&[u8], Trailer)| run.start.as_slice() <= key && key < run.end.as_slice();
-        self.move_all(|index, source| match index >= first && source.key().is_some_and(is_inside) {
-            true => source.seek(target),
-            false => Ok(()),
+        self.move_all(|_, source| {
+            match source.depth >= depth && source.key().is_some_and(is_inside) {
+                true => source.seek(target),
+                false => Ok(()),
+            }
         })
     }
 
@@ -467,6 +478,8 @@ impl MergeIter {
     /// Finds the next entry after one source has moved.
     #[inline(always)]
     fn replay(&mut self, source: usize, moved: Result<()>) -> Result<()> {
+        #[cfg(test)]
+        super::streak::tests::STEPS.with(|steps| steps.update(|count| count + 1));
         if moved.is_err() {
             self.tournament = Tournament::new();
             return moved;

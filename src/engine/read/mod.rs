@@ -10,4 +10,5 @@ pub(super) mod reader;
 pub(super) mod snapshot;
 mod streak;
 pub(super) mod trace;
+pub(super) mod transaction_scope;
 pub(super) mod value;

@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::{Condvar, Mutex};
 
-use super::clock::{self, StoreClock};
+use super::clock::StoreClock;
 use super::snapshot::SnapshotList;
+use super::transaction_scope;
 use crate::engine::compaction::{Debt, PickerInputs, picker};
 use crate::engine::counters::HandleCounters;
 use crate::engine::events::Event;
@@ -67,21 +68,28 @@ pub(crate) struct StoreReader {
 }
 
 /// Pins a sequence number for a read.
+#[derive(Debug)]
 pub(crate) struct ReadPin<C: Deref<Target = StoreReader>>(C, SeqNo);
 
 impl ReadPin<Arc<StoreReader>> {
-    /// Pins `seqno` for an iterator over a superversion, if a pin is needed. `seqno` must already
-    /// be pinned, or be the latest sequence number for the duration of this call.
+    /// Pins the sequence numbers at which a read at `seqno` sees the memtables of a superversion, if
+    /// pins are needed. Each must already be pinned, or be the latest sequence number for the
+    /// duration of this call.
+    #[inline]
     pub(crate) fn of(
         reader: &Arc<StoreReader>,
         superversion: &SuperVersion,
         seqno: SeqNo,
-    ) -> Option<Self> {
+    ) -> Vec<Self> {
         let has_ranges = superversion.memtables().any(|memtable| memtable.ranges().is_some());
-        (has_ranges && reader.has_pins()).then(|| {
+        if !has_ranges || !reader.has_pins() {
+            return Vec::new();
+        }
+        let pin = |seqno| {
             reader.snapshots.pin_again(seqno);
             ReadPin(Arc::clone(reader), seqno)
-        })
+        };
+        superversion.growing_seqnos().chain([seqno]).map(pin).collect()
     }
 }
 
@@ -113,12 +121,11 @@ impl StoreReader {
     }
 
     /// Returns the origin to check for a read of the latest state. Inside a transaction, such a read
-    /// misses the earlier writes of the commit group, which can lose an update. So it is rejected
-    /// for the keys of keyspace handles. It stays allowed for other keys, because programs rely on
-    /// that.
+    /// misses the transaction's own writes. So it is rejected for the keys of keyspace handles. It
+    /// stays allowed for other keys, because programs rely on that.
     #[inline]
     pub(crate) fn direct_origin(&self, origin: Origin) -> Origin {
-        match origin == self.origin && clock::is_in_transaction_of(self) {
+        match origin == self.origin && transaction_scope::is_in_transaction_of(self) {
             true => Origin::BYPASSES_TRANSACTION,
             false => origin,
         }
@@ -181,11 +188,12 @@ impl StoreReader {
     ///
     /// # Errors
     /// Fails in a forked child. Also fails inside a transaction, where this thread leads the commit
-    /// queue and waiting would deadlock.
+    /// queue and waiting would deadlock. In a transaction of another store, waiting would deadlock
+    /// with a thread that uses the two stores in the opposite order.
     pub(crate) fn check_may_wait(&self) -> Result<()> {
         self.check_process()?;
-        match clock::is_in_transaction() && self.lock.is_some() {
-            true => Err(write_in_transaction_error()),
+        match transaction_scope::is_in_transaction() && self.lock.is_some() {
+            true => Err(write_in_transaction_error(transaction_scope::is_in_transaction_of(self))),
             false => Ok(()),
         }
     }
@@ -262,8 +270,15 @@ impl LockHolder for StoreReader {
 }
 
 #[cold]
-fn write_in_transaction_error() -> Error {
-    let detail = "cannot write directly to the store inside a transaction: write through the transaction instead";
+fn write_in_transaction_error(is_same_store: bool) -> Error {
+    let detail = match is_same_store {
+        true => {
+            "cannot write directly to the store inside a transaction: write through the transaction instead"
+        }
+        false => {
+            "cannot write to this store inside a transaction of another store, because the two could deadlock: write after the transaction returns"
+        }
+    };
     Error::InvalidArgument(detail.to_owned())
 }
 

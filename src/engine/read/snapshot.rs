@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 
 use super::clock::ReadPoint;
 use super::cursor::Cursor;
-use super::get::{PinnedValue, get};
+use super::get::PinnedValue;
 use super::iter::Iter;
-use super::reader::StoreReader;
+use super::reader::{ReadPin, StoreReader};
+use super::transaction_scope::TransactionStart;
 use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
@@ -115,35 +116,44 @@ impl SnapshotList {
 pub struct Snapshot {
     pub(crate) reader: Arc<StoreReader>,
     at: ReadPoint,
-    /// On a read-only handle, the superversion that this snapshot reads. The snapshot must hold it,
-    /// because compactions in the writing process cannot see this snapshot's pin.
+    /// The superversion that this snapshot reads, if the pin alone does not keep its data. That is
+    /// the case in three situations:
+    /// - on a read-only handle, because the writing process cannot see the pin;
+    /// - with FIFO compaction, which drops whole SSTables;
+    /// - inside a transaction, where the snapshot includes writes that are not committed yet.
     superversion: Option<Arc<SuperVersion>>,
+    _pins: Vec<ReadPin<Arc<StoreReader>>>,
 }
 
 impl Snapshot {
     pub(crate) fn new(reader: &Arc<StoreReader>) -> Snapshot {
+        let of = |at, superversion, _pins| Snapshot {
+            reader: Arc::clone(reader),
+            at,
+            superversion,
+            _pins,
+        };
         if reader.is_in_forked_child() {
             // Every read will be rejected. Avoid the locks below: a thread that did not survive the
             // fork may hold them.
-            let at = ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 };
-            return Snapshot { reader: Arc::clone(reader), at, superversion: None };
+            return of(ReadPoint { seqno: reader.visible_seqno(), now_ms: 0 }, None, Vec::new());
         }
-        let frozen = reader.lock.is_none().then(|| reader.current_read_point());
+        if let Some(TransactionStart { superversion, at }) = reader.transaction_start() {
+            let pins = ReadPin::of(reader, &superversion, at.seqno);
+            return of(reader.snapshots.pin(|| at), Some(superversion), pins);
+        }
+        if reader.lock.is_none() || reader.options.strategy.is_fifo() {
+            let (superversion, at, _pin) = reader.current_read_point();
+            return of(reader.snapshots.pin(|| at), Some(superversion), Vec::new());
+        }
         let (is_known, _held) = reader.lock_time();
-        let at = reader.snapshots.pin(|| match &frozen {
-            Some((_, at, _)) => *at,
-            // Read the time before the sequence number, so that the snapshot sees every TTL renewal
-            // made by that time.
-            None => ReadPoint {
-                now_ms: reader.now_ms_if_known(is_known),
-                seqno: reader.visible_seqno(),
-            },
+        // Read the time before the sequence number, so that the snapshot sees every TTL renewal
+        // made by that time.
+        let at = reader.snapshots.pin(|| ReadPoint {
+            now_ms: reader.now_ms_if_known(is_known),
+            seqno: reader.visible_seqno(),
         });
-        Snapshot {
-            reader: Arc::clone(reader),
-            at,
-            superversion: frozen.map(|(superversion, ..)| superversion),
-        }
+        of(at, None, Vec::new())
     }
 
     /// The last sequence number that this snapshot sees.
@@ -178,12 +188,10 @@ impl Snapshot {
 
     #[inline]
     fn find(&self, key: &[u8]) -> Result<Option<PinnedValue>> {
-        let Some(superversion) = &self.superversion else {
-            return self.reader.get(key, Some(self.at), &mut NoObserver);
-        };
-        let Some(key) = self.reader.as_stored(key) else { return Ok(None) };
-        let found = get(superversion, key, self.at.seqno, &mut NoObserver)?;
-        self.reader.unless_expired(found, self.at.now_ms)
+        match &self.superversion {
+            Some(superversion) => self.reader.get_in(superversion, key, self.at, &mut NoObserver),
+            None => self.reader.get(key, Some(self.at), &mut NoObserver),
+        }
     }
 
     /// Returns the values of `keys` at this snapshot, in the same order. Keys that need a disk read

@@ -1,95 +1,162 @@
-//! Tracks a cursor's path through consecutive deleted keys, to use and extend the memtable's
-//! [`DeadRuns`].
+//! Tracks a cursor's path through consecutive deleted and expired keys, to use and extend the
+//! memtables' [`DeadRuns`](crate::engine::memtable::DeadRuns).
 
 use std::ops::Range;
 use std::sync::Arc;
 
+use super::clock::{ReadPoint, UNKNOWN_MS};
 use super::merge::MergeIter;
-use crate::engine::memtable::{DeadRuns, Memtable};
+use crate::engine::memtable::{DeadRun, Memtable, ReadHorizon};
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::Result;
-use crate::format::key::Trailer;
-use crate::types::{SeqNo, ValueKind};
+use crate::runtime::probe::Probe;
+use crate::types::SeqNo;
 
-/// The number of deleted keys that a cursor passes between two checks for a known run of deleted
-/// keys.
+/// The number of dead keys that a cursor passes between two checks for a known run.
 const LOOKUP_INTERVAL: u32 = 8;
 
-/// The minimum number of consecutive deleted keys that a cursor must step over before it records
-/// them as a run that later scans can skip.
+/// The minimum number of consecutive dead keys that a cursor must step over before it records them
+/// as a run that later scans can skip.
 const RECORDED_MIN: u32 = 32;
 
-/// A long run of deleted keys is recorded in parts of this many keys, because the writer is blocked
-/// while a part is recorded.
+/// A long run is recorded in parts of this many keys, because the writer is blocked while a part is
+/// recorded.
 const RECORDED_MAX: u32 = 1024;
 
-/// The deleted keys that a cursor has passed since its last live key.
-pub(super) struct DeletedStreak {
+/// Lets a cursor skip the runs of dead keys, and records the runs that it finds.
+pub(super) struct DeadKeySkipper {
+    superversion: Arc<SuperVersion>,
+    at: ReadPoint,
+    /// A read that has reached this horizon also finds dead every entry that this cursor has passed
+    /// or skipped. It is never lowered, because a skip can move a source far beyond the next live
+    /// key.
+    relied_on: ReadHorizon,
+    /// One streak for each memtable that tracks runs, newest first. Built at the first dead key.
+    streaks: Option<Vec<Streak>>,
+    /// Whether the cursor has passed a dead key since its last live key.
+    is_in_streak: bool,
+}
+
+/// The keys that a cursor has passed since the last key that was live in one memtable and the data
+/// below it.
+struct Streak {
     memtable: Arc<Memtable>,
-    /// The memtables that are newer than `memtable`. Their deletes may belong to a transaction that
-    /// will not commit.
-    newer: Vec<Arc<Memtable>>,
-    seqno: SeqNo,
-    /// The number of deleted keys that the cursor has stepped over since it last saw a live key or
-    /// recorded a run.
+    /// The number of newer memtables.
+    depth: usize,
+    /// What the cursor sees of this memtable.
+    horizon: ReadHorizon,
+    /// The last sequence number of the data below the memtable.
+    older_seqno: SeqNo,
+    /// The number of dead keys since the streak began or was last recorded.
     steps: u32,
-    /// The range of the deleted keys passed so far. It stays empty until the cursor has passed
+    /// The range of the dead keys so far. It stays empty until the cursor has passed
     /// `LOOKUP_INTERVAL` of them.
     keys: Range<Vec<u8>>,
 }
 
-impl DeletedStreak {
-    /// Returns `None` unless the superversion has a memtable that tracks runs of deleted keys, and
-    /// a read at `seqno` can use those runs.
+impl DeadKeySkipper {
+    /// Returns `None` unless the superversion has a memtable that tracks runs of dead keys.
     #[inline]
-    pub(super) fn of(superversion: &SuperVersion, seqno: SeqNo) -> Option<Box<DeletedStreak>> {
-        let has_runs =
-            |it: &&Arc<Memtable>| it.dead_runs().is_some_and(|runs| runs.first_seqno <= seqno);
-        let memtable = Arc::clone(superversion.memtables().find(has_runs)?);
-        let newer = superversion
-            .memtables()
-            .take_while(|it| !Arc::ptr_eq(it, &memtable))
-            .cloned()
-            .collect();
-        Some(Box::new(DeletedStreak { memtable, newer, seqno, steps: 0, keys: Range::default() }))
+    pub(super) fn of(superversion: &Arc<SuperVersion>, at: ReadPoint) -> Option<Box<Self>> {
+        superversion.memtables().any(|memtable| memtable.dead_runs().is_some()).then(|| {
+            let generation = superversion.version.generation;
+            Box::new(DeadKeySkipper {
+                superversion: Arc::clone(superversion),
+                at,
+                relied_on: ReadHorizon { generation, ..ReadHorizon::default() },
+                streaks: None,
+                is_in_streak: false,
+            })
+        })
     }
 
-    /// Records a key that has no value and whose newest visible version is `newest`. Returns
-    /// whether the merging iterator has skipped past the key.
+    /// Records that the cursor has passed or skipped values that expired by `expires_ms`.
+    pub(super) fn rely_on_expiry(&mut self, expires_ms: u64) {
+        self.relied_on.now_ms = self.relied_on.now_ms.max(expires_ms);
+    }
+
+    /// Records that the cursor has skipped entries because of the range tombstone at `seqno`.
+    pub(super) fn rely_on_range_delete(&mut self, seqno: SeqNo) {
+        self.end();
+        self.relied_on.seqno = self.relied_on.seqno.max(seqno);
+    }
+
+    /// Records a key whose newest visible version, at `seqno`, is a tombstone or has expired. If
+    /// this makes the merging iterator skip a run, returns the latest expiry time in that run, or 0.
     pub(super) fn visit(
         &mut self,
         key: &[u8],
-        newest: Trailer,
+        seqno: SeqNo,
         merge: &mut MergeIter,
-    ) -> Result<bool> {
-        #[cfg(test)]
-        tests::STEPS.set(tests::STEPS.get() + 1);
-        let is_in_newer = || self.newer.iter().any(|it| it.get(key, self.seqno).is_some());
-        if newest.kind() != Some(ValueKind::Delete) || is_in_newer() {
-            self.end();
-            return Ok(false);
+    ) -> Result<Option<u64>> {
+        self.is_in_streak = true;
+        let streaks = self.streaks.get_or_insert_with(|| Streak::all(&self.superversion, self.at));
+        let mut skipped = None;
+        for streak in streaks {
+            // A newer memtable hides what this one has for the key, or has skipped it.
+            if skipped.is_some() || seqno > streak.horizon.seqno {
+                streak.end(self.relied_on);
+            } else if let Some(run) = streak.step(key, self.relied_on) {
+                merge.skip_dead(streak.depth, &run.keys)?;
+                self.relied_on.now_ms = self.relied_on.now_ms.max(run.since.now_ms);
+                skipped = Some(run.since.now_ms);
+                if run.since.now_ms > 0 { Probe::SkippedExpiredRun } else { Probe::SkippedRun }
+                    .hit();
+            }
         }
+        Ok(skipped)
+    }
+
+    /// Ends the streaks: the cursor has found a live key, has left its range, or has moved in
+    /// another way.
+    #[inline]
+    pub(super) fn end(&mut self) {
+        if std::mem::take(&mut self.is_in_streak) {
+            self.streaks.iter_mut().flatten().for_each(|streak| streak.end(self.relied_on));
+        }
+    }
+}
+
+impl Streak {
+    /// Returns a streak for each memtable whose runs a read at `at` can use. That read must see all
+    /// the data below the memtable.
+    #[cold]
+    fn all(superversion: &SuperVersion, at: ReadPoint) -> Vec<Streak> {
+        let now_ms = if at.now_ms == UNKNOWN_MS { 0 } else { at.now_ms };
+        let generation = superversion.version.generation;
+        let streak = |(depth, (memtable, seqno)): (usize, (&Arc<Memtable>, SeqNo))| {
+            let older_seqno = superversion.seqno_below(depth);
+            (memtable.dead_runs().is_some() && seqno >= older_seqno).then(|| Streak {
+                memtable: Arc::clone(memtable),
+                depth,
+                horizon: ReadHorizon { seqno, now_ms, generation },
+                older_seqno,
+                steps: 0,
+                keys: Range::default(),
+            })
+        };
+        superversion.memtables_at(at.seqno).enumerate().filter_map(streak).collect()
+    }
+
+    /// Adds a dead key. Returns a known run around it, if the cursor should skip one.
+    fn step(&mut self, key: &[u8], relied_on: ReadHorizon) -> Option<DeadRun> {
         self.steps += 1;
         if self.steps < LOOKUP_INTERVAL && self.keys.is_empty() {
-            return Ok(false);
+            return None;
         }
         self.include(key, &[key, &[0]]);
         if self.steps == RECORDED_MAX {
-            self.record();
+            self.record(relied_on);
         }
         let runs = self.memtable.dead_runs().filter(|_| self.steps.is_multiple_of(LOOKUP_INTERVAL));
-        let Some(run) = runs.and_then(|runs| runs.around(key, self.seqno)) else {
-            return Ok(false);
-        };
-        self.include(&run.start, &[&run.end]);
-        merge.skip_dead(&self.memtable, &run).map(|()| true)
+        let run = runs?.around(key, self.horizon, self.older_seqno)?;
+        self.include(&run.keys.start, &[&run.keys.end]);
+        Some(run)
     }
 
-    /// Ends the streak: the cursor has found a live key, has left its range, or has moved in another way.
-    #[inline]
-    pub(super) fn end(&mut self) {
+    fn end(&mut self, relied_on: ReadHorizon) {
         if self.steps >= RECORDED_MIN {
-            self.record();
+            self.record(relied_on);
         }
         self.steps = 0;
         self.keys.start.clear();
@@ -109,12 +176,18 @@ impl DeletedStreak {
     }
 
     #[cold]
-    fn record(&mut self) {
-        let record = |runs: &DeadRuns| runs.record(&self.memtable, self.keys.clone());
-        self.memtable.dead_runs().into_iter().for_each(record);
+    fn record(&mut self, relied_on: ReadHorizon) {
         self.steps = 0;
+        // A range tombstone in a newer memtable says nothing about this one, and may never commit.
+        let Some(runs) =
+            self.memtable.dead_runs().filter(|_| relied_on.seqno <= self.horizon.seqno)
+        else {
+            return;
+        };
+        let since = ReadHorizon { seqno: relied_on.seqno.max(self.older_seqno), ..relied_on };
+        runs.record(&self.memtable, DeadRun { keys: self.keys.clone(), since }, self.older_seqno);
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -58,6 +58,8 @@ pub(crate) struct FileManager {
     /// Initial size of a new WAL. It is small so that small stores stay small, and the WAL grows as
     /// it fills.
     log_size: u64,
+    /// The size that the WAL of a full memtable usually has, in bytes.
+    full_log_size: u64,
     next: AtomicU64,
     pub(crate) promises: SyncedOffsets,
 }
@@ -90,6 +92,7 @@ impl FileManager {
             dir: dir.to_owned(),
             store,
             log_size: options.log_size,
+            full_log_size: (options.memtable_size / 8).saturating_mul(9),
             next: AtomicU64::new(next.0),
             promises: SyncedOffsets::default(),
         }
@@ -163,6 +166,20 @@ impl FileManager {
     fn header(&self, kind: FileKind, number: FileNumber, id: FileId) -> Header {
         let created_ms = self.runtime.now_ms();
         Header { kind, version: BASE_VERSION, id, store: self.store, number, created_ms }
+    }
+
+    /// Returns by how many bytes a WAL of `size` bytes grows if it is not filled with zeros. Each
+    /// growth costs two fsyncs, so the steps are large until the WAL can hold a full memtable.
+    pub(crate) fn log_growth(&self, size: u64) -> u64 {
+        let missing = self.full_log_size.saturating_sub(size);
+        self.within_free_space(missing.clamp(size / 4, 3 * size))
+    }
+
+    /// Limits a preallocation to a quarter of the free disk space. The flush that frees the WAL
+    /// needs space too.
+    pub(crate) fn within_free_space(&self, size: u64) -> u64 {
+        let free = (size > 0).then(|| self.vfs.space(&self.dir)).flatten();
+        free.map_or(size, |(free, _)| size.min(free / 4))
     }
 
     /// Creates an empty WAL, and syncs both the file and the directory. The manifest does not

@@ -79,6 +79,16 @@ impl MemoryBudget {
         self.resize_block_cache();
     }
 
+    /// Whether one more memtable fits without evicting blocks from the cache. Evicting them would not
+    /// help: the allocator keeps most of their memory, and the process would exceed its budget.
+    pub(crate) fn has_room_for_memtable(&self) -> bool {
+        let left = self
+            .unreserved()
+            .saturating_sub(self.memtable_size)
+            .saturating_sub(self.cache.needed());
+        self.cache.size() <= left.max(self.memory_size / 16)
+    }
+
     /// Reserves memory for the application.
     pub(crate) fn reserve(&self, bytes: u64) {
         if self.reserved_bytes.swap(bytes, Ordering::Relaxed) != bytes {
@@ -86,13 +96,16 @@ impl MemoryBudget {
         }
     }
 
+    /// The memory that is left for open SSTables and the block cache.
+    fn unreserved(&self) -> u64 {
+        let taken = [&self.memtable_bytes, &self.reserved_bytes, &self.range_bytes];
+        let taken = taken.map(|bytes| bytes.load(Ordering::Relaxed));
+        taken.into_iter().fold(self.memory_size, u64::saturating_sub)
+    }
+
     /// Gives the block cache the memory that is not otherwise reserved.
     fn resize_block_cache(&self) {
-        let memtables = self.memtable_bytes.load(Ordering::Relaxed);
-        let reserved = self.reserved_bytes.load(Ordering::Relaxed);
-        let ranges = self.range_bytes.load(Ordering::Relaxed);
-        let taken = [ranges, reserved].into_iter().fold(memtables, u64::saturating_add);
-        let rest = self.memory_size.saturating_sub(taken);
+        let rest = self.unreserved();
         let cache_max = self.cache_size.unwrap_or(u64::MAX);
         self.cache.set_limits(rest, (self.memory_size / 16, cache_max), self.memory_size / 2);
     }

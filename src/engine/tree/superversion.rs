@@ -16,6 +16,10 @@ pub(crate) struct Immutable {
     pub(crate) logs: Vec<FileNumber>,
     /// The last sequence number in the memtable.
     pub(crate) last_seqno: SeqNo,
+    /// Whether this memtable only lies below the uncommitted writes of a transaction. It may then
+    /// receive more writes, with the sequence numbers of the uncommitted ones, and reads of this
+    /// superversion must ignore its entries after `last_seqno`.
+    pub(crate) is_growing: bool,
 }
 
 /// A consistent set of memtables and SSTables. It is immutable, and is replaced as a whole.
@@ -31,11 +35,11 @@ pub(crate) struct SuperVersion {
 }
 
 impl SuperVersion {
-    /// Returns a copy of this superversion in which `newer` is the active memtable. The previous
-    /// memtable becomes the newest immutable memtable.
-    pub(crate) fn with_memtable(&self, newer: Arc<Memtable>) -> SuperVersion {
+    /// Returns a copy of this superversion in which `newer` is the active memtable, for the writes
+    /// after `last_seqno`. The previous memtable becomes the newest immutable memtable.
+    pub(crate) fn with_memtable(&self, newer: Arc<Memtable>, last_seqno: SeqNo) -> SuperVersion {
         let memtable = Arc::clone(&self.memtable);
-        let own = Immutable { memtable, logs: Vec::new(), last_seqno: SeqNo::MAX };
+        let own = Immutable { memtable, logs: Vec::new(), last_seqno, is_growing: true };
         let immutables = std::iter::once(Arc::new(own)).chain(self.immutables.iter().cloned());
         SuperVersion {
             memtable: newer,
@@ -54,7 +58,7 @@ impl SuperVersion {
         seqno: SeqNo,
         make: impl Fn(Covered<'_>) -> T,
     ) -> Option<T> {
-        let in_memory = self.memtables().find_map(|memtable| {
+        let in_memory = self.memtables_at(seqno).find_map(|(memtable, seqno)| {
             let ranges = memtable.ranges()?.read();
             ranges.over(key, seqno).map(&make)
         });
@@ -73,6 +77,36 @@ impl SuperVersion {
     pub(crate) fn has_ranges(&self) -> bool {
         self.memtables().any(|memtable| memtable.ranges().is_some())
             || self.version.ranges().is_some()
+    }
+
+    /// Whether there are enough tombstones or values with a TTL to slow scans down.
+    pub(crate) fn may_have_dead_runs(&self) -> bool {
+        self.memtables().any(|it| it.may_have_dead_runs()) || self.version.may_have_dead_runs()
+    }
+
+    /// All memtables, newest first, each with the last sequence number that a read at `seqno` sees
+    /// in it.
+    #[inline]
+    pub(crate) fn memtables_at(
+        &self,
+        seqno: SeqNo,
+    ) -> impl Iterator<Item = (&Arc<Memtable>, SeqNo)> {
+        let immutables =
+            self.immutables.iter().map(move |it| (&it.memtable, seqno.min(it.last_seqno)));
+        std::iter::once((&self.memtable, seqno)).chain(immutables)
+    }
+
+    /// The last sequence numbers of the memtables below uncommitted writes.
+    #[inline]
+    pub(crate) fn growing_seqnos(&self) -> impl Iterator<Item = SeqNo> {
+        self.immutables.iter().take_while(|it| it.is_growing).map(|it| it.last_seqno)
+    }
+
+    /// The last sequence number of the data below the memtable at `depth`. The newest memtable has
+    /// depth 0.
+    pub(crate) fn seqno_below(&self, depth: usize) -> SeqNo {
+        let in_memory = self.immutables.get(depth).map_or(SeqNo::ZERO, |it| it.last_seqno);
+        in_memory.max(self.version.last_seqno)
     }
 
     /// All memtables, newest first.

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::table_cache::{TableCache, TableFile};
 use crate::engine::compaction::{Debt, TreeShape};
+use crate::engine::memtable::DEAD_RUNS_FROM;
 use crate::error::Result;
 use crate::format::BottomCompression;
 use crate::format::edit::Edit;
@@ -17,7 +18,7 @@ use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::format::state::{State, TablePosition};
 use crate::format::table::TableMeta;
 use crate::format::timeline::Timeline;
-use crate::types::{FileId, FileNumber, Level};
+use crate::types::{FileId, FileNumber, Level, SeqNo};
 
 /// An ordered list of SSTables, shared between versions.
 pub(crate) type Tables = Arc<[Arc<TableFile>]>;
@@ -30,6 +31,10 @@ pub(crate) struct Version {
     /// The times at which the entries of the SSTables were written.
     pub(crate) timeline: Arc<Timeline>,
     pub(crate) bottom_compression: BottomCompression,
+    /// A later version of a store has a higher generation.
+    pub(crate) generation: u64,
+    /// The last sequence number that was flushed or ingested.
+    pub(crate) last_seqno: SeqNo,
     /// The SSTables grouped into sorted runs. Computed on first use; the levels never change after
     /// that.
     runs: OnceLock<Runs>,
@@ -48,6 +53,11 @@ struct Runs {
     runs: Vec<Tables>,
     /// Length of the prefix that all user keys share.
     common_size: usize,
+}
+
+fn next_generation() -> u64 {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    LAST.fetch_add(1, Ordering::Relaxed) + 1
 }
 
 impl Version {
@@ -71,6 +81,8 @@ impl Version {
         let mut version = Version {
             timeline: Arc::new(state.timeline.clone()),
             bottom_compression: BottomCompression::of(state),
+            generation: next_generation(),
+            last_seqno: state.last_seqno,
             ..Version::default()
         };
         for (level, tables) in (0u8..).map(Level).zip(&mut version.levels) {
@@ -118,6 +130,8 @@ impl Version {
             levels,
             timeline,
             bottom_compression: self.bottom_compression,
+            generation: next_generation(),
+            last_seqno: edit.last_seqno.unwrap_or(self.last_seqno),
             ..Version::default()
         };
         let has_none = |(_, table): &(Level, TableMeta)| table.ranges.tombstones.is_empty();
@@ -133,6 +147,12 @@ impl Version {
     /// Returns all SSTables, L0 first.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<TableFile>> {
         self.levels.iter().flat_map(|tables| tables.iter())
+    }
+
+    /// Whether the SSTables have enough tombstones or values with a TTL to slow scans down.
+    pub(crate) fn may_have_dead_runs(&self) -> bool {
+        self.tables().map(|table| table.meta.tombstones).sum::<u64>() >= DEAD_RUNS_FROM
+            || self.tables().any(|table| table.meta.expiry.first_ms < u64::MAX)
     }
 
     /// Returns the metadata of the SSTables in each level, as input for the compaction picker.

@@ -10,15 +10,12 @@
 //!   the whole group fails.
 //! - A failure before the WAL is touched rejects the group and leaves the store writable. A failed
 //!   append or sync poisons the store.
-//! - However a commit ends, its leader passes leadership on or releases it. A panic poisons the
-//!   store and fails the group.
 
 use std::sync::Arc;
 
 use super::evaluate;
-use super::queue::{
-    Callback, Durability, Entered, LocalWork, QueuedWriter, Request, WaitOutcome, is_in_callback,
-};
+use super::queue::Committer;
+use super::request::{Callback, Durability, LocalWork, Request, is_in_callback};
 use super::wal::{TIME_MARK_SIZE, Wal};
 use super::writer::{StoreWriter, WriteState};
 use crate::engine::events::Event;
@@ -66,41 +63,32 @@ impl StoreWriter {
 
     /// Joins the commit queue, and returns when the batch or transaction has been committed, alone
     /// or in a group.
-    pub(super) fn enqueue_write(
-        &self,
-        request: Request,
-        mut local: LocalWork<'_>,
-    ) -> Result<SeqNo> {
+    pub(super) fn enqueue_write(&self, request: Request, local: LocalWork<'_>) -> Result<SeqNo> {
         if is_in_callback() {
             let detail = "a submitted transaction's callback must not block: use `Db::submit` for this write too";
             return Err(Error::InvalidArgument(detail.to_owned()));
         }
-        let (leader, request) = match self.queue.enter(request)? {
-            Entered::Lead(request) => (LeaderGuard::alone(self), request),
-            Entered::Wait(queued) => match queued.wait(&self.queue.worker, &mut local) {
-                WaitOutcome::Lead(request) => (LeaderGuard::with_followers(self), request),
-                WaitOutcome::Done(result) => return result,
-            },
-        };
-        self.commit(leader, request, local)
+        self.queue.write(self, request, local)
     }
 
-    /// One step of the commit worker: commits one group as its leader, on behalf of a caller that
-    /// must not block.
+    /// One step of the commit worker.
     pub(crate) fn commit_step(&self) -> Step {
-        let Some(queued) = self.queue.take_worker_leader() else { return Step::Idle };
-        let mut leader = LeaderGuard::with_followers(self);
-        leader.followers.insert(0, queued);
-        let empty =
-            Request { batch: WriteBatch::new(), durability: Durability::Buffered, evaluate: None };
-        // The submitted request is the first follower, and gets its result like the other
-        // followers.
-        let _ = self.commit(leader, empty, LocalWork::NONE);
-        Step::Worked
+        if self.queue.lead_for_submitted(self) { Step::Worked } else { Step::Idle }
+    }
+
+    /// Waits until the asynchronous writes that are queued now have been committed or have failed.
+    /// Every call that covers "all earlier writes" does this first, without holding a lock.
+    ///
+    /// A callback must not block, so it does not wait. The requests before its own have ended.
+    pub(crate) fn wait_for_queued_writes(&self) {
+        if !is_in_callback() {
+            self.queue.wait_for_submitted(self);
+        }
     }
 
     /// An empty batch writes no record, but with `Durability::Sync` it still syncs.
     fn write_empty_batch(&self, durability: Durability) -> Result<SeqNo> {
+        self.wait_for_queued_writes();
         let seqno = self.visible_seqno();
         match durability {
             Durability::Sync => self.sync().map(|()| seqno),
@@ -108,7 +96,7 @@ impl StoreWriter {
         }
     }
 
-    /// Makes everything written so far durable.
+    /// Makes everything committed so far durable.
     pub(crate) fn sync(&self) -> Result<()> {
         // Write back dirty pages while writers continue. Each round leaves less data for the final
         // sync, which blocks writers.
@@ -129,44 +117,6 @@ impl StoreWriter {
         self.report_sync(&mut write_state);
         self.notifier.notify_all();
         Ok(())
-    }
-
-    /// Commits the batches of the leader and its followers, and reports the results to the followers.
-    fn commit(
-        &self,
-        leader: LeaderGuard<'_>,
-        mut own: Request,
-        local: LocalWork<'_>,
-    ) -> Result<SeqNo> {
-        self.write_due_time();
-        if leader.followers.is_empty() {
-            // By far the most common case, and it needs no list of batches.
-            let committed = self.commit_group(&mut [&mut own], local);
-            leader.finish();
-            return committed.map(|first| last_seqno_of(first, &own));
-        }
-        let mut requests: Vec<Request> =
-            leader.followers.iter().filter_map(|queued| queued.take_request()).collect();
-        let mut group: Vec<&mut Request> = std::iter::once(&mut own).chain(&mut requests).collect();
-        let committed = self.commit_group(&mut group, local);
-        let followers = leader.finish();
-        let first = match committed {
-            Ok(first) => first,
-            Err(error) => {
-                for queued in followers {
-                    // Rule 11: if the leader fails, its whole group fails.
-                    queued.complete(Err(error.clone()));
-                }
-                return Err(error);
-            }
-        };
-        let own_last = last_seqno_of(first, &own);
-        let mut last = own_last;
-        for (queued, request) in followers.iter().zip(&requests) {
-            last = last_seqno_of(last.plus(1), request);
-            queued.complete(Ok(last));
-        }
-        Ok(own_last)
     }
 
     /// Commits a group of requests, and returns the group's first sequence number.
@@ -272,7 +222,7 @@ impl StoreWriter {
         if write_state.memtable.publish_ranges(Some(&|newer| self.reader_before(newer))) {
             self.schedule_range_delete_check(true);
         }
-        write_state.memtable.allow_dead_runs();
+        write_state.memtable.allow_dead_runs(false);
         write_state.last_seqno = SeqNo(next.0 - 1);
         let time_ms = group.iter().rev().find_map(|request| request.batch.time_ms());
         let _held = time_ms.map(|time_ms| {
@@ -302,6 +252,7 @@ impl StoreWriter {
         self.retry_on_full_disk(|| write_state.wal.rotate(&self.manifest, expected))?;
         let (memtable, memtable_writer) = Memtable::new();
         let old = std::mem::replace(&mut write_state.memtable, memtable_writer);
+        write_state.memtable.allow_dead_runs(superversion.may_have_dead_runs());
         let logs =
             std::mem::replace(&mut write_state.memtable_logs, vec![write_state.wal.number()]);
         let memtable_bytes = old.memtable().size_bytes();
@@ -309,6 +260,7 @@ impl StoreWriter {
             memtable: Arc::clone(old.memtable()),
             logs,
             last_seqno: write_state.last_seqno,
+            is_growing: false,
         });
         self.replace_superversion(|superversion| {
             let mut immutables = vec![immutable];
@@ -320,6 +272,18 @@ impl StoreWriter {
         self.update_pressure();
         self.wake_flusher();
         Ok(())
+    }
+}
+
+impl Committer for StoreWriter {
+    #[inline]
+    fn commit(&self, group: &mut [&mut Request], local: LocalWork<'_>) -> Result<SeqNo> {
+        self.write_due_time();
+        self.commit_group(group, local)
+    }
+
+    fn poison(&self, error: &Error) {
+        self.poison.set(error);
     }
 }
 
@@ -353,55 +317,4 @@ fn append(
     // Rule 6: after a failed append, nothing more is appended.
     wal.write(&uncopied).map_err(WriteFailure::of_append)?;
     Ok(offset)
-}
-
-/// Returns the last sequence number of a request whose operations start at `first`. Returns
-/// `first - 1` if the request wrote nothing.
-fn last_seqno_of(first: SeqNo, request: &Request) -> SeqNo {
-    SeqNo(first.0 + request.batch.len() as u64 - 1)
-}
-
-/// Represents leadership of the commit queue. The leader normally calls [`LeaderGuard::finish`]. If
-/// a panic drops the guard instead, the outcome of the commit is unknown, so the guard poisons the
-/// store and fails the waiting followers.
-struct LeaderGuard<'c> {
-    writer: &'c StoreWriter,
-    followers: Vec<Arc<QueuedWriter>>,
-    finished: bool,
-}
-
-impl<'c> LeaderGuard<'c> {
-    fn alone(writer: &'c StoreWriter) -> LeaderGuard<'c> {
-        LeaderGuard { writer, followers: Vec::new(), finished: false }
-    }
-
-    /// Takes leadership, with the currently waiting writers as followers.
-    fn with_followers(writer: &'c StoreWriter) -> LeaderGuard<'c> {
-        let mut leader = LeaderGuard::alone(writer);
-        leader.followers = writer.queue.take_group();
-        leader
-    }
-
-    /// Passes leadership to the next writer in the queue. Returns the followers, which still wait
-    /// for their results.
-    fn finish(mut self) -> Vec<Arc<QueuedWriter>> {
-        self.finished = true;
-        self.writer.queue.pass_leadership();
-        std::mem::take(&mut self.followers)
-    }
-}
-
-impl Drop for LeaderGuard<'_> {
-    fn drop(&mut self) {
-        if self.finished {
-            return;
-        }
-        let error = Error::Poisoned("a write panicked".to_owned());
-        self.writer.poison.set(&error);
-        for queued in &self.followers {
-            queued.complete(Err(error.clone()));
-        }
-        // The next leader finds the store poisoned.
-        self.writer.queue.pass_leadership();
-    }
 }

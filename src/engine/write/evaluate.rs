@@ -19,16 +19,16 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::queue::{Durability, Evaluate, LocalWork, Request, Turn};
+use super::request::{Durability, Evaluate, LocalWork, Request, Turn};
 use super::transaction::{Transaction, push_memtable};
 use super::writer::StoreWriter;
 use crate::engine::memtable::MemtableWriter;
-use crate::engine::read::clock::{ReadPoint, TransactionScope};
+use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::reader::StoreReader;
+use crate::engine::read::transaction_scope::TransactionScope;
 use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
-use crate::runtime::thread_id;
 use crate::table::{self, MissingPart};
 use crate::types::SeqNo;
 
@@ -42,6 +42,7 @@ const ATTEMPTS_MAX: u32 = 16;
 fn insert(reader: &StoreReader, writer: &mut MemtableWriter, first: SeqNo, batch: &WriteBatch) {
     let inserted = writer.insert_batch(first, batch.as_bytes());
     writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
+    writer.allow_dead_runs(false);
     debug_assert!(inserted.is_ok(), "{inserted:?}");
 }
 
@@ -65,13 +66,14 @@ pub(super) fn evaluate_group(
             let turn = Turn { superversion, before, batch: batch.unwrap_or_default() };
             request.batch = match evaluate {
                 Evaluate::Anywhere(evaluate) => evaluate(turn),
-                Evaluate::OnThread(_) => local.run(turn),
+                Evaluate::OnThread => local.run(turn),
             };
         }
         // Make these writes readable for the group's later transactions. After the last
         // transaction, nothing reads them.
         if index + 1 < count && !request.batch.is_empty() {
-            let queued = queued.get_or_insert_with(|| push_memtable(&mut superversion));
+            let queued =
+                queued.get_or_insert_with(|| push_memtable(&mut superversion, before.seqno));
             insert(reader, queued, before.seqno.plus(1), &request.batch);
         }
         before.seqno = before.seqno.plus(request.batch.len() as u64);
@@ -135,7 +137,7 @@ impl StoreWriter {
             outcome = Some((done, batch.size_bytes() as u64));
             batch
         };
-        let on_this_thread = Some(Evaluate::OnThread(thread_id()));
+        let on_this_thread = Some(Evaluate::OnThread);
         let request = Request { batch: WriteBatch::new(), durability, evaluate: on_this_thread };
         self.enqueue_write(request, LocalWork::of(&mut evaluate))?;
         let (done, size) = outcome.ok_or_else(never_ran_error)?;
@@ -236,9 +238,10 @@ fn run<T, E: From<Error>>(
 ) -> (Result<Result<T, E>, Panic>, WriteBatch) {
     let mut transaction = Transaction::new(reader, &turn.superversion, turn.before);
     transaction.batch = turn.batch;
-    let running = TransactionScope::begin(reader);
+    let running = TransactionScope::begin(reader, &turn.superversion, turn.before);
     let done = catch_unwind(AssertUnwindSafe(|| {
         let done = work(&mut transaction)?;
+        transaction.check_savepoints()?;
         transaction.batch.check().map_err(Error::InvalidArgument)?;
         reader.check_origin(transaction.batch.origin)?;
         Ok(done)

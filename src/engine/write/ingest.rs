@@ -163,6 +163,7 @@ impl<'a> IngestWriter<'a> {
             return Ok(self.store.visible_seqno());
         }
         self.store.check_may_wait()?;
+        self.store.wait_for_queued_writes();
         if self.uses_levels() {
             self.store.stall_on_l0();
         }

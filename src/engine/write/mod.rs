@@ -11,8 +11,13 @@ pub(super) mod ingest;
 pub(super) mod manifest;
 pub(super) mod notifier;
 mod purge;
-pub(super) mod queue;
+mod queue;
+#[cfg(test)]
+mod queue_tests;
+pub(super) mod request;
+mod savepoints;
 mod stall;
+mod sync;
 pub(super) mod transaction;
 pub(super) mod wal;
 pub(super) mod writer;

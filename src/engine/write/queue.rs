@@ -1,33 +1,23 @@
 //! The commit queue: writers wait in order of arrival, and the first writer becomes the leader.
+//!
+//! This module and its children take their locks and atomics from `super::sync`, so that the tests
+//! can compile them a second time under `loom`.
 
-use std::cell::Cell;
+#[path = "queue/leader.rs"]
+mod leader;
+
 use std::collections::VecDeque;
-use std::hint;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Condvar, Mutex};
-
-use crate::engine::read::clock::ReadPoint;
-use crate::engine::tree::superversion::SuperVersion;
+use super::sync::{AtomicBool, Condvar, Mutex, ThreadId, spin_until, thread_id};
+use crate::engine::write::request::{Callback, Evaluate, LocalWork, Request, Turn, run_callback};
 use crate::error::{Error, Result};
 use crate::format::batch::WriteBatch;
-use crate::runtime::{ThreadId, Worker, thread_id};
+use crate::runtime::Worker;
 use crate::types::SeqNo;
 
-/// How durable a write is when it returns.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[doc(alias("fsync", "WriteOptions", "PersistMode"))]
-pub enum Durability {
-    /// The WAL record is on stable storage: the write survives a power loss.
-    #[default]
-    Sync,
-    /// The WAL record has been handed to the kernel: the write survives any exit or crash of the
-    /// process. A power loss may lose writes made since the last sync. The lost writes are always
-    /// the most recent ones, in whole batches.
-    Buffered,
-}
+pub(super) use leader::Committer;
 
 /// Maximum size of a commit group, in encoded bytes. A larger group would make the first writer
 /// wait too long.
@@ -37,71 +27,12 @@ const GROUP_SIZE_MAX: usize = 4 << 20;
 /// a transaction is unknown until it has run.
 const FOLLOWERS_MAX: usize = 4096;
 
-/// How many times a writer spins before it sleeps. Spinning takes a few microseconds, about as long
-/// as committing a group without a sync. Sleeping and waking up would take longer.
-const SPINS_MAX: u32 = 100;
-
-/// The input of a transaction that has reached the front of the commit queue. The transaction adds
-/// its writes to `batch` and returns that batch.
-pub(crate) struct Turn {
-    pub(super) superversion: Arc<SuperVersion>,
-    /// The sequence number and the time just before the transaction's first write.
-    pub(super) before: ReadPoint,
-    pub(super) batch: WriteBatch,
-}
-
-/// How a queued transaction is run.
-pub(crate) enum Evaluate {
-    /// Whichever thread leads the group calls this function.
-    Anywhere(Box<dyn FnOnce(Turn) -> WriteBatch + Send>),
-    /// The transaction is the [`LocalWork`] of this thread, which is waiting in the queue.
-    OnThread(ThreadId),
-}
-
-/// The transaction of the current thread, if its closure cannot move to another thread.
-pub(crate) struct LocalWork<'w>(Option<&'w mut dyn FnMut(Turn) -> WriteBatch>);
-
-impl<'w> LocalWork<'w> {
-    pub(super) const NONE: LocalWork<'w> = LocalWork(None);
-
-    pub(super) fn of(work: &'w mut dyn FnMut(Turn) -> WriteBatch) -> LocalWork<'w> {
-        LocalWork(Some(work))
-    }
-
-    pub(super) fn run(&mut self, turn: Turn) -> WriteBatch {
-        match &mut self.0 {
-            Some(work) => work(turn),
-            None => turn.batch,
-        }
-    }
-}
-
-/// A queued batch or transaction.
-pub(crate) struct Request {
-    /// For a transaction, this is empty until the transaction has run.
-    pub(crate) batch: WriteBatch,
-    pub(crate) durability: Durability,
-    /// For a transaction, the function that produces the batch.
-    pub(super) evaluate: Option<Evaluate>,
-}
-
-/// Receives the result of a non-blocking request.
-pub(crate) type Callback = Box<dyn FnOnce(Result<SeqNo>) + Send>;
-
-thread_local! {
-    /// Whether this thread is running a [`Callback`]. Such a thread must not block on a write,
-    /// because it may have to lead the next group.
-    static IS_IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
-}
-
-pub(crate) fn is_in_callback() -> bool {
-    IS_IN_CALLBACK.get()
-}
-
 /// A writer that waits until a leader commits its batch, or until it becomes the leader itself.
-pub(crate) struct QueuedWriter {
+struct QueuedWriter {
     /// The only thread that can run this request's transaction, if there is such a limit.
     thread: Option<ThreadId>,
+    /// Whether this is a non-blocking request.
+    is_submitted: bool,
     state: Mutex<QueuedState>,
     /// The callback that receives the result of a non-blocking request. If such a request becomes
     /// the leader, the commit worker commits the group on its behalf.
@@ -127,6 +58,8 @@ enum QueuedState {
 #[derive(Default)]
 pub(crate) struct CommitQueue {
     state: Mutex<QueueState>,
+    /// Signalled whenever a leader has finished.
+    leader_changed: Condvar,
     /// The worker that commits a group when the group's leader is a non-blocking request.
     pub(crate) worker: OnceLock<Arc<dyn Worker>>,
 }
@@ -141,21 +74,35 @@ struct QueueState {
     /// A non-blocking request that has become the leader, and that the commit worker has yet to
     /// pick up.
     worker_leader: Option<Arc<QueuedWriter>>,
+    /// The number of non-blocking requests that have entered the queue.
+    submitted: u64,
+    /// How many of those have left `waiting`.
+    taken: u64,
+    /// How many of those were in a group whose commit has ended.
+    committed: u64,
 }
 
-pub(crate) enum Entered {
+impl QueueState {
+    fn take_first(&mut self) -> Option<Arc<QueuedWriter>> {
+        let queued = self.waiting.pop_front()?;
+        self.taken += u64::from(queued.is_submitted);
+        Some(queued)
+    }
+}
+
+enum Entered {
     Lead(Request),
     Wait(Arc<QueuedWriter>),
 }
 
-pub(crate) enum WaitOutcome {
+enum WaitOutcome {
     Lead(Request),
     Done(Result<SeqNo>),
 }
 
 impl CommitQueue {
     /// Makes the caller the leader if there is none. Otherwise adds the request to the queue.
-    pub(super) fn enter(&self, request: Request) -> Result<Entered> {
+    fn enter(&self, request: Request) -> Result<Entered> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(Error::Closed);
@@ -178,6 +125,7 @@ impl CommitQueue {
             return Err(Error::Closed);
         }
         state.waiting.push_back(queued);
+        state.submitted += 1;
         if !std::mem::replace(&mut state.has_leader, true) {
             drop(state);
             self.pass_leadership();
@@ -199,12 +147,12 @@ impl CommitQueue {
 
     /// Takes the non-blocking request that has become the leader, if any. The commit worker must
     /// then commit its group.
-    pub(super) fn take_worker_leader(&self) -> Option<Arc<QueuedWriter>> {
+    fn take_worker_leader(&self) -> Option<Arc<QueuedWriter>> {
         self.state.lock().worker_leader.take()
     }
 
     /// Removes and returns the waiting writers, in order, up to the size limit of a group.
-    pub(super) fn take_group(&self) -> Vec<Arc<QueuedWriter>> {
+    fn take_group(&self) -> Vec<Arc<QueuedWriter>> {
         let mut state = self.state.lock();
         let mut size = 0;
         let mut group = Vec::new();
@@ -215,16 +163,18 @@ impl CommitQueue {
             if size > GROUP_SIZE_MAX || group.len() == FOLLOWERS_MAX || queued.needs_this_thread() {
                 break;
             }
-            group.extend(state.waiting.pop_front());
+            group.extend(state.take_first());
         }
         group
     }
 
     /// Passes leadership to the next writer in the queue, or releases it if the queue is empty.
-    pub(crate) fn pass_leadership(&self) {
+    fn pass_leadership(&self) {
         let mut state = self.state.lock();
-        match state.waiting.pop_front() {
-            Some(queued) if queued.callback.lock().is_some() => {
+        state.committed = state.taken;
+        self.leader_changed.notify_all();
+        match state.take_first() {
+            Some(queued) if queued.is_submitted => {
                 state.worker_leader = Some(queued);
                 drop(state);
                 self.worker.get().into_iter().for_each(|worker| worker.wake());
@@ -237,12 +187,10 @@ impl CommitQueue {
 
 impl QueuedWriter {
     fn new(request: Request, callback: Option<Callback>) -> Arc<QueuedWriter> {
-        let thread = match request.evaluate {
-            Some(Evaluate::OnThread(id)) => Some(id),
-            _ => None,
-        };
+        let thread = matches!(request.evaluate, Some(Evaluate::OnThread)).then(thread_id);
         Arc::new(QueuedWriter {
             thread,
+            is_submitted: callback.is_some(),
             state: Mutex::new(QueuedState::Waiting(Some(request))),
             callback: Mutex::new(callback),
             is_notified: AtomicBool::new(false),
@@ -262,7 +210,7 @@ impl QueuedWriter {
     }
 
     /// Takes a follower's request, in a form that the leader can evaluate.
-    pub(super) fn take_request(self: &Arc<Self>) -> Option<Request> {
+    fn take_request(self: &Arc<Self>) -> Option<Request> {
         let mut request = match &mut *self.state.lock() {
             QueuedState::Waiting(request) => request.take()?,
             _ => return None,
@@ -296,14 +244,10 @@ impl QueuedWriter {
         self.notify();
     }
 
-    pub(super) fn complete(&self, result: Result<SeqNo>) {
+    fn complete(&self, result: Result<SeqNo>) {
         let callback = self.callback.lock().take();
         if let Some(callback) = callback {
-            let outer = IS_IN_CALLBACK.replace(true);
-            // A panic in the callback must not affect the leader.
-            let _ = catch_unwind(AssertUnwindSafe(|| callback(result)));
-            IS_IN_CALLBACK.set(outer);
-            return;
+            return run_callback(callback, result);
         }
         *self.state.lock() = QueuedState::Done(result);
         self.notify();
@@ -315,19 +259,11 @@ impl QueuedWriter {
     }
 
     /// Waits until this writer leads or its request is committed. Runs `local` if the leader asks.
-    pub(super) fn wait(
-        &self,
-        worker: &OnceLock<Arc<dyn Worker>>,
-        local: &mut LocalWork<'_>,
-    ) -> WaitOutcome {
+    fn wait(&self, worker: &OnceLock<Arc<dyn Worker>>, local: &mut LocalWork<'_>) -> WaitOutcome {
         // An inline worker has no thread of its own. If the commit worker is inline and must lead a
         // group, run it on this thread.
         while worker.get().is_some_and(|worker| worker.help()) {}
-        let mut spins = 0;
-        while spins < SPINS_MAX && !self.is_notified.load(Ordering::Acquire) {
-            hint::spin_loop();
-            spins += 1;
-        }
+        spin_until(|| self.is_notified.load(Ordering::Acquire));
         let mut state = self.state.lock();
         loop {
             match &mut *state {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::savepoints::{SavepointId, Savepoints};
 use crate::engine::memtable::{Memtable, MemtableWriter};
 use crate::engine::read::clock::ReadPoint;
 use crate::engine::read::get::{PinnedValue, get};
@@ -43,6 +44,7 @@ pub struct Transaction {
     marked: BatchPosition,
     /// The value that `marked` had at the last undo.
     settled: BatchPosition,
+    savepoints: Savepoints,
     /// The lock exists so that [`crate::Readable`] can read through a shared reference.
     own: Mutex<OwnMemtables>,
     /// Whether this is a dry run: the transaction runs outside the queue, and its writes are not
@@ -53,6 +55,7 @@ pub struct Transaction {
 /// A savepoint in a transaction, to which [`Transaction::undo_to`] rolls back.
 #[derive(Clone, Copy, Debug)]
 pub struct UndoMark {
+    id: SavepointId,
     count: u32,
     is_refused: bool,
     origin: Origin,
@@ -79,9 +82,10 @@ struct OwnWrites {
 
 impl OwnWrites {
     /// Creates an empty memtable on top of `base`, for the writes from the batch position `end` on.
-    fn over(base: &Arc<SuperVersion>, end: BatchPosition) -> OwnWrites {
+    fn over(base: &Arc<SuperVersion>, before: SeqNo, end: BatchPosition) -> OwnWrites {
         let mut superversion = Arc::clone(base);
-        OwnWrites { writer: push_memtable(&mut superversion), superversion, end }
+        let writer = push_memtable(&mut superversion, before.plus(u64::from(end.count)));
+        OwnWrites { superversion, writer, end }
     }
 
     fn extend(
@@ -97,6 +101,7 @@ impl OwnWrites {
             self.writer.insert_entry(op.key(), trailer, op.value());
         }
         self.writer.publish_ranges(Some(&|newer| reader.snapshots.last_before(newer)));
+        self.writer.allow_dead_runs(false);
         self.end = to;
     }
 }
@@ -115,6 +120,7 @@ impl Transaction {
             batch: WriteBatch::new(),
             marked: BatchPosition::default(),
             settled: BatchPosition::default(),
+            savepoints: Savepoints::new(),
             own: Mutex::default(),
             is_dry_run: false,
         }
@@ -231,13 +237,25 @@ impl Transaction {
     #[inline]
     pub(crate) fn inner_mark(&self) -> UndoMark {
         let (count, origin) = (self.batch.end().count, self.batch.origin);
-        UndoMark { count, is_refused: self.batch.check().is_err(), origin }
+        UndoMark {
+            id: self.savepoints.current(),
+            count,
+            is_refused: self.batch.check().is_err(),
+            origin,
+        }
     }
 
     /// Discards the writes and the savepoints made since `mark`. Rolling back to the last savepoint
     /// is cheap, however often it is done. After rolling back to an earlier savepoint, the next
     /// read takes time proportional to all of the transaction's writes.
+    ///
+    /// A savepoint of another transaction, or one that was already discarded, would cut the writes
+    /// at an arbitrary place. The transaction then fails with [`crate::Error::InvalidArgument`], and
+    /// writes nothing.
     pub fn undo_to(&mut self, mark: UndoMark) -> &mut Transaction {
+        if !self.savepoints.roll_back(mark.id, mark.count, self.batch.end().count) {
+            return self;
+        }
         let own = self.own.get_mut();
         if mark.count < self.marked.count {
             (own.older, self.marked) = (None, BatchPosition::default());
@@ -262,6 +280,7 @@ impl Transaction {
     /// not commit them, so the caller can pass them through a consensus protocol first.
     pub fn take_batch(&mut self) -> WriteBatch {
         (self.own, self.marked, self.settled) = Default::default();
+        self.savepoints.discard_after(0);
         std::mem::take(&mut self.batch)
     }
 
@@ -279,6 +298,11 @@ impl Transaction {
         self.before.plus(self.batch.len() as u64)
     }
 
+    /// Fails if the transaction has tried to roll back to a savepoint that it does not have.
+    pub(super) fn check_savepoints(&self) -> Result<()> {
+        self.savepoints.check()
+    }
+
     /// Adds an operation. If an operation exceeds a limit, the whole batch is rejected at commit.
     pub(crate) fn write(&mut self, key: &[u8], kind: ValueKind, value: &[u8]) -> &mut Transaction {
         self.batch.push(kind, key, value);
@@ -290,7 +314,8 @@ impl Transaction {
         let (mut superversion, mut from) = (&self.base, BatchPosition::default());
         for (own, to) in [(&mut own.older, self.settled), (&mut own.newer, self.batch.end())] {
             if from != to {
-                let own = own.get_or_insert_with(|| OwnWrites::over(superversion, from));
+                let own =
+                    own.get_or_insert_with(|| OwnWrites::over(superversion, self.before, from));
                 own.extend(&self.reader, self.before, &self.batch, to);
                 (superversion, from) = (&own.superversion, to);
             }
@@ -305,9 +330,10 @@ impl std::fmt::Debug for Transaction {
     }
 }
 
-/// Puts an empty memtable on top of a superversion, and returns its writer.
-pub(super) fn push_memtable(superversion: &mut Arc<SuperVersion>) -> MemtableWriter {
+/// Puts an empty memtable for the writes after `seqno` on top of a superversion, and returns its
+/// writer.
+pub(super) fn push_memtable(superversion: &mut Arc<SuperVersion>, seqno: SeqNo) -> MemtableWriter {
     let (memtable, writer) = Memtable::new();
-    *superversion = Arc::new(superversion.with_memtable(memtable));
+    *superversion = Arc::new(superversion.with_memtable(memtable, seqno));
     writer
 }

@@ -173,7 +173,7 @@ impl Wal {
         let fill = self.fill();
         let step = match fill {
             Fill::Zeros => self.meta.size.min(ZEROS_STEP_MAX),
-            Fill::Reserve => 3 * self.meta.size,
+            Fill::Reserve => self.files.log_growth(self.meta.size),
         };
         let target_size = needed.max(self.meta.size + step).next_multiple_of(4096);
         let grown = match self.file.allocate(target_size, fill) {
@@ -412,7 +412,8 @@ impl Wal {
     ) -> Result<(LogMeta, Arc<dyn File>), WriteFailure> {
         manifest.lock().roll_over_after_failure()?;
         let fill = self.fill();
-        let expected = if fill == Fill::Reserve { expected } else { 0 };
+        let expected =
+            if fill == Fill::Reserve { self.files.within_free_space(expected) } else { 0 };
         let next = self.files.create_log(fill, 0, expected).map_err(WriteFailure::Refused)?;
         let edit = Edit { reason: Reason::Rotate, logs_added: vec![next.0], ..Edit::default() };
         // If the append fails, keep the new file: the edit may be durable anyway.

@@ -3,8 +3,9 @@
 //! With the `zstd` feature, the reference library encodes and decodes. Without it, a pure Rust
 //! library decodes, and nothing encodes.
 //!
-//! Two data blocks near the start of an SSTable each carry a copy of its dictionary. A truncated
-//! SSTable therefore stays readable, and a corrupt block loses only its own entries.
+//! Three data blocks of an SSTable each carry a copy of its dictionary: two near the start, and the
+//! last one. A truncated SSTable therefore stays readable, and one damaged region loses only its own
+//! entries.
 
 #[cfg(any(test, not(feature = "zstd")))]
 mod portable;
@@ -19,7 +20,7 @@ pub(crate) use portable::{Dictionary, decompress};
 #[cfg(feature = "zstd")]
 pub(crate) use reference::{Dictionary, Encoder, decompress};
 
-/// Both blocks that carry the dictionary begin before this offset in the file.
+/// The first two blocks that carry the dictionary begin before this offset in the file.
 pub(crate) const CARRIER_OFFSET_MAX: u64 = 2 << 20;
 
 /// Splits the stored bytes of a block that carries the dictionary into the dictionary and the

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use super::block::read_part;
 use super::search::{BlockSearch, ScannedRegion};
 use crate::error::Result;
-use crate::format::block::zstd::{CARRIER_OFFSET_MAX, Dictionary};
+use crate::format::block::zstd::Dictionary;
 use crate::format::block::{Codec, verify};
 use crate::types::FileId;
 use crate::vfs::File;
@@ -34,9 +34,6 @@ fn find(file: &dyn File, id: FileId) -> Result<Option<Dictionary>> {
     let mut search = BlockSearch::new(file, id, 0, file.size()?);
     while let Some(region) = search.next()? {
         let ScannedRegion::Block(_, handle) = region else { continue };
-        if handle.offset >= CARRIER_OFFSET_MAX {
-            break;
-        }
         let bytes = read_part(file, handle)?;
         let block = verify(&bytes, id, handle.offset).ok();
         if let Some(dictionary) = block.and_then(|block| block.carried_dictionary()) {

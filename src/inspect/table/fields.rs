@@ -56,7 +56,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
                     && let Some((dictionary, frame)) = zstd::split_carrier(stored)
                 {
                     self.field(size_of::<u16>(), "dictionary size", dictionary.len())?;
-                    self.field(dictionary.len(), "Zstandard dictionary", "one of two copies")?;
+                    self.field(dictionary.len(), "Zstandard dictionary", "one of the copies")?;
                     stored = frame;
                 }
                 let name =

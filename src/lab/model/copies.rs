@@ -3,7 +3,7 @@
 //!
 //! Two consumers of the change feed each maintain a copy. After every poll the copy must equal the
 //! store, unless the feed required a resync. The feed may require a resync only for a reason that
-//! the guarantees list. A key that a read has found expired must stay expired in every checkpoint.
+//! the guarantees list, and must give the true one. A key that a read has found expired must stay expired in every checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -77,6 +77,8 @@ struct World {
     clock: Arc<SettableClock>,
     random: SplitMix64,
     retains_wals: bool,
+    /// Whether the process is sometimes killed, and memtables and manifests are small.
+    is_restless: bool,
     /// The first consumer keeps its feed open. The second resumes from its saved position at each
     /// poll.
     consumers: [Consumer; 2],
@@ -98,6 +100,7 @@ pub(crate) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
             set_back_ms: AtomicU64::new(0),
         }),
         retains_wals: random.below(4) > 0,
+        is_restless: seed % 3 == 0,
         random,
         consumers: Default::default(),
         saved: None,
@@ -135,6 +138,10 @@ impl From<Error> for StepError {
 impl World {
     fn options(&self) -> Options {
         let options = Options::new().vfs(self.vfs.clone()).runtime(self.clock.clone());
+        let options = match self.is_restless {
+            true => options.memtable_size(1200).manifest_size(700).log_size(4096),
+            false => options,
+        };
         options.old_logs_size(if self.retains_wals { 1 << 30 } else { 0 })
     }
 
@@ -150,6 +157,11 @@ impl World {
     fn step(&mut self, mut db: Db) -> Result<Db, StepError> {
         let mut is_compacted = false;
         match self.random.below(32) {
+            8 | 9 | 24 if self.is_restless => db = self.kill(db)?,
+            25 if self.is_restless && self.random.below(2) == 0 => {
+                drop(db);
+                db = self.open(STORE)?;
+            }
             0..=9 => self.write(&db)?,
             10..=16 => {
                 let index = self.random.below(2) as usize;
@@ -254,7 +266,25 @@ impl World {
     /// same name in place.
     fn replace(&mut self, db: Db, files: &Files) -> Result<Db> {
         db.close()?;
-        let (dir, overwrites) = (Path::new(STORE), self.random.below(2) == 0);
+        let overwrites = self.random.below(2) == 0;
+        self.install(files, overwrites)?;
+        self.consumers.iter_mut().for_each(|consumer| consumer.was_replaced = true);
+        (self.expired, self.tokens) = Default::default();
+        self.open(STORE)
+    }
+
+    /// Reopens the store with its files as a kill would leave them.
+    fn kill(&mut self, db: Db) -> Result<Db> {
+        let files = self.files_of(STORE);
+        drop(db);
+        self.install(&files, true)?;
+        // The store may not have written the time at which it found these keys expired.
+        self.expired.clear();
+        self.open(STORE)
+    }
+
+    fn install(&self, files: &Files, overwrites: bool) -> Result<()> {
+        let dir = Path::new(STORE);
         let old = self.vfs.list(dir)?;
         for name in old.iter().filter(|name| !overwrites || !files.contains_key(*name)) {
             self.vfs.remove(&dir.join(name))?;
@@ -265,19 +295,21 @@ impl World {
                 false => self.vfs.install(dir.join(name), bytes)?,
             }
         }
-        self.consumers.iter_mut().for_each(|consumer| consumer.was_replaced = true);
-        (self.expired, self.tokens) = Default::default();
-        self.open(STORE)
+        Ok(())
     }
 
     /// Brings a consumer's copy up to date, and checks it.
     fn poll(&mut self, db: &Db, index: usize) -> Result<(), StepError> {
-        db.sync()?;
+        // Without an fsync, the feed may stop before the latest writes.
+        let is_synced = !self.is_restless || self.random.below(2) == 0;
+        let db = if is_synced { db.sync().map(|()| Some(db))? } else { None };
         let mut consumer = std::mem::take(&mut self.consumers[index]);
         let Consumer { was_replaced, has_lost_wals, has_own_keyspace, .. } = consumer;
         let result = self.catch_up(&mut consumer, db);
         let must_resync = match &result {
-            Err(StepError::Engine(Error::BeginAgain(_))) => was_replaced || has_lost_wals,
+            Err(StepError::Engine(Error::BeginAgain(reason))) => {
+                was_replaced || has_lost_wals && !reason.contains("restore")
+            }
             Err(StepError::Engine(Error::InvalidArgument(_))) => has_own_keyspace,
             // Guarantee S75 allows a wrong copy only if the directory was replaced and WALs were
             // also lost.
@@ -291,12 +323,14 @@ impl World {
             result?;
         }
         let feed = consumer.feed.filter(|_| index == 0);
-        self.consumers[index] =
-            Consumer { feed, was_replaced: false, has_lost_wals: false, ..consumer };
+        self.consumers[index] = match is_synced || must_resync {
+            true => Consumer { feed, was_replaced: false, has_lost_wals: false, ..consumer },
+            false => Consumer { feed, ..consumer },
+        };
         Ok(())
     }
 
-    fn catch_up(&mut self, consumer: &mut Consumer, db: &Db) -> Result<(), StepError> {
+    fn catch_up(&mut self, consumer: &mut Consumer, db: Option<&Db>) -> Result<(), StepError> {
         let mut feed = match (consumer.feed.take(), consumer.position) {
             (Some(feed), _) => feed,
             (None, Some(position)) => self
@@ -315,7 +349,8 @@ impl World {
         for change in &mut feed {
             copy.write(change?.batch, Durability::Buffered)?;
         }
-        compare("a copy from the change feed that equals the store", &copy, db)?;
+        let expected = "a copy from the change feed that equals the store";
+        db.map_or(Ok(()), |db| compare(expected, &copy, db))?;
         (consumer.position, consumer.feed, consumer.copy) =
             (feed.reached(), Some(feed), Some(copy));
         Ok(())

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::dense;
 use super::rng::SeededRng;
 use crate::{BottomCompression, Clock, Compression, Keyspace, Options, Strategy};
 
@@ -350,15 +351,28 @@ impl TestCase {
 
     /// Generates a history of 30 to 89 steps that mixes all store operations with the inspection
     /// tools. With an odd seed, some steps run on several threads. With an even seed, the run is
-    /// deterministic.
+    /// deterministic. A quarter of the histories have hundreds of keys instead of a few, and an
+    /// eighth use FIFO compaction. Both of these kinds are always deterministic.
     #[must_use]
     pub fn mixed(seed: u64) -> TestCase {
+        let kind = SeededRng::new(seed, 0xde75).below(8);
         let mut rng = SeededRng::new(seed, 0x313d);
-        let memtable = [700, 1500, 4000, LARGE];
-        let shape =
-            Thresholds::random(&mut rng, &memtable, &[1, 600, 32 << 20], &[500, 4000, LARGE]);
+        let mut shape = match kind {
+            0 | 1 => dense::thresholds(&mut rng),
+            _ => {
+                let memtable = [700, 1500, 4000, LARGE];
+                Thresholds::random(&mut rng, &memtable, &[1, 600, 32 << 20], &[500, 4000, LARGE])
+            }
+        };
+        if kind == 2 {
+            shape.strategy = 3;
+        }
         let length = 30 + rng.below(60);
-        let mut steps: Vec<_> = (0..length).map(|_| mixed_step(&mut rng, seed % 2 == 1)).collect();
+        let step = |_| match kind {
+            0 | 1 => dense::step(&mut rng),
+            _ => mixed_step(&mut rng, seed % 2 == 1 && kind > 2),
+        };
+        let mut steps: Vec<_> = (0..length).map(step).collect();
         steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
         TestCase { seed, shape, steps }
     }
@@ -540,38 +554,4 @@ fn layered_step(rng: &mut SeededRng) -> HistoryStep {
 pub use self::{TestCase as Setup, Thresholds as Shape};
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Every kind of step that campaigns generate, and keys with any bytes, survive a round trip through JSON.
-    #[test]
-    fn a_test_case_round_trips_through_json() {
-        let mut kinds = std::collections::HashSet::new();
-        let draw = [TestCase::seeded, TestCase::churning, TestCase::layered, TestCase::mixed];
-        for (seed, draw) in (0..300).flat_map(|seed| draw.map(|draw| (seed, draw))) {
-            let setup = draw(seed);
-            let json = serde_json::json!(setup);
-            kinds.extend(setup.steps.iter().map(std::mem::discriminant));
-            assert_eq!(serde_json::from_value::<TestCase>(json).unwrap(), setup);
-        }
-        assert_eq!(kinds.len(), 18, "{kinds:?}");
-        let any: String = (0..=255u8).map(char::from).collect();
-        let step = serde_json::json!(HistoryStep::put(&any, 1, true)).to_string();
-        assert_eq!(
-            serde_json::from_str::<HistoryStep>(&step).unwrap(),
-            HistoryStep::put(&any, 1, true)
-        );
-        assert_eq!(key_bytes(&any), (0..=255).collect::<Vec<u8>>());
-        assert_eq!(key_bytes("\u{101}a"), b"\xff\xff\x03a");
-        assert!(serde_json::from_str::<HistoryStep>(r#"{"do":"dance"}"#).is_err());
-    }
-
-    /// All 512 exhaustive histories of three steps are distinct.
-    #[test]
-    fn the_exhaustive_histories_are_distinct() {
-        let all: std::collections::HashSet<String> = (0..TestCase::exhaustive_count(3))
-            .map(|index| format!("{:?}", TestCase::exhaustive(3, index, false)))
-            .collect();
-        assert_eq!(all.len(), 512);
-    }
-}
+mod tests;

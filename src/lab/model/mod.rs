@@ -4,6 +4,8 @@
 mod concurrent;
 pub(super) mod copies;
 pub(crate) mod counts;
+mod dense;
+mod held_read;
 pub mod history;
 #[cfg(all(feature = "server", unix))]
 pub mod linearizability;

@@ -1,7 +1,7 @@
 //! The reference model. After a crash, a store must hold a prefix of the history's batches, each
 //! complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -89,7 +89,8 @@ pub struct Oracle {
 
 impl Oracle {
     /// Creates the oracle for an empty store. If `forgets` is set, as for FIFO compaction, the
-    /// store may drop old pairs, but must never return an older version of a key.
+    /// store may drop old pairs, but not its own records, and must never return an older version of
+    /// a key.
     #[must_use]
     pub fn new(forgets: bool) -> Oracle {
         Oracle { forgets, ..Oracle::default() }
@@ -249,11 +250,6 @@ impl Oracle {
         content.into_iter().map(|(key, (value, _))| (key.to_vec(), value.to_vec())).collect()
     }
 
-    /// The content after all acknowledged batches, and the store's time then.
-    pub(super) fn current_state(&self) -> (Pairs, u64) {
-        (self.content(self.acknowledged), self.now_ms(self.acknowledged))
-    }
-
     /// Returns the store's time after the first `batches` batches.
     #[must_use]
     pub fn now_ms(&self, batches: usize) -> u64 {
@@ -322,13 +318,24 @@ impl Oracle {
     pub fn due(&self, batches: usize, found: &Pairs) -> Result<Pairs, Violation> {
         let mut due = self.content(batches);
         if self.forgets {
-            due.retain(|key, _| found.contains_key(key));
+            due.retain(|key, _| {
+                found.contains_key(key) || Keyspace::split(key).0 == Keyspace::SYSTEM
+            });
         }
         if *found != due {
             let expected = format!("the content after {batches} batches: {}", format_content(&due));
             return Err(Violation::new(expected, format_content(found)));
         }
         Ok(due)
+    }
+
+    /// Returns the pairs of a snapshot of the first `batches` batches. Reads the snapshot only if
+    /// the store may have dropped some.
+    pub(super) fn readable(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Violation> {
+        match self.forgets {
+            true => self.due(batches, &content_of(snapshot)?),
+            false => Ok(self.content(batches)),
+        }
     }
 
     /// Checks that a snapshot holds exactly the first `batches` batches, by forward scan, reverse
@@ -339,7 +346,7 @@ impl Oracle {
     pub fn check_shown(&self, snapshot: &Snapshot, batches: usize) -> Result<Pairs, Violation> {
         let found = content_of(snapshot)?;
         let due = self.due(batches, &found)?;
-        for (key, _) in self.batches.iter().flatten().filter(|(key, _)| !due.contains_key(key)) {
+        for key in self.keys().filter(|key| !due.contains_key(*key)).collect::<BTreeSet<_>>() {
             let value = expect_ok("a get", get_stored(snapshot, key))?;
             let expected = format_args!("no value under {}", key.escape_ascii());
             ensure(value.is_none(), expected, "a value that a get returns but a scan does not")?;

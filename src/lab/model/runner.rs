@@ -1,5 +1,7 @@
 //! Runs a history on a simulated disk, on one thread, and records what the store must hold.
 
+mod queued;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -9,15 +11,16 @@ use parking_lot::Mutex;
 
 use super::concurrent::{self, SharedStore};
 use super::counts::counts;
+use super::held_read::HeldRead;
 use super::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
-use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok, owned};
+use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok};
 use super::{read_routes, tool_checks, write_routes};
 use crate::inspect::{Op, repair};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{
-    Attributes, BottomCompression, Db, Durability, IngestWriter, Iter, Keyspace, Options, SeqNo,
+    Attributes, BottomCompression, Db, Durability, IngestWriter, Keyspace, Options, SeqNo,
     Snapshot, StoredKey, Transaction, WriteBatch,
 };
 
@@ -162,18 +165,6 @@ pub(crate) fn checkpoint(
     expect_ok("opening a checkpoint", options.open_read_only(&dir))
 }
 
-/// A snapshot or iterator that is kept open across steps.
-struct HeldRead {
-    /// The snapshot, or `None` for an iterator created directly on the store. Such an iterator has
-    /// already returned its first and last pair.
-    snapshot: Option<Snapshot>,
-    pairs: Iter,
-    /// The number of batches that this read must see.
-    batches: usize,
-    /// The store's compaction count when this read began.
-    merges: u64,
-}
-
 /// A callback for each simulated disk that the store runs on. It receives the disk, and the total
 /// number of operations on the earlier disks.
 type OnDisk = Box<dyn Fn(&SimVfs, u64)>;
@@ -290,11 +281,13 @@ impl HistoryRunner {
                 self.runtime.step_one(usize::from(*worker));
             }
             HistoryStep::Snapshot => {
-                let snapshot = self.db()?.snapshot();
-                let pairs = snapshot.everything();
-                self.hold(Some(snapshot), pairs)?;
+                let batches = self.oracle.lock().acknowledged();
+                self.hold(self.db()?.snapshot(), batches)?;
             }
-            HistoryStep::Iterate => self.iterate()?,
+            HistoryStep::Iterate => {
+                let read = HeldRead::of_iterator(self.db()?, &self.oracle.lock())?;
+                self.held.push(read);
+            }
             HistoryStep::Release => self.release()?,
             HistoryStep::Refresh => self.refresh()?,
             HistoryStep::Reopen => {
@@ -319,6 +312,15 @@ impl HistoryRunner {
             HistoryStep::Together { threads } => self.run_concurrently(threads)?,
         }
         Ok(())
+    }
+
+    /// Opens the keyspace number 2 by name. The name is then one of the store's own records.
+    pub(crate) fn name_keyspace(&self) -> Result<(), Violation> {
+        let db = self.db()?;
+        expect_ok("opening a keyspace", db.open_keyspace(write_routes::KEYSPACE_NAME))?;
+        let key = Keyspace::SYSTEM.key(format!("keyspace {}", write_routes::KEYSPACE_NAME));
+        let batch = vec![(key.into_stored(), OpEffect::Value(b"2".to_vec()))];
+        self.oracle.lock().record_concurrent(batch, db.snapshot().seqno().0, false)
     }
 
     /// Runs a call that must make all acknowledged writes durable, and records that in the oracle.
@@ -385,26 +387,10 @@ impl HistoryRunner {
         Ok(())
     }
 
-    fn hold(&mut self, snapshot: Option<Snapshot>, pairs: Iter) -> Result<(), Violation> {
-        let merges = self.db()?.stats().compactions;
-        let batches = self.oracle.lock().acknowledged();
-        self.held.push(HeldRead { snapshot, pairs, batches, merges });
+    fn hold(&mut self, snapshot: Snapshot, batches: usize) -> Result<(), Violation> {
+        let read = HeldRead::of_snapshot(self.db()?, &self.oracle.lock(), snapshot, batches)?;
+        self.held.push(read);
         Ok(())
-    }
-
-    fn iterate(&mut self) -> Result<(), Violation> {
-        let mut pairs = self.db()?.everything();
-        let ends = [pairs.next(), pairs.next_back()];
-        let (mut expected, _) = self.oracle.lock().current_state();
-        for (end, expected) in ends.into_iter().zip([expected.pop_first(), expected.pop_last()]) {
-            let end = expect_ok("reading an end of an iterator", end.map(owned).transpose())?;
-            ensure(
-                end == expected,
-                "the store's first and last pair from an iterator",
-                "different pairs",
-            )?;
-        }
-        self.hold(None, pairs)
     }
 
     /// Reads the oldest held snapshot or iterator, and drops it.
@@ -412,25 +398,12 @@ impl HistoryRunner {
         if self.held.is_empty() {
             return Ok(());
         }
-        let HeldRead { snapshot, pairs, batches, merges } = self.held.remove(0);
-        self.happened.late_iterators += u64::from(self.db()?.stats().compactions > merges);
-        let oracle = self.oracle.lock();
-        let is_begun = snapshot.is_none();
-        if let Some(snapshot) = snapshot {
-            oracle.check_shown(&snapshot, batches)?;
+        let mut held = self.held.remove(0);
+        self.happened.late_iterators += u64::from(self.db()?.stats().compactions > held.merges);
+        if let Some(snapshot) = held.snapshot.take() {
+            held.check_snapshot(&self.oracle.lock().check_shown(&snapshot, held.batches)?)?;
         }
-        let shown: Pairs = expect_ok("reading a held iterator", pairs.map(owned).collect())?;
-        if is_begun {
-            let mut expected = oracle.content(batches);
-            expected.pop_first();
-            expected.pop_last();
-            return ensure(
-                shown == expected,
-                "the remaining pairs of a held iterator",
-                "different pairs",
-            );
-        }
-        oracle.due(batches, &shown).map(drop)
+        held.check_iterator()
     }
 
     fn refresh(&mut self) -> Result<(), Violation> {
@@ -452,7 +425,8 @@ impl HistoryRunner {
         Ok(())
     }
 
-    /// Checks the store, each held snapshot and the read-only handle against the oracle. Also
+    /// Checks the store, each held snapshot and iterator, and the read-only handle against the
+    /// oracle. The latest state is read first, because its reader may leave shortcuts behind. Also
     /// checks that the file of every live SSTable exists. Calls `visit` with each snapshot and its
     /// content in the default keyspace.
     ///
@@ -462,12 +436,15 @@ impl HistoryRunner {
         let (db, oracle) = (self.db()?, self.oracle.lock());
         let now = db.snapshot();
         let reader = self.reader.as_ref().map(|(db, batches)| (db, db.snapshot(), *batches));
-        let reader = reader.as_ref().map(|(db, snapshot, batches)| (*db, snapshot, *batches));
-        let held =
-            self.held.iter().filter_map(|held| Some((db, held.snapshot.as_ref()?, held.batches)));
-        let all = [(db, &now, oracle.acknowledged())].into_iter().chain(held).chain(reader);
-        for (db, snapshot, batches) in all {
+        let reader = reader.as_ref().map(|(db, snapshot, batches)| (*db, snapshot, *batches, None));
+        let held = self
+            .held
+            .iter()
+            .filter_map(|it| Some((db, it.snapshot.as_ref()?, it.batches, Some(it))));
+        let all = [(db, &now, oracle.acknowledged(), None)].into_iter().chain(held).chain(reader);
+        for (db, snapshot, batches, held) in all {
             let shown = oracle.check_shown(snapshot, batches)?;
+            held.map_or(Ok(()), |held| held.check_snapshot(&shown))?;
             read_routes::check(db, snapshot, &shown, oracle.hash())?;
             let plain = shown.into_iter().filter_map(|(key, value)| {
                 let (keyspace, key) = Keyspace::split(&key);
@@ -475,6 +452,7 @@ impl HistoryRunner {
             });
             visit(snapshot, &plain.collect());
         }
+        self.held.iter().try_for_each(HeldRead::check_iterator)?;
         let (tree, files) = (live_tables(self.db()?), table_files(&self.vfs)?);
         let expected = format_args!("a file for each of the live SSTables {tree:?}");
         ensure(tree.is_subset(&files), expected, format_args!("{files:?}"))
@@ -488,9 +466,16 @@ impl HistoryRunner {
         oracle.check(&copy, oracle.acknowledged()).map(drop)
     }
 
+    /// The store's content and time.
+    fn current_state(&self) -> Result<(Pairs, u64), Violation> {
+        let oracle = self.oracle.lock();
+        let batches = oracle.acknowledged();
+        Ok((oracle.readable(&self.db()?.snapshot(), batches)?, oracle.now_ms(batches)))
+    }
+
     /// Checks the inspection tools against the oracle, on the store and on a repaired copy.
     fn inspect(&self) -> Result<(), Violation> {
-        let (content, now_ms) = self.oracle.lock().current_state();
+        let (content, now_ms) = self.current_state()?;
         tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
         let plan =
@@ -506,7 +491,11 @@ impl HistoryRunner {
         let _held = if held { Some(self.db()?.snapshot()) } else { None };
         self.release_all()?;
         self.run_durable_call("a full compaction", |db| compact(db, &None, &None))?;
-        let (content, now_ms) = self.oracle.lock().current_state();
+        if self.shape.forgets() {
+            // FIFO compaction merges nothing.
+            return Ok(());
+        }
+        let (content, now_ms) = self.current_state()?;
         let [live, in_logs, shadowed, tombstones] =
             tool_checks::usage(&self.vfs, Path::new(DIR), now_ms)?;
         let ranges: usize =
@@ -529,11 +518,7 @@ impl HistoryRunner {
         let (db, notes) = concurrent::run_threads(shared, threads)?;
         self.db = db;
         let held = notes.check(&mut self.oracle.lock())?;
-        let merges = self.db()?.stats().compactions;
-        self.held.extend(held.into_iter().map(|(snapshot, batches)| {
-            let pairs = snapshot.everything();
-            HeldRead { snapshot: Some(snapshot), pairs, batches, merges }
-        }));
+        held.into_iter().try_for_each(|(snapshot, batches)| self.hold(snapshot, batches))?;
         self.run_durable_call("an fsync", Db::sync)
     }
 

@@ -57,10 +57,15 @@ pub(super) fn write(
     expect_ok("a write", written)
 }
 
-/// Returns a handle to `keyspace` without writing anything. The keyspaces of a history have no
-/// names, so only the default keyspace and those with a key have a handle.
+/// The name of the keyspace number 2 in mixed histories. No other keyspace has a name.
+pub(super) const KEYSPACE_NAME: &str = "events";
+
+/// Returns a handle to `keyspace` without writing anything. A keyspace without a name has a handle
+/// only while it has a key.
 pub(super) fn open_handle(db: &Db, keyspace: Keyspace) -> crate::Result<Option<KeyspaceHandle>> {
-    match db.open_keyspace(&keyspace.to_string()) {
+    let is_named = db.snapshot().keyspace(KEYSPACE_NAME)? == keyspace;
+    let name = if is_named { KEYSPACE_NAME.to_owned() } else { keyspace.to_string() };
+    match db.open_keyspace(&name) {
         Err(Error::InvalidArgument(_)) => Ok(None),
         opened => opened.map(Some),
     }

@@ -10,6 +10,7 @@
 //!   the corruption, it is every durable write. If a WAL was replaced by an intact older copy, an
 //!   earlier state of the store is allowed.
 
+pub(crate) mod extents;
 pub(super) mod kinds;
 mod tally;
 
@@ -132,6 +133,9 @@ impl BaseStore {
         for (path, bytes) in &files {
             let kinds = kinds::sample_kinds(path, bytes, &older, &mut rng);
             sampled.extend(kinds.into_iter().map(|kind| DamagedFile { path: path.clone(), kind }));
+        }
+        if extents::is_own(setup) {
+            sampled = extents::cases(&files, false);
         }
         let promises = promises(&disk, &files)?;
         Ok(BaseStore { disk, oracle, files, older, twin, promises, sampled })
@@ -341,6 +345,9 @@ fn examine(
     })?;
     let errors = read(&db, oracle, kept)?;
     errors.iter().try_for_each(ensure_corruption)?;
+    if extents::is_own(setup) {
+        extents::check_survivors(oracle.keys().count().saturating_sub(errors.len()))?;
+    }
     let found = match (errors.is_empty(), db.recovery().dropped.is_empty()) {
         (false, _) => DetectionPoint::OnRead,
         (true, false) => DetectionPoint::AsTail,

@@ -8,11 +8,14 @@
 //! Each history is followed by a run of the `copies` test, with the same seed and half as many
 //! steps.
 
+use strum::{EnumCount, VariantArray};
+
 use super::artifact::{Artifact, FaultScenario};
 use crate::lab::model::counts::counts;
 use crate::lab::model::history::{HistoryStep, TestCase};
 use crate::lab::model::oracle::Violation;
 use crate::lab::model::runner::{Happened, HistoryRunner};
+use crate::runtime::probe::Probe;
 
 /// The number of steps between full comparisons of the store with the model.
 const CHECK_INTERVAL: usize = 6;
@@ -32,6 +35,40 @@ counts! {
     }
 }
 
+/// The totals of a campaign, and how often the engine used each of its shortcuts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ProbedCounts {
+    pub(crate) counts: MixedCounts,
+    uses: [u64; Probe::COUNT],
+}
+
+impl ProbedCounts {
+    /// Runs a history once.
+    pub(crate) fn run(setup: &TestCase) -> Result<ProbedCounts, Box<Artifact>> {
+        Probe::take_counts();
+        run(setup).map(|counts| ProbedCounts { counts, uses: Probe::take_counts() })
+    }
+
+    /// The name of each shortcut that this build has, and the number of its uses.
+    pub(crate) fn uses(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let is_built = |(probe, _): &(&Probe, u64)| {
+            **probe != Probe::TrainedDictionary || cfg!(feature = "zstd")
+        };
+        Probe::VARIANTS
+            .iter()
+            .zip(self.uses)
+            .filter(is_built)
+            .map(|(probe, uses)| (probe.into(), uses))
+    }
+}
+
+impl std::ops::AddAssign for ProbedCounts {
+    fn add_assign(&mut self, other: ProbedCounts) {
+        self.counts += other.counts;
+        self.uses.iter_mut().zip(other.uses).for_each(|(sum, uses)| *sum += uses);
+    }
+}
+
 /// Runs a history once.
 ///
 /// # Errors
@@ -42,18 +79,24 @@ pub fn run(setup: &TestCase) -> Result<MixedCounts, Box<Artifact>> {
 
 fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
     let mut runner = HistoryRunner::opened(setup)?;
-    for (index, step) in setup.steps.iter().enumerate() {
-        let at = |broken: Violation| {
+    runner.name_keyspace()?;
+    let mut index = 0;
+    while let Some(step) = setup.steps.get(index) {
+        let at = move |broken: Violation| {
             let step = serde_json::json!(step)["do"].to_string();
             Violation::new(
                 broken.expected,
                 format!("{} (step {}, {step})", broken.found, index + 1),
             )
         };
-        runner.step(step).map_err(at)?;
-        if index % CHECK_INTERVAL == 0 {
+        let count = match runner.run_queued(&setup.steps[index..]).map_err(at)? {
+            0 => runner.step(step).map(|()| 1).map_err(at)?,
+            count => count,
+        };
+        if (index..index + count).any(|it| it % CHECK_INTERVAL == 0) {
             runner.check(&mut |_, _| ()).map_err(at)?;
         }
+        index += count;
     }
     crate::lab::model::copies::run(setup.seed, setup.steps.len() / 2)?;
     let steps = setup.steps.iter().map(|step| match step {

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::artifact::{Artifact, FaultScenario};
-use super::damage;
 use super::damage::kinds::{self, DamageKind, DamagedFile};
+use super::damage::{self, extents};
 use crate::format::batch::TIME_KEY;
 use crate::inspect::repair::{self, RepairPlan};
 use crate::lab::model::counts::counts;
@@ -193,7 +193,14 @@ fn run_case(
         return Ok(());
     }
     let mut rng = SeededRng::new(setup.seed ^ case << 32, 0xda3a);
-    let cases = image.cases(&files, &mut rng);
+    let cases = match extents::is_own(setup) {
+        // Only the last image, after the close, is sure to have the finished SSTable.
+        true if case / CASES_PER_IMAGE <= CRASH_POINTS as u64 => Vec::new(),
+        true => Vec::from_iter(
+            extents::cases(&files, true).get((case % CASES_PER_IMAGE) as usize).cloned(),
+        ),
+        false => image.cases(&files, &mut rng),
+    };
     let disk = image.disk.kill();
     for case in &cases {
         kinds::damage(&disk, case, &image.older, &StoreFiles::new())?;
@@ -233,6 +240,9 @@ fn check_repair(
     tool_checks::ensure_intact(disk, Path::new(OUT))?;
     let db = expect_ok("opening the repaired store", open(OUT))?;
     let content = content_of(&db.snapshot())?;
+    if extents::is_own(setup) {
+        extents::check_survivors(content.len())?;
+    }
     let allowed: Vec<Pairs> =
         (floor..=oracle.issued()).map(|batches| oracle.content(batches)).collect();
     let is_exact = allowed.contains(&content);

@@ -168,7 +168,7 @@ impl EventLoop {
 
     /// Whether the store refuses all writes until it is opened again.
     pub(super) fn is_poisoned(&self) -> bool {
-        matches!(self.state.db.sync(), Err(Error::Poisoned(_)))
+        matches!(self.state.db.sync_committed(), Err(Error::Poisoned(_)))
     }
 
     /// Schedules a reopen of the store, or stops the server if the store cannot be reopened.

@@ -55,7 +55,7 @@ impl Table {
         Ok(block.codec)
     }
 
-    /// Returns the dictionary, or `None` if both copies are corrupt.
+    /// Returns the dictionary, or `None` if all copies are corrupt.
     fn dictionary(&self) -> Result<Option<&Dictionary>> {
         if self.dictionary.get().is_none()
             && let Some(dictionary) = self.read_dictionary()?
@@ -71,10 +71,14 @@ impl Table {
     #[cold]
     fn read_dictionary(&self) -> Result<Option<Dictionary>> {
         let mut io_error = None;
-        for position in 0..self.block_count() {
+        let mut position = 0;
+        while position < self.block_count() {
             let handle = self.leaf_of(position, true)?.handle(position);
-            if handle.offset >= CARRIER_OFFSET_MAX {
-                break;
+            position += 1;
+            if handle.offset >= CARRIER_OFFSET_MAX && position < self.block_count() {
+                // Only the last block can have another copy.
+                position = self.block_count() - 1;
+                continue;
             }
             match read_bytes(self.file(), BlockKind::Data, handle) {
                 Ok(bytes) => {
@@ -83,7 +87,7 @@ impl Table {
                         return Ok(Some(dictionary));
                     }
                 }
-                // The second copy also replaces a first copy in an unreadable sector.
+                // Another copy also replaces a copy in an unreadable sector.
                 Err(error @ Error::Io { .. }) => io_error = Some(error),
                 Err(error) => return Err(error),
             }

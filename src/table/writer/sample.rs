@@ -43,13 +43,25 @@ impl TableWriter {
         self.properties.format_version == ZSTD_VERSION
     }
 
+    /// Writes the remaining data blocks. The last one carries a copy of the dictionary.
+    pub(super) fn finish_last_block(&mut self) -> Result<()> {
+        #[cfg(feature = "zstd")]
+        self.sealer.zstd.iter_mut().for_each(|encoder| encoder.is_at_end = true);
+        self.finish_block()?;
+        self.finish_sample()
+    }
+
     /// Trains the dictionary and writes the blocks that were held back, if there are any.
     pub(super) fn finish_sample(&mut self) -> Result<()> {
         let Some(Sample { blocks, .. }) = self.sample.take() else { return Ok(()) };
         #[cfg(feature = "zstd")]
         {
             let contents: Vec<&[u8]> = blocks.iter().map(|(content, _)| &content[..]).collect();
-            self.sealer.zstd = Some(crate::format::block::zstd::Encoder::new(&contents));
+            let encoder = crate::format::block::zstd::Encoder::new(&contents);
+            if encoder.has_dictionary() {
+                crate::runtime::probe::Probe::TrainedDictionary.hit();
+            }
+            self.sealer.zstd = Some(encoder);
         }
         blocks.into_iter().try_for_each(|(content, bounds)| {
             let handle = self.put_block(BlockKind::Data, &content)?;

@@ -11,7 +11,7 @@ use crate::cli::{
 use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
-use crate::{Db, Level, LevelStats, Result, Stats};
+use crate::{BottomCompression, Db, Level, LevelStats, Result, Stats};
 
 /// Width of the longest bar, in terminal cells.
 const BAR_MAX: usize = 24;
@@ -128,12 +128,14 @@ struct TreeReport {
     tables: Vec<(Level, TableMeta)>,
     levels: Vec<LevelRow>,
     stats: Stats,
+    compression: BottomCompression,
 }
 
 impl TreeReport {
     fn of(db: &Db) -> TreeReport {
         let tables = db.tables();
-        TreeReport { levels: levels_of(&tables), tables, stats: db.stats() }
+        let compression = db.bottom_compression();
+        TreeReport { levels: levels_of(&tables), tables, stats: db.stats(), compression }
     }
 
     fn print(&self, within: &RangeTables, out: &mut Output) -> CliResult<()> {
@@ -149,6 +151,9 @@ impl TreeReport {
         if within.range != KeyRange::default() {
             let tables = plural(within.tables.len() as u64, "table");
             out.line(format_args!("the range: about {} in {tables}", size(within.bytes)))?;
+        }
+        if self.compression != BottomCompression::default() {
+            out.line(format_args!("compression of the bottom level: {}", self.compression.name()))?;
         }
         self.print_amplification(out)?;
         self.print_work(out)
@@ -196,6 +201,7 @@ impl TreeReport {
             tombstones: all.tombstones,
             debt_bytes: self.stats.debt_bytes,
             ..costs: amplification(&self.stats),
+            compression: self.compression.name(),
             range_tables: of_range(within.tables.len() as u64),
             range_bytes: of_range(within.bytes),
         ))

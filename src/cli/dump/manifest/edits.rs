@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::BottomCompression;
 use crate::FileNumber;
 use crate::SeqNo;
 use crate::cli::dump::verdict;
@@ -46,6 +47,9 @@ fn changes(edit: &Edit) -> Vec<String> {
     if let Some(store) = &edit.store {
         let (id, comparator, version) = (store.id, &store.comparator, store.format_version);
         lines.push(format!("store {id}, order {comparator}, format {version}"));
+        if BottomCompression::of_version(version) == BottomCompression::Zstd {
+            lines.push("the bottom level is compressed with zstd".to_owned());
+        }
     }
     if let Some(lineage) = &edit.lineage {
         let (previous, edits, rollovers) = (lineage.previous, lineage.edits, lineage.rollovers);

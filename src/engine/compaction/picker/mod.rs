@@ -5,7 +5,7 @@
 
 mod common;
 mod delete_only;
-mod fifo;
+pub(crate) mod fifo;
 pub(crate) mod garbage;
 mod hybrid;
 mod leveled;

@@ -41,6 +41,8 @@ pub(super) struct PastIngest {
 pub(super) struct DurableHistory {
     pub(super) history: LogHistory,
     pub(super) ingests: VecDeque<PastIngest>,
+    /// The manifests that recorded the ingests before this sequence number are gone, or not read.
+    pub(super) ingests_known_from: SeqNo,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
     /// The manifest file and offset up to which edits have been read.
@@ -78,6 +80,7 @@ impl DurableHistory {
         let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
         durable.ahead.tail.offset = durable.ahead.tail.offset.max(offset);
         durable.apply_edit(oldest);
+        durable.ingests_known_from = durable.history.flushed;
         Ok(durable)
     }
 
@@ -151,6 +154,7 @@ impl DurableHistory {
                 // WALs have been removed.
                 self.history.logs.clear();
                 self.apply_edit(first);
+                self.ingests_known_from = self.history.flushed;
                 return Ok(true);
             }
             next = previous_first_edit(dir, &first)?;

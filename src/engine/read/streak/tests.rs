@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::runtime::inline::{InlineRuntime, SplitMix64};
 use crate::support::by_tier;
 use crate::vfs::sim::SimVfs;
-use crate::{Db, Durability, Error, Iter, Options, Result, WriteBatch};
+use crate::{Attributes, Clock, Db, Durability, Error, Iter, Options, Result, WriteBatch};
 
 thread_local! {
-    /// The number of deleted keys that this thread's cursors have visited.
-    pub(super) static STEPS: Cell<u64> = const { Cell::new(0) };
+    /// The number of steps that this thread's merging iterators have made.
+    pub(in crate::engine::read) static STEPS: Cell<u64> = const { Cell::new(0) };
 }
 
 fn open() -> Result<Db> {
@@ -59,6 +59,121 @@ fn draining_a_queue_takes_linear_steps() -> Result<()> {
             (steps(count, is_stack, is_flushed)?, steps(10 * count, is_stack, is_flushed)?);
         assert!(few > 0 && many < 14 * few, "{few} steps, then {many}");
     }
+    Ok(())
+}
+
+/// Returns the steps of one poll of the queue, after earlier polls have recorded its run.
+fn steps_of_poll(db: &Db, prefix: &str) -> Result<u64> {
+    for _ in 0..2 {
+        STEPS.set(0);
+        assert!(db.prefix(prefix).next().transpose()?.is_none());
+    }
+    Ok(STEPS.get())
+}
+
+#[test]
+fn draining_a_queue_in_one_transaction_takes_linear_steps() -> Result<()> {
+    let db = open()?;
+    write(&db, 0..1000, true)?;
+    STEPS.set(0);
+    db.transaction(|tx| -> Result<()> {
+        while let Some((job, _)) = tx.prefix("job:").next().transpose()? {
+            tx.delete(job);
+        }
+        Ok(())
+    })?;
+    assert!((1000..80_000).contains(&STEPS.get()), "{} steps", STEPS.get());
+    Ok(())
+}
+
+/// The tombstones are in a replayed WAL, or in an SSTable below an empty memtable.
+#[test]
+fn a_drained_queue_is_cheap_to_poll_after_a_restart_and_when_read_only() -> Result<()> {
+    for is_flushed in [false, true] {
+        let disk = SimVfs::new();
+        let on = |disk: &SimVfs| {
+            Options::new().vfs(Arc::new(disk.clone())).runtime(Arc::new(InlineRuntime::new(1)))
+        };
+        let db = on(&disk).open("db")?;
+        write(&db, 0..1000, true)?;
+        db.flush()?;
+        let refreshed = on(&disk).open_read_only("db")?;
+        write(&db, 0..1000, false)?;
+        if is_flushed {
+            db.flush()?;
+        }
+        refreshed.refresh()?;
+        let killed = on(&disk.kill()).open("db")?;
+        let read_only = on(&disk).open_read_only("db")?;
+        let before_close =
+            [&db, &killed, &read_only, &refreshed].map(|it| steps_of_poll(it, "job:"));
+        db.close()?;
+        for steps in before_close.into_iter().chain([steps_of_poll(&on(&disk).open("db")?, "job:")])
+        {
+            assert!(steps? < 50, "flushed: {is_flushed}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn thousands_of_queues_are_cheap_to_poll_in_turn() -> Result<()> {
+    let db = open()?;
+    let queues: Vec<_> = (0..1500).map(|number| format!("{number:04}:")).collect();
+    let mut batch = WriteBatch::new();
+    for queue in &queues {
+        (0..34).for_each(|job| _ = batch.delete(format!("{queue}{job:02}")));
+    }
+    db.write(batch, Durability::Buffered)?;
+    for _ in 0..2 {
+        STEPS.set(0);
+        assert!(queues.iter().all(|queue| db.prefix(queue).next().is_none()));
+    }
+    assert!(STEPS.get() < 1500 * 10, "{} steps", STEPS.get());
+    Ok(())
+}
+
+#[test]
+fn expired_jobs_are_skipped_only_by_readers_that_find_them_expired() -> Result<()> {
+    let options = Options::new().vfs(Arc::new(SimVfs::new())).clock(Clock::Written);
+    let db = options.runtime(Arc::new(InlineRuntime::new(1))).open("db")?;
+    let mut batch = WriteBatch::new();
+    (0..1000).for_each(|number| _ = batch.put_with(key(number), "", Attributes::expiring(5)));
+    db.write(batch, Durability::Buffered)?;
+    let (early, snapshot) = (db.iter(), db.snapshot());
+    let mut time = WriteBatch::new();
+    time.set_time(5);
+    db.write(time, Durability::Buffered)?;
+    assert!(steps_of_poll(&db, "job:")? < 50);
+    assert_eq!((early.count(), snapshot.iter().rev().count()), (1000, 1000));
+    Ok(())
+}
+
+#[test]
+fn an_ingest_into_a_recorded_run_is_found() -> Result<()> {
+    let db = open()?;
+    write(&db, 0..200, true)?;
+    db.flush()?;
+    write(&db, 0..200, false)?;
+    db.flush()?;
+    assert!(steps_of_poll(&db, "job:")? < 50);
+    let mut ingest = db.ingest_writer()?;
+    ingest.put(key(100), "")?;
+    ingest.commit()?;
+    assert_eq!(keys(db.iter())?, [key(100)]);
+    Ok(())
+}
+
+#[test]
+fn a_bounded_scan_ignores_later_writes_beyond_its_bounds() -> Result<()> {
+    let db = open()?;
+    write(&db, [500], true)?;
+    let snapshot = db.snapshot();
+    write(&db, (0..500).chain(501..1000), true)?;
+    STEPS.set(0);
+    assert_eq!(keys(snapshot.range(key(500)..key(501)))?, [key(500)]);
+    assert_eq!(keys(snapshot.range(key(500)..key(501)).rev())?, [key(500)]);
+    assert!(STEPS.get() < 5, "{} steps", STEPS.get());
     Ok(())
 }
 

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::engine::tree::files::WriteFailure;
-use crate::engine::write::queue::{Durability, LocalWork, Request};
+use crate::engine::write::request::{Durability, LocalWork, Request};
 use crate::engine::write::writer::{PoisonOnPanic, StoreWriter};
 use crate::error::Result;
 use crate::format::batch::WriteBatch;

@@ -14,7 +14,7 @@ use crate::engine::compaction::picker::tiered;
 use crate::engine::compaction::picker::{self, Pick};
 use crate::engine::compaction::run::{self, MergePlan, Merged, OlderTables};
 use crate::engine::compaction::state::{CompactionState, JobRange, ManualCompaction};
-use crate::engine::compaction::{Action, Cause, Job, PickerInputs, Strategy, TreeShape};
+use crate::engine::compaction::{Action, Cause, Job, PickerInputs, TreeShape};
 use crate::engine::events::Event;
 use crate::engine::options::Clock;
 use crate::engine::tree::files::WriteFailure;
@@ -120,7 +120,7 @@ impl StoreWriter {
         limits: &PickerInputs,
     ) -> Option<Pick> {
         let strategy = self.options.strategy;
-        if matches!(strategy, Strategy::Fifo { .. }) {
+        if strategy.is_fifo() {
             // The FIFO strategy only drops SSTables, and never rewrites them.
             state.manual.drain(..).for_each(|manual| manual.done.store(true, Ordering::Release));
         }
@@ -230,6 +230,11 @@ impl StoreWriter {
             (Some(merged), _) => merged.tables.clone(),
             (None, Action::Move) => {
                 inputs.iter().map(|file| TableMeta::clone(&file.meta)).collect()
+            }
+            (None, _) if job.cause == Cause::Expired && self.options.strategy.is_fifo() => {
+                self.manifest.lock().roll_over_after_failure()?;
+                let kept = self.copy_own_records(id, job, &inputs, version);
+                Vec::from_iter(kept.map_err(WriteFailure::Refused)?)
             }
             (None, _) => Vec::new(),
         };

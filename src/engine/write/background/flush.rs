@@ -225,9 +225,12 @@ impl StoreWriter {
         }
     }
 
-    /// Waits until there is room for another immutable memtable.
+    /// Waits until there is room for another immutable memtable. The first one always has room.
     pub(crate) fn wait_for_memory(&self) -> Result<()> {
-        self.stall_until(|| self.superversion.load().immutables.len() < IMMUTABLES_MAX)
+        self.stall_until(|| match self.superversion.load().immutables.len() {
+            0 => true,
+            count => count < IMMUTABLES_MAX && self.tables.budget.has_room_for_memtable(),
+        })
     }
 
     /// Makes room for a huge write, which would take the memtable far beyond its size limit. Waits

@@ -4,4 +4,5 @@ pub(super) mod clock_sync;
 mod compaction;
 pub(super) mod flush;
 mod garbage_scan;
+mod own_records;
 pub(super) mod range_delete_flush;

@@ -56,6 +56,8 @@ pub(crate) struct Encoder {
     sample_count: usize,
     /// The number of blocks that were passed to `compress`.
     count: usize,
+    /// Whether the next block is the SSTable's last, which also carries the dictionary.
+    pub(crate) is_at_end: bool,
     arranged: Vec<u8>,
 }
 
@@ -72,8 +74,13 @@ impl Encoder {
             dictionary: train(sample).and_then(prepare),
             sample_count: sample.len(),
             count: 0,
+            is_at_end: false,
             arranged: Vec::new(),
         }
+    }
+
+    pub(crate) fn has_dictionary(&self) -> bool {
+        self.dictionary.is_some()
     }
 
     /// Appends the stored bytes of the next data block, and returns their codec. If Zstandard does
@@ -83,8 +90,9 @@ impl Encoder {
         content.clone_into(&mut self.arranged);
         assert!(columns::arrange(&mut self.arranged), "the content must be a data block");
         let start = out.len();
+        let is_carrier = self.count == 1 || self.count == self.sample_count || self.is_at_end;
         let codec = match &self.dictionary {
-            Some((bytes, _)) if self.count == 1 || self.count == self.sample_count => {
+            Some((bytes, _)) if is_carrier => {
                 out.extend_from_slice(&(bytes.len() as u16).to_le_bytes());
                 out.extend_from_slice(bytes);
                 Codec::ZstdCarrier
@@ -101,7 +109,10 @@ impl Encoder {
         };
         let size = size.expect("compression into a buffer of the maximum size cannot fail");
         let sizes = content.len().div_ceil(RATIO_MAX)..=content.len() - content.len() / 8;
-        let is_used = codec == Codec::ZstdCarrier || sizes.contains(&size);
+        let is_used = match codec {
+            Codec::ZstdCarrier => frame_start + size - start >= *sizes.start(),
+            _ => sizes.contains(&size),
+        };
         out.truncate(if is_used { frame_start + size } else { start });
         is_used.then_some(codec)
     }
@@ -122,8 +133,8 @@ fn train(sample: &[&[u8]]) -> Option<Vec<u8>> {
     let mut dictionary = vec![0; capacity];
     let size = zstd_safe::train_from_buffer(&mut dictionary[..], &arranged, &sizes).ok()?;
     dictionary.truncate(size);
-    // A block that carries the dictionary cannot fall back to LZ4, so the dictionary alone must
-    // keep it within the highest compression ratio that readers accept.
+    // The first two blocks that carry the dictionary must not fall back to LZ4, so the dictionary
+    // alone must keep them within the highest compression ratio that readers accept.
     sizes.iter().all(|content_size| *content_size <= size * RATIO_MAX).then_some(dictionary)
 }
 

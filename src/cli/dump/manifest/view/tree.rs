@@ -51,6 +51,9 @@ impl ManifestView {
         });
         let title = format!("Tree after edit {}", state.edits);
         self.print_tree(out, &title, tables.collect(), KeyKind::Stored)?;
+        if crate::BottomCompression::of(state) == crate::BottomCompression::Zstd {
+            print_wrapped(out, DIM, "The bottom level is compressed with zstd.")?;
+        }
         if !state.logs.is_empty() {
             let names: Vec<_> = state.logs.keys().map(|number| format!("{number}.wal")).collect();
             let (seqno, names) = (state.last_seqno, names.join(", "));

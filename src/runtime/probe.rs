@@ -1,0 +1,58 @@
+//! Counts how often each optimisation is used, so that a campaign can prove that it exercised them.
+//!
+//! The counts belong to the current thread. Campaigns run their background work inline, so they see
+//! all of it.
+
+use std::cell::Cell;
+
+use strum::{EnumCount, IntoStaticStr, VariantArray};
+
+/// An optimisation or special case that must not change what a read returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumCount, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum Probe {
+    /// A scan skipped a run of deleted keys.
+    SkippedRun,
+    /// A scan skipped a run that contains expired values.
+    SkippedExpiredRun,
+    /// A scan could not use a known run, because it reads an earlier state.
+    RefusedRun,
+    /// A scan skipped SSTable blocks in which everything has expired.
+    SkippedExpiredBlocks,
+    /// A scan skipped to the end of a range tombstone.
+    SkippedDeletedRange,
+    /// A scan skipped the versions of one key with a seek.
+    SkippedVersions,
+    /// A compaction copied a block without decoding it.
+    CopiedBlock,
+    /// An SSTable was written with a Zstandard dictionary.
+    TrainedDictionary,
+    /// A scan read several blocks ahead.
+    ReadAhead,
+    /// A memtable built its hash index.
+    BuiltHashIndex,
+    /// A call waited for asynchronous writes that were queued before it.
+    WaitedForQueue,
+    /// A direct read inside a transaction saw the earlier writes of its commit group.
+    ReadCommitGroup,
+    /// A FIFO compaction kept the store's own records.
+    KeptOwnRecords,
+}
+
+thread_local! {
+    static COUNTS: [Cell<u64>; Probe::COUNT] = const { [const { Cell::new(0) }; Probe::COUNT] };
+}
+
+impl Probe {
+    /// Counts one use.
+    #[inline]
+    pub(crate) fn hit(self) {
+        COUNTS.with(|counts| counts[self as usize].update(|count| count + 1));
+    }
+
+    /// Returns the number of uses of each probe on this thread since the last call.
+    #[cfg(all(feature = "lab", not(target_family = "wasm")))]
+    pub(crate) fn take_counts() -> [u64; Probe::COUNT] {
+        COUNTS.with(|counts| counts.each_ref().map(Cell::take))
+    }
+}
