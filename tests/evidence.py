@@ -7,7 +7,7 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 
 `run` builds what it needs, replaces the record of each name in docs/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
-failed, and the exit status is 1. All of them take over two hours on two cores; `fuzz` and `asan` need a
+failed, and the exit status is 1. All of them take over two hours on two cores; `fuzz` needs a
 nightly compiler and cargo-fuzz, `coverage` cargo-tarpaulin, `syscalls` strace.
 
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
@@ -201,12 +201,7 @@ RUNS = {
     ),
     "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
     "fuzz": {"command": "cargo +nightly fuzz run TARGET", "build": False, "run": fuzz},
-    "asan": script(
-        "cargo +nightly test --target x86_64-unknown-linux-gnu --lib --no-default-features -- engine::memtable vfs::os",
-        PASSED,
-        ("tests", "failed"),
-        {"RUSTFLAGS": "-Zsanitizer=address"},
-    ),
+    "asan": script(".ci/asan", PASSED, ("tests", "failed")),
     "coverage": {
         "command": f"cargo {TARPAULIN}",
         "build": False,

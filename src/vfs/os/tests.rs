@@ -171,9 +171,7 @@ fn a_reader_changes_nothing() -> Result<()> {
 fn is_cached(path: &Path, offset: u64) -> bool {
     use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
     let (file, mut state) = (fs::File::open(path).expect("open"), 0);
-    // SAFETY: sysconf only reads a setting.
-    let page_size = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
-    let (start, anywhere) = (offset - offset % page_size, std::ptr::null_mut());
+    let (start, anywhere) = (offset - offset % page_size(), std::ptr::null_mut());
     // SAFETY: the new mapping of one page is never accessed, and `state` has room for the answer about that page.
     unsafe {
         let page =
@@ -182,6 +180,13 @@ fn is_cached(path: &Path, offset: u64) -> bool {
         munmap(page, 1).expect("munmap");
     }
     state & 1 == 1
+}
+
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "sysconf has no safe wrapper")]
+fn page_size() -> u64 {
+    // SAFETY: sysconf only reads a setting.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as u64 }
 }
 
 /// Without advice, a read triggers readahead. With `Advice::Scattered`, only the requested page is
@@ -213,13 +218,13 @@ fn advice_decides_what_is_fetched() -> Result<()> {
             holds()
         })
     };
-    assert!(eventually(&|| is_cached(&path, 4096)));
+    assert!(eventually(&|| is_cached(&path, page_size())));
     assert!(eventually(&forget));
     let file = OsVfs.open(&path, Access::Read)?;
     file.advise(Advice::Scattered);
-    for offset in [0, 4096, 8192, 500_000] {
+    for offset in [0, page_size(), 2 * page_size(), 500_000] {
         file.read_at(&mut byte, offset)?;
-        assert!(is_cached(&path, offset) && !is_cached(&path, offset + 4096), "{offset}");
+        assert!(is_cached(&path, offset) && !is_cached(&path, offset + page_size()), "{offset}");
     }
     file.advise(Advice::Next { offset: 700_000, size: 100_000 });
     let fetched = || (700_000..800_000).step_by(4096).all(|offset| is_cached(&path, offset));

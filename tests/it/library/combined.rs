@@ -190,3 +190,37 @@ fn a_wal_is_not_preallocated_far_beyond_the_memtable_size() -> Result<()> {
     assert!(count == 1 && size < 1500 << 10, "{count} WALs with {size} bytes");
     Ok(())
 }
+
+/// The full compaction removes the manifest that recorded the first ingest.
+#[test]
+fn a_position_after_a_forgotten_ingest_is_too_old_and_not_from_a_restore() -> Result<()> {
+    let db = options_on(&SimVfs::new()).open(DIR)?;
+    let ingest = |value: &str| {
+        let mut ingest = db.ingest_writer()?;
+        ingest.put("tide", value)?;
+        ingest.commit()
+    };
+    ingest("low")?;
+    let position = db.position()?;
+    ingest("high")?;
+    db.compact_all()?;
+    let error = db.changes_since(position).expect_err("a resync");
+    assert!(matches!(error, Error::BeginAgain(it) if it.contains("no longer retained")), "{error}");
+    Ok(())
+}
+
+/// The flush worker runs only when a writer waits for it.
+#[test]
+fn a_second_memtable_waits_for_its_flush_only_if_the_block_cache_has_room() -> Result<()> {
+    for (reads, most_waiting) in [(0, 2), (400, 1)] {
+        let options = options_on(&SimVfs::new()).compression(Compression::None);
+        let db = options.memory_size(2 << 20).memtable_size(512 << 10).open(DIR)?;
+        let put = |number: u32| db.put_buffered(number.to_be_bytes(), [1; 4000]);
+        (0..400).try_for_each(|number| put(number).map(drop))?;
+        db.compact_all()?;
+        (0..reads).try_for_each(|number: u32| db.get(number.to_be_bytes()).map(drop))?;
+        let waiting = (400..800).map(|number| put(number).map(|_| db.stats().immutable_memtables));
+        assert_eq!(waiting.collect::<Result<Vec<_>>>()?.into_iter().max(), Some(most_waiting));
+    }
+    Ok(())
+}

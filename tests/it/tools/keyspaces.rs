@@ -294,3 +294,15 @@ fn prefixes_end_at_a_separator_and_the_largest_come_first() {
     place.run(["du", "--by-prefix", ""]).expect(2).stderr_has("takes a separator");
     place.run(["du", "--by-prefix", "2", "--depth", "2"]).expect(2).stderr_has("needs a separator");
 }
+
+#[test]
+fn a_keyspace_without_a_name_can_be_given_one() {
+    let place = TestDir::with(&[("ada", "plain")]);
+    let db = beachdb::Db::open(place.db()).expect("a store");
+    db.put("#2".parse::<beachdb::Keyspace>().expect("a number").key("crab"), "red").expect("a put");
+    drop(db);
+    place.run(["keyspaces"]).expect(0).prints("default\n#2\n");
+    place.run(["keyspaces", "--set-name", "#3", "events"]).expect(2).stderr_has("it has no keys");
+    place.run(["keyspaces", "--set-name", "#2", "events"]).expect(0);
+    place.run(["--in", "events", "get", "crab"]).expect(0).prints("red\n");
+}

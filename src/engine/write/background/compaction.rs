@@ -431,6 +431,12 @@ impl StoreWriter {
     }
 
     pub(crate) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
+        let mut state = self.compactions.state.lock();
+        if state.failures == 0 {
+            // End the delay that follows a change of compression.
+            state.retry_at_us = 0;
+        }
+        drop(state);
         let damaged = || self.compactions.state.lock().stopped;
         let closing = || self.compactions.is_closing();
         let failed = || self.has_background_error() || self.poison.is_set() || damaged();
