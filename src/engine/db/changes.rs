@@ -287,8 +287,7 @@ impl Changes {
     fn validate_position(&mut self) -> Result<Option<Error>> {
         let ChangePosition { seqno, log, history, trail } = self.at;
         let Some(log_state) = self.durable.history.logs.get(&log) else {
-            let is_forgotten =
-                self.durable.history.logs.keys().next().is_some_and(|oldest| log < *oldest);
+            let is_forgotten = log < self.durable.logs_known_from;
             return Ok(Some(if is_forgotten { too_old() } else { replaced() }));
         };
         let is_found = match (trail.last, trail.checksum) {

@@ -13,7 +13,7 @@
 
 use std::alloc::{self, Layout};
 use std::ptr::{self, NonNull};
-use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -29,6 +29,11 @@ const CHUNK_SIZE_MAX: usize = 1 << 20;
 /// wasted.
 const BIG_SIZE: usize = CHUNK_SIZE_MAX / 8;
 
+/// An arena with allocations of this size returns its pages to the kernel when it is dropped. Large
+/// values fragment the allocator's heap, so that the process would keep a whole memtable's worth of
+/// freed memory. With small values the next memtable reuses the chunks, which is faster.
+const LARGE_SIZE: usize = 4 << 10;
+
 /// The size of a cache line. Chunks and nodes are aligned to it.
 pub(super) const LINE_SIZE: usize = 64;
 
@@ -43,6 +48,8 @@ struct Chunk {
 pub(super) struct Arena {
     newest: AtomicPtr<Chunk>,
     allocated: AtomicU64,
+    /// Whether an allocation of at least `LARGE_SIZE` bytes has started a chunk.
+    has_large: AtomicBool,
     /// Buffers that were filled elsewhere and are now owned by the arena. Only the writer takes
     /// this lock.
     adopted: Mutex<Vec<Vec<u8>>>,
@@ -78,8 +85,8 @@ unsafe impl Send for Bump {}
 impl Arena {
     /// Creates an empty arena and its only allocator.
     pub(super) fn new() -> (Arena, Bump) {
-        let (newest, allocated, adopted) = Default::default();
-        let arena = Arena { newest, allocated, adopted };
+        let (newest, allocated, has_large, adopted) = Default::default();
+        let arena = Arena { newest, allocated, has_large, adopted };
         let (low, high) = (ptr::null_mut(), ptr::null_mut());
         let bump = Bump { low, high, chunk_size: CHUNK_SIZE_MIN, used: 0 };
         (arena, bump)
@@ -88,6 +95,10 @@ impl Arena {
     /// Total size of all chunks, used or not.
     pub(super) fn allocated(&self) -> u64 {
         self.allocated.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_large(&self) -> bool {
+        self.has_large.load(Ordering::Relaxed)
     }
 
     /// Adds a chunk with at least `size` usable bytes; returns their start and end.
@@ -128,6 +139,9 @@ impl Drop for Arena {
             // references into the arena are left.
             unsafe {
                 let Chunk { older, layout } = chunk.read();
+                if *self.has_large.get_mut() && layout.size() > BIG_SIZE {
+                    pages::release(std::slice::from_raw_parts_mut(chunk.cast(), layout.size()));
+                }
                 alloc::dealloc(chunk.cast(), layout);
                 chunk = older;
             }
@@ -145,6 +159,9 @@ impl Bump {
     pub(super) fn bytes(&mut self, arena: &Arena, size: usize) -> NonNull<u8> {
         self.used += size as u64;
         if size > self.remaining() {
+            if size >= LARGE_SIZE {
+                arena.has_large.store(true, Ordering::Relaxed);
+            }
             if size > BIG_SIZE {
                 return non_null(arena.add(size).0);
             }

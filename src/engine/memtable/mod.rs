@@ -200,6 +200,11 @@ impl Memtable {
         self.tree.allocated() + self.hash_index.get().map_or(0, HashIndex::size)
     }
 
+    /// Whether values of several kilobytes make up a noticeable part of the memtable.
+    pub(crate) fn has_large_values(&self) -> bool {
+        self.tree.has_large_entries()
+    }
+
     /// Number of entries, tombstones included.
     #[must_use]
     pub fn entries(&self) -> u64 {

@@ -82,6 +82,10 @@ impl BPlusTree {
         (tree, TreeWriter { bump, last })
     }
 
+    pub(super) fn has_large_entries(&self) -> bool {
+        self.arena.has_large()
+    }
+
     /// Total size of all chunks, used or not.
     pub(super) fn allocated(&self) -> u64 {
         self.arena.allocated()

@@ -33,6 +33,8 @@ pub(crate) struct MemoryBudget {
     memtable_bytes: AtomicU64,
     /// Memory used by the range tombstones of SSTables.
     range_bytes: AtomicU64,
+    /// Memory that the allocator wastes on large values. It stays reserved once they have occurred.
+    overhead_bytes: AtomicU64,
     /// Memory reserved for the application.
     reserved_bytes: AtomicU64,
     tables: EvictionQueue<TableFile>,
@@ -54,6 +56,7 @@ impl MemoryBudget {
             stats: Arc::default(),
             memtable_bytes: AtomicU64::new(0),
             range_bytes: AtomicU64::new(0),
+            overhead_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
             tables: EvictionQueue::default(),
             files: EvictionQueue::default(),
@@ -74,6 +77,9 @@ impl MemoryBudget {
         let bytes = waiting.fold(active, u64::saturating_add);
         let usual = self.memtable_size.saturating_mul(2).min(self.memory_size / 2);
         self.memtable_bytes.store(bytes.max(usual), Ordering::Relaxed);
+        if superversion.immutables.iter().any(|waiting| waiting.memtable.has_large_values()) {
+            self.overhead_bytes.store(self.memory_size / 8, Ordering::Relaxed);
+        }
         let range_bytes = superversion.version.ranges_size.load(Ordering::Relaxed);
         self.range_bytes.store(range_bytes, Ordering::Relaxed);
         self.resize_block_cache();
@@ -98,7 +104,8 @@ impl MemoryBudget {
 
     /// The memory that is left for open SSTables and the block cache.
     fn unreserved(&self) -> u64 {
-        let taken = [&self.memtable_bytes, &self.reserved_bytes, &self.range_bytes];
+        let taken =
+            [&self.memtable_bytes, &self.reserved_bytes, &self.range_bytes, &self.overhead_bytes];
         let taken = taken.map(|bytes| bytes.load(Ordering::Relaxed));
         taken.into_iter().fold(self.memory_size, u64::saturating_sub)
     }

@@ -12,7 +12,8 @@ pub(super) mod manifest;
 pub(super) mod notifier;
 mod purge;
 mod queue;
-#[cfg(all(test, unix))] // Wine cannot unwind the stacks of loom's coroutines.
+#[cfg(test)]
+#[cfg(unix)] // Wine cannot unwind the stacks of loom's coroutines.
 mod queue_tests;
 pub(super) mod request;
 mod savepoints;

@@ -138,6 +138,7 @@ fn request(key: &str) -> Request {
 }
 
 /// Runs each function on a thread of its own, in every interleaving with a few preemptions.
+#[allow(clippy::arc_with_non_send_sync, reason = "`loom` runs all its threads on one real thread")]
 fn in_every_order(threads: [fn(&Store); 3]) {
     let superversion = Arc::new(SuperVersion {
         memtable: Memtable::new().0,

@@ -100,7 +100,7 @@ pub(crate) fn run(seed: u64, steps: usize) -> Result<(), Violation> {
             set_back_ms: AtomicU64::new(0),
         }),
         retains_wals: random.below(4) > 0,
-        is_restless: seed % 3 == 0,
+        is_restless: seed.is_multiple_of(3),
         random,
         consumers: Default::default(),
         saved: None,
@@ -385,9 +385,9 @@ mod tests {
     #[test]
     fn a_copy_is_exact_or_its_consumer_is_told_to_resync() {
         let failed = |seed| super::run(seed, 120).err().map(|broken| (seed, broken));
-        // Each of the four extra seeds covers a way of restoring a directory that the other seeds
-        // miss.
-        let seeds = (0..by_tier(10, 300)).chain([376, 594, 736, 1388]);
+        // Each extra seed covers a way of restoring a directory, or of forgetting a WAL, that the
+        // other seeds miss.
+        let seeds = (0..by_tier(10, 300)).chain([376, 594, 736, 1388, 1686]);
         assert_eq!(seeds.filter_map(failed).take(5).collect::<Vec<_>>(), []);
     }
 }

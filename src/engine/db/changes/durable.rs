@@ -43,6 +43,8 @@ pub(super) struct DurableHistory {
     pub(super) ingests: VecDeque<PastIngest>,
     /// The manifests that recorded the ingests before this sequence number are gone, or not read.
     pub(super) ingests_known_from: SeqNo,
+    /// Likewise for the WALs before this number. `history` may still list some of them.
+    pub(super) logs_known_from: FileNumber,
     /// All WAL data before this file number and offset is on stable storage.
     pub(super) synced: (FileNumber, u64),
     /// The manifest file and offset up to which edits have been read.
@@ -79,8 +81,7 @@ impl DurableHistory {
         }
         let mut durable = DurableHistory { ahead: dir.log(log)?, ..DurableHistory::default() };
         durable.ahead.tail.offset = durable.ahead.tail.offset.max(offset);
-        durable.apply_edit(oldest);
-        durable.ingests_known_from = durable.history.flushed;
+        durable.start_at(oldest);
         Ok(durable)
     }
 
@@ -153,8 +154,7 @@ impl DurableHistory {
                 // Start again from the WALs that this edit lists. The edits that tracked the other
                 // WALs have been removed.
                 self.history.logs.clear();
-                self.apply_edit(first);
-                self.ingests_known_from = self.history.flushed;
+                self.start_at(first);
                 return Ok(true);
             }
             next = previous_first_edit(dir, &first)?;
@@ -174,6 +174,13 @@ impl DurableHistory {
             self.apply_edit(next_edit(&mut manifest)?.ok_or_else(too_old)?);
         }
         Ok(())
+    }
+
+    /// Applies the first edit of a manifest, without the edits of the earlier manifests.
+    fn start_at(&mut self, first: PositionedEdit) {
+        self.logs_known_from = first.edit.next_file.unwrap_or_default();
+        self.apply_edit(first);
+        self.ingests_known_from = self.history.flushed;
     }
 
     fn apply_edit(&mut self, PositionedEdit { end, trail, edit, encoded }: PositionedEdit) {
