@@ -30,6 +30,9 @@ pub(crate) const DATABASES: usize = 16;
 /// The reserve is capped at a quarter of the disk.
 const DISK_RESERVE: u64 = 256 << 20;
 
+/// The disk space that a flush needs besides the size of the memtables, in bytes.
+const FLUSH_MARGIN: u64 = 1 << 20;
+
 /// File descriptors reserved for uses other than clients, mostly SSTables.
 const OTHER_FILES: u64 = 1200;
 
@@ -346,8 +349,12 @@ impl ServerState {
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
                 tracing::error!("the disk is nearly full: keys can only be read and deleted");
-                // A flush frees the WAL, which may hold mostly overwritten values.
-                self.wants_flush.store(true, Ordering::Release);
+                // A flush frees the WAL, which may hold mostly overwritten values. It needs room for
+                // a new WAL and an SSTable first.
+                let needed = self.db.stats().memtable_bytes + FLUSH_MARGIN;
+                if self.db.disk_space().is_some_and(|(free, _)| free >= needed) {
+                    self.wants_flush.store(true, Ordering::Release);
+                }
             }
             (true, false) => tracing::info!("the disk has enough free space again"),
             _ => {}

@@ -37,11 +37,13 @@ counts! {
 
 /// The totals of a campaign, and how often the engine used each of its shortcuts.
 #[derive(Clone, Copy, Debug, Default)]
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` uses it"))]
 pub(crate) struct ProbedCounts {
     pub(crate) counts: MixedCounts,
     uses: [u64; Probe::COUNT],
 }
 
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` uses it"))]
 impl ProbedCounts {
     /// Runs a history once.
     pub(crate) fn run(setup: &TestCase) -> Result<ProbedCounts, Box<Artifact>> {

@@ -191,18 +191,17 @@ fn a_wal_is_not_preallocated_far_beyond_the_memtable_size() -> Result<()> {
     Ok(())
 }
 
-/// The full compaction removes the manifest that recorded the first ingest.
+/// The manifest that recorded the ingests contains a deleted key, so the full compaction removes it.
 #[test]
 fn a_position_after_a_forgotten_ingest_is_too_old_and_not_from_a_restore() -> Result<()> {
     let db = options_on(&SimVfs::new()).open(DIR)?;
-    let ingest = |value: &str| {
-        let mut ingest = db.ingest_writer()?;
-        ingest.put("tide", value)?;
-        ingest.commit()
-    };
-    ingest("low")?;
+    let mut ingest = db.ingest_writer()?;
+    ingest.put("tide", "low")?;
+    ingest.commit()?;
     let position = db.position()?;
-    ingest("high")?;
+    let mut ingest = db.ingest_writer()?;
+    ingest.delete("tide")?;
+    ingest.commit()?;
     db.compact_all()?;
     let error = db.changes_since(position).expect_err("a resync");
     assert!(matches!(error, Error::BeginAgain(it) if it.contains("no longer retained")), "{error}");

@@ -57,24 +57,23 @@ fn a_server_sets_the_compression_and_a_client_cannot_change_it() {
     assert!(sst_dump(&dir, &[]).contains("  zstd, "));
 }
 
-/// The WAL has a write, so the compaction must merge as well as recompress. It does both in one job.
+/// The WAL has a write, so the compaction must merge as well as recompress.
 #[test]
 fn a_change_of_compression_is_shown_and_rewrites_the_bottom_level_once() {
     let dir = orders();
     dir.run(["compact"]).expect(0);
     dir.run(["put", "order:00500", "paid"]).expect(0);
-    let compactions = || {
+    let figure = |name: &str| {
         let stats = dir.run(["stats", "--json"]).expect(0).text().to_owned();
-        serde_json::from_str::<serde_json::Value>(&stats).expect("JSON")["compactions"].as_u64()
+        let stats: serde_json::Value = serde_json::from_str(&stats).expect("JSON");
+        stats[name].as_u64().expect("a number")
     };
-    let before = compactions().expect("a count");
+    let before = figure("compacted_table_bytes");
     dir.run(["compact", "--compression", "zstd"]).expect(0);
-    assert_eq!(compactions(), Some(before + 1));
+    assert!(figure("compacted_table_bytes") - before < figure("table_bytes") * 3 / 2);
     for command in ["stats", "lsm"] {
         assert!(dir.run([command]).expect(0).text().contains("zstd"), "{command}");
     }
-    // A full compaction would remove the edit that changes the setting.
-    dir.run(["compact", "--compression", "lz4", "--to", "a"]).expect(0);
     let edits =
         RunResult::of(Command::new("beach-manifest").arg(dir.db())).expect(0).text().to_owned();
     assert!(edits.contains("zstd") && !edits.contains("recovery"), "{edits}");

@@ -15,6 +15,7 @@ const KEYS: usize = 2400;
 const TABLE_SIZE: u64 = 240_000;
 
 /// For one seed in twenty, returns a history that leaves one SSTable with a dictionary.
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` uses it"))]
 pub(crate) fn history(seed: u64) -> Option<TestCase> {
     // These seeds select Zstandard.
     (cfg!(feature = "zstd") && seed % 20 == 2).then(|| {
