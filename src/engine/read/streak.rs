@@ -43,7 +43,7 @@ struct Streak {
     memtable: Arc<Memtable>,
     /// The number of newer memtables.
     depth: usize,
-    /// What the cursor sees of this memtable.
+    /// The horizon at which the cursor reads this memtable.
     horizon: ReadHorizon,
     /// The last sequence number of the data below the memtable.
     older_seqno: SeqNo,

@@ -1,4 +1,4 @@
-//! What a thread does in the commit queue: it waits, or it commits a group as its leader.
+//! A thread in the commit queue either waits, or commits a group as its leader.
 //!
 //! However a commit ends, its leader passes leadership on or releases it. A panic poisons the store
 //! and fails the group.

@@ -16,7 +16,7 @@ use crate::runtime::inline::InlineRuntime;
 use crate::vfs::sim::CrashPlan;
 use crate::{Durability, Iter, Transaction};
 
-/// What a queued transaction has read, and the number of batches that it must have seen.
+/// The scans of queued transactions, each with the number of batches that it must have seen.
 type Reads = Arc<Mutex<Vec<(usize, crate::Result<Pairs>)>>>;
 
 impl HistoryRunner {
