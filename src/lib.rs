@@ -88,6 +88,8 @@ pub mod lab;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod live;
+#[cfg(feature = "cli")]
+mod operation;
 #[cfg(any(feature = "cli", feature = "site"))]
 #[doc(hidden)]
 pub mod page;

@@ -47,7 +47,7 @@ pub(crate) fn line(out: &Output, found: &Finding) -> String {
     }
     line += &format!("{}: {}", place(&found.path, found.offset, found.size), found.detail());
     if let Some((first, last)) = &found.keys {
-        line += &format!(" [\"{}\" .. \"{}\"]", out.key(first), out.key(last));
+        line += &format!(" [\"{}\" .. \"{}\"]", out.data.key(first), out.data.key(last));
     }
     if let Some(next) = next_step(found) {
         line += &format!("; run: {next}");

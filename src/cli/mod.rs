@@ -10,9 +10,13 @@ pub(crate) mod bulk;
 pub(crate) mod commands;
 #[cfg(not(target_family = "wasm"))]
 pub mod crash;
+#[cfg(all(feature = "server", unix))]
+mod demo_server;
 pub mod dump;
 pub(crate) mod exit;
 pub(crate) mod finding;
+mod input;
+mod inspection;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod local_cluster;
 #[cfg(target_family = "wasm")]
@@ -23,8 +27,11 @@ mod path_advice;
 pub(crate) mod progress;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod raft_log;
+mod range;
+mod records;
 pub(crate) mod scratch;
 pub(crate) mod signals;
+mod store;
 mod text_table;
 mod units;
 pub(crate) mod view;

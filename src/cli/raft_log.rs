@@ -11,7 +11,7 @@ pub(crate) fn print(key: &[u8], value: &[u8], out: &mut Output) -> CliResult<boo
     let Some(entry) = ShownEntry::read(key, value) else { return Ok(false) };
     match out.is_json() {
         true => report(&entry, out)?,
-        false => out.line(format_args!("{}\t{}", out.encode(key), line(&entry, out)))?,
+        false => out.line(format_args!("{}\t{}", out.data.encode(key), line(&entry, out)))?,
     }
     // NDJSON output includes the raw pair as well.
     Ok(!out.is_json())
@@ -26,11 +26,11 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
     let head = format!("term {term}, by {leader}");
     let Some(batch) = batch else { return format!("{head}: about the cluster") };
     let shown = |op: Op<'_>| {
-        let (key, (_, value)) = (out.key(op.key()), Attributes::of(op.kind(), op.value()));
+        let (key, (_, value)) = (out.data.key(op.key()), Attributes::of(op.kind(), op.value()));
         match op {
             Op::Delete { .. } => format!("del {key}"),
             Op::DeleteRange { .. } => format!("del {key} and more"),
-            _ => format!("put {key} = {}", out.value(value)),
+            _ => format!("put {key} = {}", out.data.value(value)),
         }
     };
     let mut ops: Vec<String> = batch.ops().take(SHOWN_MAX).map(shown).collect();
@@ -44,7 +44,7 @@ pub(crate) fn line(entry: &ShownEntry, out: &Output) -> String {
 pub(crate) fn report(entry: &ShownEntry, out: &mut Output) -> CliResult<()> {
     let ShownEntry { index, leader, term, batch } = entry;
     for op in batch.iter().flat_map(|batch| batch.ops()) {
-        let op = out.op_fields(op);
+        let op = out.data.op_fields(op);
         out.report(fields!("proposed", index, term, leader, ..op))?;
     }
     Ok(())

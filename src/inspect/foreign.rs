@@ -12,12 +12,16 @@
 //!   number wins.
 
 mod backup;
+#[cfg(feature = "cli")]
+pub(crate) mod browser_storage;
 mod check;
 mod discover;
 mod doctor;
 mod family;
 mod files;
 pub(crate) mod indexeddb;
+#[cfg(feature = "cli")]
+pub(crate) mod javascript;
 pub mod journal;
 pub(crate) mod merge;
 pub(crate) mod nearby;

@@ -3,7 +3,7 @@
 use super::commands::{UNDONE, UNMET};
 use super::dataset::NAME_SIZE_MAX;
 use super::resp::client::{RespValue, write_request};
-use crate::text::operation::{BatchEnd, OperationResult, PendingBatch};
+use crate::operation::{BatchEnd, OperationResult, PendingBatch};
 
 /// A batch is sent in chunks of about this many bytes. The replies to one chunk are read before the
 /// next chunk is sent.

@@ -9,9 +9,10 @@ use rmpv::Value as Packed;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
-use super::browser_storage::{self, local_storage};
 use super::json::{compact, shown, shown_unquoted};
 use super::typed_key;
+use crate::inspect::foreign::browser_storage;
+use crate::inspect::foreign::browser_storage::local_storage;
 use crate::inspect::utc;
 
 /// The format in which a program stored a key or value.
@@ -54,10 +55,7 @@ impl ValueDecoder {
                 let text = String::from_utf8(compact(value.get().as_bytes())).ok()?;
                 RawValue::from_string(text).ok()
             }
-            ValueDecoder::Text => match browser_storage::possible_record_value(bytes) {
-                Some(value) => RawValue::from_string(value.json).ok(),
-                None => to_raw_value(&extract_strings(bytes)?).ok(),
-            },
+            ValueDecoder::Text => browser_storage::embedded_text(bytes),
             other => to_raw_value(&other.value(bytes)?).ok(),
         }
     }
@@ -172,23 +170,6 @@ fn time(number: i64) -> Option<Value> {
         _ => number / 1_000_000,
     };
     Some(utc(ms).into())
-}
-
-/// Extracts the runs of three or more printable characters, and joins them with spaces.
-pub(super) fn extract_strings(bytes: &[u8]) -> Option<String> {
-    // Zeros that alternate with letters are the high bytes of UTF-16 code units.
-    let is_half = |at: usize| {
-        let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
-        let is_between = [-1, 1].into_iter().all(|by| near(by) >= Some(b' '));
-        bytes[at] == 0 && is_between && (near(-2) == Some(0) || near(2) == Some(0))
-    };
-    let narrow: Vec<u8> = (0..bytes.len()).filter(|at| !is_half(*at)).map(|at| bytes[at]).collect();
-    let latin = |byte: &u8| if (0xc0..0xff).contains(byte) { char::from(*byte) } else { '\0' };
-    let chunks = narrow.utf8_chunks();
-    let all: String =
-        chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().map(latin))).collect();
-    let pieces: Vec<_> = all.split(char::is_control).filter(|it| it.chars().count() > 2).collect();
-    (!pieces.is_empty()).then(|| pieces.join(" "))
 }
 
 fn msgpack_to_json(value: &Packed) -> Value {

@@ -1,7 +1,6 @@
 //! Text formats for bytes, times and reports, shared by the tools and the server.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
-pub(crate) mod browser_storage;
 pub(crate) mod changes;
 pub(crate) mod charset;
 pub(crate) mod datetime;
@@ -9,9 +8,7 @@ pub mod decoded;
 pub mod encode;
 pub(crate) mod expiry;
 pub(crate) mod glob;
-pub(crate) mod javascript;
 pub(crate) mod json;
-pub(crate) mod operation;
 mod typed_key;
 
 use std::time::Duration;

@@ -38,7 +38,7 @@ use crate::cli::plural;
 use crate::text::excerpt;
 use crate::text::json::RawFields;
 
-pub(crate) use crate::text::operation::{Operation, Record, check_sizes, parse_operation};
+pub(crate) use crate::operation::{Operation, Record, check_sizes, parse_operation};
 pub(crate) use lines::Lines;
 pub(crate) use sheet::SheetArgs;
 pub(crate) use writer::{DumpStyle, DumpWriter};

@@ -6,9 +6,9 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, list_first_names};
+use crate::operation::{record, whole_number};
 use crate::text::excerpt;
 use crate::text::json::{self, RawFields};
-use crate::text::operation::{record, whole_number};
 
 pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
     let fields = RawFields::parse(line)?;

@@ -9,9 +9,10 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::json;
 
-use super::store_kind::StoreKind;
-use super::{foreign, store};
 use crate::cli::args::StatsArgs;
+use crate::cli::store;
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, CliResult, CommandError, Nullable, Output, Status, TextTable, fields, plural, size,
 };
@@ -25,7 +26,7 @@ pub(super) use lsm::{lsm, print_levels, print_lsm};
 /// Flushes the data that is only in the WAL to an SSTable.
 pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
     #[cfg(all(feature = "server", unix))]
-    if let Some(counts) = super::remote::RemoteStore::compact(args, &[b"LOG"])? {
+    if let Some(counts) = crate::cli::store::remote::RemoteStore::compact(args, &[b"LOG"])? {
         return out.end(Status::Done, fields!(tables: counts.first()));
     }
     let db = store::open_writer(args, false, out)?;
@@ -40,7 +41,7 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
     store::warn_of_missing_parent(target, out);
     #[cfg(all(feature = "server", unix))]
-    super::staleness::warn_if_stale(args.store.dir()?, out);
+    crate::cli::store::staleness::warn_if_stale(args.store.dir()?, out);
     let made = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);

@@ -2,14 +2,15 @@
 
 use std::io::BufRead;
 
-use super::batches::BatchWriter;
-use super::input::{self, to_command_error};
-use super::store;
 use crate::SeqNo;
 use crate::cli::args::ApplyArgs;
 use crate::cli::bulk::{InputError, Lines, Operation, parse_operation};
+use crate::cli::input;
+use crate::cli::input::to_command_error;
+use crate::cli::store;
+use crate::cli::store::batches::BatchWriter;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
-use crate::text::operation::{BatchEnd, Conditions, PendingBatch};
+use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
@@ -105,7 +106,7 @@ impl Applier<'_> {
                 for result in &results {
                     match &result.key {
                         _ if is_json => out.ndjson(result.fields())?,
-                        Some(key) => out.line(out.user_key(key))?,
+                        Some(key) => out.line(out.data.user_key(key))?,
                         None => out.line(result.sum.unwrap_or_default())?,
                     }
                 }
@@ -123,7 +124,7 @@ impl Applier<'_> {
                     out.ndjson(fields!("unmet", line, key: ByteString(key)))?;
                 } else {
                     let what = "does not meet the condition; nothing of its batch was written";
-                    out.hint(format_args!("line {line}: {} {what}", out.user_key(key)));
+                    out.hint(format_args!("line {line}: {} {what}", out.data.user_key(key)));
                 }
             }
             BatchEnd::Refused(line, why) => return Err(line_error(line, &why)),

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use super::{check, store};
+use super::check;
 use crate::Error;
 use crate::backup::{self, BackupDir};
 use crate::cli::args::BackupArgs;
+use crate::cli::store;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
@@ -17,7 +18,7 @@ pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -
     let (store, dir) = (args.store.dir()?, backup_args.destination.path());
     store::warn_of_missing_parent(dir, out);
     #[cfg(all(feature = "server", unix))]
-    super::staleness::warn_if_stale(store, out);
+    crate::cli::store::staleness::warn_if_stale(store, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
         store::read(args, out, |db| {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::store;
+use crate::cli::store;
 use crate::cli::{Args, CliResult, Output, Status, fields};
 use crate::text::changes::ChangeLines;
 
@@ -21,7 +21,7 @@ pub(super) fn changes(
     feed.kind = out.is_json().then_some("op");
     let mut has_synced = false;
     #[cfg(all(feature = "server", unix))]
-    let mut monitor = super::staleness::FeedMonitor::default();
+    let mut monitor = crate::cli::store::staleness::FeedMonitor::default();
     loop {
         let (change, mut lines) = (feed.changes.next().transpose()?, Vec::new());
         match &change {

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use super::foreign;
-use super::store_kind::StoreKind;
 use crate::cli::output::{GREEN, RED};
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, ByteString, CliResult, Output, ProgressBar, Status, TextTable, counted, fields, finding,
     plural, size,

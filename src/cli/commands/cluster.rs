@@ -6,9 +6,9 @@ pub(crate) mod progress;
 use std::io;
 use std::sync::Arc;
 
-use super::demo_server::DemoServerArgs;
-use super::store;
+use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::local_cluster::parse_status;
+use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{DetailedStatus, leave};
 use crate::server::{RespClient, RespValue};

@@ -3,11 +3,11 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use super::key_writer::{IfMissing, KeyWriter};
 use super::kv::{end_conditional, key_to_write};
-use super::range;
-use super::store_kind::StoreKind;
 use crate::cli::args::DelArgs;
+use crate::cli::range;
+use crate::cli::store::key_writer::{IfMissing, KeyWriter};
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, CliResult, CommandError, Encoding, Output, Status, encode, fields, plural, quoted,
 };
@@ -74,7 +74,7 @@ fn del_matching(
     if pattern.is_empty() {
         return Err(CommandError::Usage("--match is empty; is a variable unset?".to_owned()));
     }
-    if out.key_decoder().is_some() {
+    if out.data.key_decoder().is_some() {
         // With a key decoder, `scan --match` lists other keys than this command would delete.
         let what = "del --match cannot match decoded keys; leave out --decode and --decode-keys";
         return Err(CommandError::Usage(what.to_owned()));
@@ -99,7 +99,7 @@ fn hint_how_to_undo(args: &Args, range: &KeyRange, seq: u64, out: &mut Output) -
     let (mut described, mut selection, mut is_escaped) = (Vec::new(), String::new(), false);
     for (name, description, key) in bounds {
         let Some(key) = key else { continue };
-        described.push(format!("{description} \"{}\"", out.user_key(key)));
+        described.push(format!("{description} \"{}\"", out.data.user_key(key)));
         let text = Encoding::Escape.encode(key);
         is_escaped |= text.as_bytes() != key;
         selection += &option(name, &text);

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::inspection::Inspection;
-use super::store::Catalog;
-use super::{foreign, merge, range};
 use crate::Keyspace;
 use crate::cli::args::DiffArgs;
+use crate::cli::inspection::Inspection;
 use crate::cli::output::{GREEN, RED, YELLOW};
+use crate::cli::range;
+use crate::cli::store::Catalog;
+use crate::cli::store::foreign;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::versions::KeyRange;
@@ -29,10 +30,10 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
     let mut inspection = Inspection::begin("diff", true, out);
-    let merge_override = merge::settings(args)?;
+    let merge_override = foreign::merge_settings(args)?;
     let mut totals = DiffTotals::default();
     for Pass { keyspaces, names } in passes(keyspace.as_ref(), &catalogs)? {
-        out.keyspaces = names;
+        out.data.keyspaces = names;
         let side = |at: usize, path: &Path| {
             let range = match keyspaces {
                 Some(keyspaces) => range::in_keyspace(keyspaces[at], range.clone()),
@@ -110,17 +111,16 @@ fn show_difference(
             // The operation that turns the first side into the second, as `apply` reads it.
             let op = if new.is_some() { "put" } else { "del" };
             let (value, attributes) = new.unzip();
-            let key = out.key_fields(key);
+            let key = out.data.key_fields(key);
             out.ndjson(fields!(op, ..key, value: value.map(ByteString), ..attributes))
         }
         DiffItem::Key { key, old: Some((old, before)), new: Some((new, after)) } => {
-            let changed =
-                fields!(..key: out.key_fields(key), old: ByteString(old), new: ByteString(new));
+            let changed = fields!(..key: out.data.key_fields(key), old: ByteString(old), new: ByteString(new));
             let (old_expires_ms, old_tag) =
                 (before.expires_ms, Some(before.tag).filter(|it| *it > 0));
             out.report(fields!("changed", ..changed, ..after, old_expires_ms, old_tag))?;
-            let values = [old, new].map(|value| out.value_of(Keyspace::split(key).1, value));
-            let shown = format!("~ {}\t{}", out.key(key), values.join(" -> "));
+            let values = [old, new].map(|value| out.data.value_of(Keyspace::split(key).1, value));
+            let shown = format!("~ {}\t{}", out.data.key(key), values.join(" -> "));
             let more = if old == new { ", other attributes" } else { "" };
             out.colored_line(YELLOW, &(shown + more), "")
         }
@@ -128,10 +128,11 @@ fn show_difference(
             let (kind, sign, color) =
                 if new.is_some() { ("added", '+', GREEN) } else { ("removed", '-', RED) };
             let (value, attributes) = new.or(old).unwrap_or_default();
-            let pair = fields!(..key: out.key_fields(key), value: ByteString(value), ..attributes);
+            let pair =
+                fields!(..key: out.data.key_fields(key), value: ByteString(value), ..attributes);
             out.report(fields!(t: kind, ..pair))?;
-            let value = out.value_of(Keyspace::split(key).1, value);
-            let shown = format!("{sign} {}\t{value}", out.key(key));
+            let value = out.data.value_of(Keyspace::split(key).1, value);
+            let shown = format!("{sign} {}\t{value}", out.data.key(key));
             out.colored_line(color, &shown, "")
         }
     }

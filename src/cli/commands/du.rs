@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use super::foreign;
-use super::inspection::Inspection;
-use super::store;
-use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::DuArgs;
+use crate::cli::inspection::Inspection;
+use crate::cli::store;
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, CliResult, CommandError, KeyFields, Output, TextTable, fields, plural, size,
 };
@@ -104,7 +104,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     };
     for sum in &largest {
         let is_whole = by_separator && Keyspace::split(&sum.prefix).1.is_empty();
-        row(sum, out.key(&sum.prefix) + if is_whole { "(no separator)" } else { "" });
+        row(sum, out.data.key(&sum.prefix) + if is_whole { "(no separator)" } else { "" });
         if out.is_json() {
             print_prefix(sum, out)?;
         }
@@ -144,9 +144,9 @@ fn print_prefix(sum: &PrefixSum, out: &mut Output) -> CliResult<()> {
     let PrefixSum { prefix, live, shadowed, tombstones } = sum;
     if !out.is_json() {
         let counts = [live, shadowed, tombstones].map(|it| format!("{}\t{}", it.count, it.bytes));
-        return out.line(format_args!("{}\t{}", counts.join("\t"), out.key(prefix)));
+        return out.line(format_args!("{}\t{}", counts.join("\t"), out.data.key(prefix)));
     }
-    let KeyFields { keyspace, key: prefix } = out.key_fields(prefix);
+    let KeyFields { keyspace, key: prefix } = out.data.key_fields(prefix);
     out.report(fields!("prefix", keyspace, prefix, ..sums: prefix_sums(sum)))
 }
 

@@ -5,9 +5,9 @@ mod served;
 
 use std::ffi::OsStr;
 
-use super::store;
 use crate::cli::args::{ExplainArgs, ExplainVerb};
 use crate::cli::output::BOLD;
+use crate::cli::store;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
 };

@@ -3,13 +3,13 @@
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
-use super::pairs::PairSource;
-use super::range;
-use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::DumpArgs;
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
+use crate::cli::range;
+use crate::cli::store::kind::StoreKind;
+use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, fields, plural,
 };

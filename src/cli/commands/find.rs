@@ -1,17 +1,17 @@
 //! `find`: lists every version of a key that is still on the disk.
 
+mod merged_values;
 mod view;
 
 use serde_json::json;
 
-use super::foreign;
-use super::inspection::Inspection;
-use super::merge::MergedValues;
-use super::records::RecordView;
-use super::store;
-use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::FindArgs;
+use crate::cli::inspection::Inspection;
+use crate::cli::records::RecordView;
+use crate::cli::store;
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields};
 use crate::inspect::find::{
     FindItem, KeyQuery, TableProducer, VersionFate, find_among, past_versions,
@@ -21,9 +21,10 @@ use crate::inspect::versions::{DeadReason, KeyVersion, VersionDetail, VersionPla
 use crate::inspect::{Period, Timeline, utc};
 use crate::text::glob;
 use crate::vfs::os::OsVfs;
+use merged_values::MergedValues;
 use view::FindView;
 
-pub(super) use view::short_place;
+pub(crate) use view::short_place;
 
 pub(super) fn find(
     args: &Args,
@@ -39,7 +40,7 @@ pub(super) fn find(
     let dir = args.store.dir()?;
     let (foreign, chosen) = foreign::open(args, kind, out)?.unzip();
     let (keyspace, now_ms) = chosen.map_or_else(|| store::catalog(args, dir, out), Ok)?;
-    let decoder = out.key_decoder();
+    let decoder = out.data.key_decoder();
     let head = match (options.is_pattern, decoder) {
         (false, _) => given.clone(),
         (true, None) => glob::literal_prefix(&given),
@@ -59,7 +60,7 @@ pub(super) fn find(
         FindItem::Progress(progress) => inspection.progress(progress),
         FindItem::Finding(finding) => inspection.finding(finding, out),
         FindItem::Version(version, state, maker) => {
-            out.begin_version(version, state);
+            out.data.begin_version(version, state);
             let context = (timeline, options.values);
             match &mut table {
                 Some(table) => table.print(out, version, state, timeline),
@@ -82,12 +83,12 @@ pub(super) fn find(
         find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))?
     };
     totals.returned += merged.finish(out)?;
-    out.summary(fields!(..totals, undecoded: out.undecoded_count()))?;
+    out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
     if let Some(table) = &table {
         table.end(out, totals)?;
     }
     if totals.versions == 0 && !out.is_json() && keyspace != Keyspace::NONEXISTENT {
-        let shown = out.key(&keyspace.key(given).into_stored()).to_string();
+        let shown = out.data.key(&keyspace.key(given).into_stored()).to_string();
         let part = if is_one { "--match '*PART*' finds keys by a substring, " } else { "" };
         out.hint(format_args!(
             "no version of {shown} in any file; {part}other keyspaces need --in, and compaction drops deleted keys"
@@ -106,10 +107,10 @@ fn version_line(
     maker: Option<&TableProducer>,
     (timeline, values): (&Timeline, bool),
 ) -> String {
-    let key = out.key(version.key);
+    let key = out.data.key(version.key);
     let (seqno, kind) = (version.seqno, version.kind);
     let value = match values && !kind.is_tombstone() {
-        true => out.value_of(Keyspace::split(version.key).1, version.value),
+        true => out.data.value_of(Keyspace::split(version.key).1, version.value),
         false => format!("{} bytes", version.value_size),
     };
     let place = long_place(&version.place);
@@ -130,7 +131,7 @@ fn version_line(
 }
 
 /// Formats the file of a version, and the version's exact position in that file.
-pub(super) fn long_place(place: &VersionPlace<'_>) -> String {
+pub(crate) fn long_place(place: &VersionPlace<'_>) -> String {
     let (VersionPlace { offset, position, table, .. }, path) = (place, place.path.display());
     match table {
         None => format!("{path} record at {offset:#x} operation {position}"),
@@ -164,8 +165,8 @@ fn details(out: &Output, version: &KeyVersion<'_>, values: bool) -> Vec<String> 
     details
         .extend(blob.map(|(path, offset)| format!("value in {} at {offset:#x}", path.display())));
     for (name, value) in columns {
-        let value = if values { out.value(value) } else { format!("{} bytes", value.len()) };
-        details.push(format!("column {}: {value}", out.encode(name)));
+        let value = if values { out.data.value(value) } else { format!("{} bytes", value.len()) };
+        details.push(format!("column {}: {value}", out.data.encode(name)));
     }
     details
 }
@@ -194,13 +195,13 @@ fn report_version(
     });
     out.report(fields!(
         "found",
-        ..key: out.key_fields(version.key),
+        ..key: out.data.key_fields(version.key),
         seqno: version.seqno,
         kind: if is_operand { json!("merge") } else { json!(version.kind) },
         value_size: version.value_size,
         value: value.map(ByteString),
-        decoded_key: out.decoded_key(Keyspace::split(version.key).1),
-        decoded: value.and_then(|value| out.decoded_of(Keyspace::split(version.key).1, value)),
+        decoded_key: out.data.decoded_key(Keyspace::split(version.key).1),
+        decoded: value.and_then(|value| out.data.decoded_of(Keyspace::split(version.key).1, value)),
         ..attributes: version.attributes,
         ..state,
         written: written(version, timeline),

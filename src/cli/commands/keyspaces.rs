@@ -1,8 +1,9 @@
 //! `keyspaces`: lists the keyspaces, deletes one, or restores a lost name.
 
-use super::store_kind::StoreKind;
-use super::{foreign, store};
 use crate::Keyspace;
+use crate::cli::store;
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 
 /// Lists the keyspaces that have keys, or all column families of another engine.

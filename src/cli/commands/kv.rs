@@ -7,18 +7,18 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use super::foreign::PairReader;
-use super::key_writer::{IfMissing, KeyWriter, RenameOutcome};
-use super::pairs::PairSource;
-use super::records::RecordView;
-use super::store_kind::StoreKind;
-use super::{input, range, store};
 use crate::cli::args::{ExpireArgs, GetArgs, IncrArgs, PutArgs, RenameArgs, ScanArgs};
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
+use crate::cli::records::RecordView;
+use crate::cli::store::foreign::PairReader;
+use crate::cli::store::key_writer::{IfMissing, KeyWriter, RenameOutcome};
+use crate::cli::store::kind::StoreKind;
+use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, bulk, encode, fields,
 };
+use crate::cli::{input, range, store};
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
 use crate::text::{expiry, glob};
@@ -70,7 +70,7 @@ pub(super) fn end_conditional(
     let seq = writer.close()?;
     if !written {
         let why = if had_value { "does not have that value" } else { "already exists" };
-        out.hint(format_args!("nothing changed: {} {why}", out.user_key(key)));
+        out.hint(format_args!("nothing changed: {} {why}", out.data.user_key(key)));
     }
     out.end(if written { Status::Done } else { Status::Negative }, fields!(seq, written))
 }
@@ -222,7 +222,7 @@ fn look_up(
 
 /// Prints a hint if another engine's store has several column families and none was selected.
 fn hint_at_other_families(args: &Args, out: &mut Output) {
-    if args.store.keyspace.is_none() && out.keyspaces.len() > 1 {
+    if args.store.keyspace.is_none() && out.data.keyspaces.len() > 1 {
         out.hint("this is the default column family; `keyspaces` lists the others, for --in");
     }
 }
@@ -286,8 +286,7 @@ fn print_value(
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
-        let decoded =
-            fields!(decoded_key: out.decoded_key(key), decoded: out.decoded_of(key, value));
+        let decoded = fields!(decoded_key: out.data.decoded_key(key), decoded: out.data.decoded_of(key, value));
         let (key, value) = (ByteString(key), ByteString(value));
         let (attributes, is_default) = (*attributes, is_default.then_some(true));
         return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
@@ -296,7 +295,7 @@ fn print_value(
         return out.bytes(value);
     }
     if args.common.decode.is_some() {
-        return out.line(out.value_of(key, value));
+        return out.line(out.data.value_of(key, value));
     }
     let unreadable = out.is_terminal() && !encode::is_text(value);
     match args.common.enc.or(unreadable.then_some(Encoding::Escape)) {
@@ -310,7 +309,7 @@ fn print_value(
 
 fn print_absent(key: &[u8], out: &mut Output) -> CliResult<()> {
     if !out.is_json() {
-        out.hint(format_args!("not found: {}", out.user_key(key)));
+        out.hint(format_args!("not found: {}", out.data.user_key(key)));
     }
     out.report(fields!("absent", key: ByteString(key)))
 }
@@ -329,11 +328,13 @@ pub(super) fn scan(
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let pattern =
         options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
-    let raw_pattern = pattern.as_deref().filter(|_| out.key_decoder().is_none());
+    let raw_pattern = pattern.as_deref().filter(|_| out.data.key_decoder().is_none());
     let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
     let limit = options.limit.unwrap_or(u64::MAX);
     let is_match = |key: &[u8], out: &Output| {
-        pattern.as_ref().is_none_or(|pattern| glob::matches_key(pattern, key, out.key_decoder()))
+        pattern
+            .as_ref()
+            .is_none_or(|pattern| glob::matches_key(pattern, key, out.data.key_decoder()))
     };
     let mut source = PairSource::open(args, kind, out)?;
     if kind.is_foreign() {
@@ -374,7 +375,7 @@ pub(super) fn scan(
     if options.count {
         out.line(count)?;
     }
-    out.end(status, fields!(records: count, ..left_out, undecoded: out.undecoded_count()))
+    out.end(status, fields!(records: count, ..left_out, undecoded: out.data.undecoded_count()))
 }
 
 fn print_pair(
@@ -387,8 +388,8 @@ fn print_pair(
     let value = (!options.keys_only).then_some(value);
     let shown_key = (!options.values_only).then_some(key);
     if out.is_json() {
-        let decoded = value.and_then(|value| out.decoded_of(key, value));
-        let decoded_key = shown_key.and_then(|key| out.decoded_key(key));
+        let decoded = value.and_then(|value| out.data.decoded_of(key, value));
+        let decoded_key = shown_key.and_then(|key| out.data.decoded_key(key));
         let (key, value) = (shown_key.map(ByteString), value.map(ByteString));
         return out.report(fields!("entry", key, value, decoded_key, decoded, ..attributes));
     }
@@ -396,14 +397,14 @@ fn print_pair(
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
     if let Some(key) = shown_key {
-        if is_plain { line.extend(key) } else { out.user_key_into(&mut line, key) }
+        if is_plain { line.extend(key) } else { out.data.user_key_into(&mut line, key) }
     }
     let is_pair = shown_key.is_some() && value.is_some();
     if is_pair {
         line.push(b'\t');
     }
     if let Some(value) = value {
-        if is_plain { line.extend(value) } else { out.value_of_into(&mut line, key, value) }
+        if is_plain { line.extend(value) } else { out.data.value_of_into(&mut line, key, value) }
     }
     if options.null && !is_unambiguous(&line, is_pair) {
         return Err(CommandError::Usage(format!(

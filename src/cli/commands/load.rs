@@ -2,17 +2,18 @@
 
 use std::collections::HashMap;
 
-use super::batches::BatchWriter;
-use super::input::{self, to_command_error};
-use super::store;
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
+use crate::cli::input;
+use crate::cli::input::to_command_error;
+use crate::cli::store;
+use crate::cli::store::batches::BatchWriter;
 use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
+use crate::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::text::changes::SERVER_KEYSPACE;
 use crate::text::expiry;
-use crate::text::operation::{BatchEnd, PendingBatch, stored_name};
 use crate::{Db, Durability, Error, KEY_SIZE_MAX, Key, Keyspace, StoredKey};
 
 /// A batch is written when it has this many records.
@@ -185,7 +186,7 @@ impl Loader<'_> {
         out: &mut Output,
     ) -> CliResult<Option<InputError>> {
         if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
-            let key = out.user_key(&record.key);
+            let key = out.data.user_key(&record.key);
             out.hint(format_args!(
                 "left out {key} of \"{SERVER_KEYSPACE}\", which the running server manages"
             ));

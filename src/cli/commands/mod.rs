@@ -3,7 +3,6 @@
 mod admin;
 mod apply;
 mod backup;
-mod batches;
 #[cfg(not(target_family = "wasm"))]
 mod bench;
 #[cfg(all(feature = "server", unix))]
@@ -13,48 +12,33 @@ mod check;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod cluster;
 mod delete;
-#[cfg(all(feature = "server", unix))]
-mod demo_server;
 mod diff;
 mod du;
 mod explain;
 mod export;
-mod find;
-mod foreign;
-mod input;
-mod inspection;
-mod key_writer;
+pub(super) mod find;
 mod keyspaces;
 mod kv;
 mod load;
-mod merge;
 #[cfg(not(target_family = "wasm"))]
 mod meta;
-mod pairs;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod play;
 #[cfg(not(target_family = "wasm"))]
 mod prompt;
-mod range;
-mod records;
-#[cfg(all(feature = "server", unix))]
-mod remote;
 mod repair;
 mod rewind;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod serve;
-#[cfg(all(feature = "server", unix))]
-mod staleness;
-mod store;
-mod store_kind;
 #[cfg(not(target_family = "wasm"))]
 mod tour;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod user;
 
 use crate::cli::args::Verb;
+use crate::cli::store;
+use crate::cli::store::kind::{StoreKind, goes_through_server};
 use crate::cli::{Args, CliResult, CommandError, Output};
-use store_kind::{StoreKind, goes_through_server};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {

@@ -7,7 +7,8 @@ mod store;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::demo_server::{self, DemoServerArgs};
+use crate::cli::demo_server;
+use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, Output};
 use crate::page::PageMode;

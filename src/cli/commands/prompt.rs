@@ -22,10 +22,10 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
-use super::{input, range, store};
 use crate::Db;
 use crate::cli::args::definition;
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
+use crate::cli::{input, range, store};
 use crate::inspect::versions::KeyRange;
 use crate::text::charset;
 use session::Session;

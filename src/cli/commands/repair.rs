@@ -31,7 +31,7 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
     }
     let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
     if let Some(target) = target {
-        super::store::warn_of_missing_parent(target, out);
+        crate::cli::store::warn_of_missing_parent(target, out);
     }
     out.flush_stdout()?;
     let (runtime, leaves_out) = (ThreadRuntime::default(), options.leave_out_older);
@@ -55,9 +55,9 @@ pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> Cli
                 return Ok(());
             }
             out.report(
-                fields!("missing", ..key: out.key_fields(key), seqno, path: ByteString::of(path)),
+                fields!("missing", ..key: out.data.key_fields(key), seqno, path: ByteString::of(path)),
             )?;
-            let (key, path) = (out.key(key), path.display());
+            let (key, path) = (out.data.key(key), path.display());
             out.line(format_args!(
                 "missing   {key}#{seqno}: its last value may be lost; {path} knows the key"
             ))
@@ -180,7 +180,7 @@ fn step_line(step: &RepairStep) -> String {
 
 /// Formats a loss: `lost db/000007.sst@0x1271+4096: a data block …; keys after "a" up to "b"`.
 fn loss_line(out: &Output, loss: &Loss) -> String {
-    let encode = |bytes: &[u8]| out.key(bytes);
+    let encode = |bytes: &[u8]| out.data.key(bytes);
     let word = if loss.is_certain { "lost" } else { "unknown" };
     let place = finding::place(&loss.path, loss.offset, loss.size);
     let mut line = format!("{word} {place}: {}", loss.what);
@@ -210,9 +210,9 @@ fn report_older(
         view.older.add(out, version.key);
         return Ok(());
     }
-    let (key, seqno) = (out.key_fields(version.key), version.seqno);
+    let (key, seqno) = (out.data.key_fields(version.key), version.seqno);
     out.report(fields!("older", ..key, seqno))?;
-    let key = out.key(version.key);
+    let key = out.data.key(version.key);
     let end = if is_left_out { ", so it is left out" } else { "" };
     out.line(format_args!(
         "older     {key}#{seqno}: it may have been changed or deleted later{end}"

@@ -3,10 +3,11 @@
 
 use std::path::PathBuf;
 
-use super::inspection::Inspection;
-use super::range;
-use super::store::{self, Catalog};
 use crate::cli::args::{RangeArgs, RewindArgs};
+use crate::cli::inspection::Inspection;
+use crate::cli::range;
+use crate::cli::store;
+use crate::cli::store::Catalog;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, waiting,
 };
@@ -36,9 +37,11 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let catalog = Catalog::load(dir)?;
     let name = args.store.keyspace.as_deref().unwrap_or("default");
     let keyspace = catalog.keyspace(name)?;
-    out.keyspaces = catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+    out.data.keyspaces =
+        catalog.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
     if keyspace == Keyspace::NONEXISTENT {
-        let nearest = store::nearest(name, out.keyspaces.values().cloned()).unwrap_or_default();
+        let nearest =
+            store::nearest(name, out.data.keyspaces.values().cloned()).unwrap_or_default();
         let what =
             format!("the store has never had a keyspace {name}; the nearest name is {nearest}");
         return Err(CommandError::Usage(what));
@@ -115,21 +118,21 @@ impl RewindPrinter<'_> {
             }
             RewindItem::Change(key, value) => self.operation(key, value, false, out),
             RewindItem::UnknownKey(key, why, guess) => {
-                out.report(fields!("unknown", ..key: out.key_fields(key), why))?;
+                out.report(fields!("unknown", ..key: out.data.key_fields(key), why))?;
                 if self.count_and_should_list(0, out) {
-                    out.hint(format_args!("unknown: {}: {why}", out.key(key)));
+                    out.hint(format_args!("unknown: {}: {why}", out.data.key(key)));
                 }
                 let guess = guess.filter(|_| self.options.guess);
                 guess.map_or(Ok(()), |value| self.operation(key, Some(value), true, out))
             }
             RewindItem::UnknownRange(from, to, why) => {
-                let (first, to) = (out.key_fields(from), Keyspace::split_end(from, to));
+                let (first, to) = (out.data.key_fields(from), Keyspace::split_end(from, to));
                 let ends =
                     fields!(keyspace: first.keyspace, from: first.key, to: to.map(ByteString));
                 out.report(fields!("unknown_range", ..ends, why))?;
                 if self.count_and_should_list(1, out) {
-                    let from = out.user_key(Keyspace::split(from).1);
-                    let to = to.map(|to| format!(" and before \"{}\"", out.user_key(to)));
+                    let from = out.data.user_key(Keyspace::split(from).1);
+                    let to = to.map(|to| format!(" and before \"{}\"", out.data.user_key(to)));
                     let to = to.unwrap_or_default();
                     out.hint(format_args!("unknown: other keys from \"{from}\" on{to}: {why}"));
                 }
@@ -154,7 +157,7 @@ impl RewindPrinter<'_> {
         let op = if value.is_some() { "put" } else { "del" };
         let (value, attributes) = value.unzip();
         let attributes = attributes.map(|it| expiry::to_system_clock(it, self.ahead_ms));
-        let (key, value) = (out.key_fields(key), value.map(ByteString));
+        let (key, value) = (out.data.key_fields(key), value.map(ByteString));
         let (t, guess) = (out.is_json().then_some("op"), is_guess.then_some(true));
         out.ndjson(fields!(t, op, ..key, value, ..attributes, guess))
     }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::store;
 use crate::cli::args::CompressionArgs;
 use crate::cli::args::config;
 use crate::cli::exit::is_vacant;
+use crate::cli::store;
 use crate::cli::{
     Args, CliResult, CommandError, Common, Output, ShutdownGuard, Status, fields, size,
 };
@@ -299,7 +299,7 @@ fn bind_error(serve_args: &ServeArgs, error: Error) -> CommandError {
 
 /// Returns the error for an address that another program is listening on. `option` is the option
 /// that sets the address.
-pub(super) fn address_in_use_error(option: &str, address: SocketAddr) -> CommandError {
+pub(crate) fn address_in_use_error(option: &str, address: SocketAddr) -> CommandError {
     let other = SocketAddr::new(address.ip(), address.port().checked_add(100).unwrap_or(7400));
     let why = format!(
         "address already in use, perhaps by another beach; stop that program, or give another port, like {option} {other}"

@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::{admin, store};
+use super::admin;
 use crate::cli::scratch::{self, ScratchDir};
+use crate::cli::store;
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
 use crate::runtime::streams::{is_ready, unbuffered_stdin};
 use crate::{Db, Durability, Error, WriteBatch};

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{Cursor, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use super::input;
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
+use crate::cli::input;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;

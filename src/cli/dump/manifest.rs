@@ -287,7 +287,7 @@ fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
             continue;
         }
         if view.is_some() {
-            dump.out.keyspaces = crate::cli::view::keyspace_names(path);
+            dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
         }
         dump.dump_paths(
             std::slice::from_ref(path),

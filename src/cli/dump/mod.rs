@@ -227,13 +227,13 @@ impl<'o> Dump<'o> {
 
     /// A user key in quotes.
     fn quoted(&self, key: &[u8]) -> String {
-        format!("\"{}\"", self.out.user_key(key))
+        format!("\"{}\"", self.out.data.user_key(key))
     }
 
     /// Formats a stored key in quotes. The keyspace comes first, unless it is the default:
     /// `#2"ada"`.
     fn quoted_key(&self, stored: &[u8]) -> String {
-        let KeyFields { keyspace, key } = self.out.key_fields(stored);
+        let KeyFields { keyspace, key } = self.out.data.key_fields(stored);
         format!("{}{}", keyspace.unwrap_or_default(), self.quoted(key.0))
     }
 
@@ -245,17 +245,17 @@ impl<'o> Dump<'o> {
     /// Appends an entry or an operation: `"bar"#14,PUT = "value"`. There may be millions of
     /// entries, so the common cases do not allocate.
     fn entry_into(&self, line: &mut Vec<u8>, entry: &EntryReport<'_>) {
-        let KeyFields { keyspace, key } = self.out.key_fields(entry.key);
+        let KeyFields { keyspace, key } = self.out.data.key_fields(entry.key);
         line.extend_from_slice(keyspace.unwrap_or_default().as_bytes());
         line.push(b'"');
-        self.out.user_key_into(line, key.0);
+        self.out.data.user_key_into(line, key.0);
         // Writing to memory cannot fail.
         let _ = write!(line, "\"{}", entry.trailer);
         match entry.trailer.kind() {
             Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
                 let (attributes, value) = Attributes::of(kind, entry.value);
                 line.extend_from_slice(b" = \"");
-                self.out.value_into(line, value);
+                self.out.data.value_into(line, value);
                 line.push(b'"');
                 line.extend_from_slice(attributes_text(attributes).as_bytes());
             }

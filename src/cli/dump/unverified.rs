@@ -96,8 +96,8 @@ fn print_entry(
             offset,
         ));
     }
-    let (key, kind, readable) = (out.user_key(key), kind.id().to_uppercase(), value.len());
-    let value = out.value(value);
+    let (key, kind, readable) = (out.data.user_key(key), kind.id().to_uppercase(), value.len());
+    let value = out.data.value(value);
     out.line(format!(
         "{key}\t#{seqno}\t{kind}\tunverified, {readable} of {value_size} bytes\t{value}"
     ))

@@ -3,8 +3,9 @@
 use crate::format::foreign::indexeddb::RowKey;
 use crate::format::foreign::indexeddb::scope::{ScopeRow, ScopeState, ScopeTask};
 use crate::format::foreign::indexeddb::value::Attachment;
+use crate::inspect::foreign::browser_storage;
 use crate::inspect::foreign::indexeddb::RecordAge;
-use crate::text::{Decoder, browser_storage, json};
+use crate::text::{Decoder, json};
 
 /// The prefixes of a record, an index entry, both kinds of metadata and an item of session storage.
 const PREFIXES: [&[u8]; 6] =

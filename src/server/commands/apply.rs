@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Error;
-use crate::text::operation::{BatchTransaction, Executed, execute};
+use crate::operation::{BatchTransaction, Executed, execute};
 
 const OPERATION: Family = Family { group: "generic", flags: 0, keys: (2, 2, 1) };
 

@@ -15,15 +15,15 @@ use super::{
     AsyncRespClient, HttpClient, Query, RespValue, check_reply, duration_in, find, keyspace_in,
     query_of,
 };
+use crate::operation::{
+    BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
+};
 use crate::server::batch::QueuedBatch;
 use crate::server::body_memory::{MemoryPermit, SHARES};
 use crate::server::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
 use crate::server::dataset::STRING_SIZE_MAX;
 use crate::server::listener_state::{IDLE_TIMEOUT, ListenerState};
 use crate::server::resp::client::{RespHeader, write_bulk, write_request};
-use crate::text::operation::{
-    BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
-};
 use crate::text::{ByteString, fields};
 
 /// The maximum size of a batch, and of any request body that has no `Content-Length`.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::lsm;
 use crate::cli::args::{CompressionArgs, RangeArgs};
-use crate::cli::commands::{range, store};
 use crate::cli::{
     Args, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, size,
 };
+use crate::cli::{range, store};
 use crate::inspect::versions::KeyRange;
 use crate::{Db, Error, LevelStats};
 
@@ -55,7 +55,7 @@ pub(in crate::cli::commands) fn compact(
 /// server does for other clients meanwhile.
 #[cfg(all(feature = "server", unix))]
 fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliResult {
-    use crate::cli::commands::remote::RemoteStore;
+    use crate::cli::store::remote::RemoteStore;
     use crate::cli::waiting;
 
     let read_totals =

@@ -3,11 +3,12 @@
 use super::amplification;
 use crate::Keyspace;
 use crate::cli::args::RangeArgs;
-use crate::cli::commands::store_kind::StoreKind;
-use crate::cli::commands::{foreign, range, store};
+use crate::cli::store::foreign;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
 };
+use crate::cli::{range, store};
 use crate::inspect::TableMeta;
 use crate::inspect::foreign::ForeignStore;
 use crate::inspect::versions::KeyRange;
@@ -43,7 +44,7 @@ pub(in crate::cli::commands) fn lsm(
             (tables_in_range(&db, range)?, db.snapshot().keyspace_names().unwrap_or_default());
         Ok((db, within, names))
     })?;
-    out.keyspaces = names;
+    out.data.keyspaces = names;
     let tree = TreeReport::of(&db);
     if out.is_json() {
         tree.report(&within, out)?;
@@ -251,7 +252,7 @@ fn level_row_text(name: &str, level: LevelStats, runs: u64) -> String {
 }
 
 fn keys(out: &Output, first: &[u8], last: &[u8]) -> String {
-    format!("{} .. {}", out.key(first), out.key(last))
+    format!("{} .. {}", out.data.key(first), out.data.key(last))
 }
 
 /// Returns the bar's width: half of the terminal columns that remain after the numbers. The keys

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::print::{cell, rate};
 use super::{WorkloadRun, measured};
-use crate::cli::commands::input;
+use crate::cli::input;
 use crate::cli::{CliResult, CommandError, Output, TextTable, fields};
 
 /// The settings that may differ between the two runs without causing a warning.

@@ -17,9 +17,10 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::runtime::Runtime;
 
-use crate::cli::commands::demo_server::{
-    self, Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion,
-    send, stream,
+use crate::cli::demo_server;
+use crate::cli::demo_server::{
+    Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion, send,
+    stream,
 };
 use crate::cli::local_cluster::{LocalCluster, ServerCondition, free_addresses};
 use crate::cli::scratch::ScratchDir;

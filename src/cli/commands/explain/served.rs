@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::cli::commands::remote::RemoteStore;
+use crate::cli::store::remote::RemoteStore;
 use crate::cli::{Args, CliResult, Output};
 use crate::{
     FileNumber, Level, SeqNo, Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, ValueKind,

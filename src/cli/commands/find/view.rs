@@ -86,10 +86,10 @@ impl FindView {
         if !std::mem::replace(&mut self.has_headings, true) {
             self.rows.print_headings(out)?;
         }
-        let key = self.key_width.map(|_| out.key(version.key));
+        let key = self.key_width.map(|_| out.data.key(version.key));
         let value = match self.value_width {
             _ if version.kind.is_tombstone() => (DIM, "(deleted)".to_owned()),
-            Some(_) => (PLAIN, out.value_of(Keyspace::split(version.key).1, version.value)),
+            Some(_) => (PLAIN, out.data.value_of(Keyspace::split(version.key).1, version.value)),
             None => (PLAIN, size(version.value_size)),
         };
         let place = short_place(&version.place);

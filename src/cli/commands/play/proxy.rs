@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::RwLock;
 
 use super::store::StoreProcess;
-use crate::cli::commands::demo_server::{
+use crate::cli::demo_server::{
     Body, DisconnectedError, event, full, method_not_allowed, run_to_completion, send, stream,
 };
 use crate::cli::scratch::ScratchDir;

@@ -37,7 +37,7 @@ impl KeyList {
     pub(super) fn add(&mut self, out: &Output, key: &[u8]) {
         self.count += 1;
         if self.first.len() < KEYS_MAX {
-            self.first.push(printable(&out.key(key)).into_owned());
+            self.first.push(printable(&out.data.key(key)).into_owned());
         }
     }
 

@@ -254,8 +254,8 @@ fn entry(
             seqno,
             kind: kind.id(),
             value: value.map(ByteString),
-            decoded_key: dump.out.decoded_key(key),
-            decoded: value.and_then(|value| dump.out.decoded_of(key, value)),
+            decoded_key: dump.out.data.decoded_key(key),
+            decoded: value.and_then(|value| dump.out.data.decoded_of(key, value)),
             to: to.map(ByteString),
         ));
     }
@@ -265,7 +265,7 @@ fn entry(
     version_into(dump, line, (key, seqno, kind));
     if let Some(value) = value {
         line.extend_from_slice(b" = \"");
-        dump.out.value_of_into(line, key, value);
+        dump.out.data.value_of_into(line, key, value);
         line.push(b'"');
     }
     line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
@@ -279,7 +279,7 @@ fn version_into(
     (key, seqno, kind): (&[u8], SeqNo, ForeignKind),
 ) {
     line.push(b'"');
-    dump.out.user_key_into(line, key);
+    dump.out.data.user_key_into(line, key);
     // Writing to memory cannot fail.
     let _ = write!(line, "\"#{seqno},");
     line.extend(kind.id().bytes().map(|it| it.to_ascii_uppercase()));

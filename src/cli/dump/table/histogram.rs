@@ -72,7 +72,7 @@ fn print_distribution(
 
 fn prefixes(dump: &mut Dump<'_>, size: usize, counts: &Histogram) -> CliResult<()> {
     for (prefix, count) in &counts.prefixes {
-        let KeyFields { keyspace, key: prefix } = dump.out.key_fields(prefix);
+        let KeyFields { keyspace, key: prefix } = dump.out.data.key_fields(prefix);
         dump.out.report(fields!("prefix", keyspace, prefix, count))?;
     }
     let mut shown: Vec<(&Vec<u8>, u64)> =

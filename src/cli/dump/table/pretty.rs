@@ -137,7 +137,7 @@ impl View {
         if self.named_dir.as_deref() == Some(dir) {
             return;
         }
-        out.keyspaces = keyspace_names(dir);
+        out.data.keyspaces = keyspace_names(dir);
         self.named_dir = Some(dir.to_owned());
     }
 
@@ -205,7 +205,7 @@ impl View {
     fn affected_keys(&mut self, out: &Output, found: &Finding) -> String {
         let Some((first, last)) = &found.keys else { return String::new() };
         let [first, last] =
-            [first, last].map(|key| self.fit(out, &out.key(key), out.view_width() / 2));
+            [first, last].map(|key| self.fit(out, &out.data.key(key), out.view_width() / 2));
         format!(" (keys {first} .. {last})")
     }
 

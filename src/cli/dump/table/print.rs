@@ -236,7 +236,7 @@ pub(super) fn entry_fields<'a>(
         Some(ValueKind::DeleteRange) => (None, Keyspace::split_end(key, value).map(ByteString)),
         Some(ValueKind::Delete) | None => (None, None),
     };
-    fields!(..key: dump.out.key_fields(key), ..trailer, value, ..attributes, to)
+    fields!(..key: dump.out.data.key_fields(key), ..trailer, value, ..attributes, to)
 }
 
 /// Formats the start of the line for an SSTable part: offset, size, name and verdict.

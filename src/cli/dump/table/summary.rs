@@ -106,7 +106,8 @@ impl TableSummary {
                 }
                 TableItem::Properties(_, properties) => {
                     let Properties { smallest, largest, .. } = properties;
-                    recorded_keys = Some([out.key(&smallest.user), out.key(&largest.user)]);
+                    recorded_keys =
+                        Some([out.data.key(&smallest.user), out.data.key(&largest.user)]);
                     distinct_keys = properties.distinct_keys;
                     self.origin = Some(native_origin(properties));
                 }
@@ -118,7 +119,7 @@ impl TableSummary {
                     let content = block.storage(file)?.map(|(name, size)| (name, u64::from(size)));
                     self.add_block(u64::from(block.handle.size), content);
                     if let Some((first, last)) = &block.bounds {
-                        self.extend_keys(out.key(&first.user), out.key(&last.user));
+                        self.extend_keys(out.data.key(&first.user), out.data.key(&last.user));
                     }
                 }
                 TableItem::Entry(entry) => {
@@ -162,7 +163,7 @@ impl TableSummary {
                     if let Some([first, last]) = &block.bounds
                         && (block.position.is_some() || self.keys.is_none())
                     {
-                        let key = |key: &[u8]| format!("{prefix}{}", out.user_key(key));
+                        let key = |key: &[u8]| format!("{prefix}{}", out.data.user_key(key));
                         self.extend_keys(key(&first.0), key(&last.0));
                     }
                 }
@@ -241,7 +242,7 @@ fn native_row(out: &Output, entry: &EntryReport<'_>) -> EntryRow {
     let (kind, value, attributes) = match entry.trailer.kind() {
         Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
             let (attributes, value) = Attributes::of(kind, entry.value);
-            ("put", out.value(value), attributes)
+            ("put", out.data.value(value), attributes)
         }
         Some(ValueKind::DeleteRange) => {
             let end = Keyspace::split_end(entry.key, entry.value);
@@ -257,7 +258,7 @@ fn native_row(out: &Output, entry: &EntryReport<'_>) -> EntryRow {
             0 => kind.to_owned(),
             tag => format!("{kind} tag {tag}"),
         },
-        key: cell(out, &out.key(entry.key)),
+        key: cell(out, &out.data.key(entry.key)),
         value: cell(out, &value),
         expires: attributes.expires_ms.map_or(String::new(), time),
     }
@@ -268,19 +269,19 @@ fn foreign_row(out: &Output, prefix: &str, entry: &ForeignEntry<'_>) -> EntryRow
     let value = match entry.kind {
         ForeignKind::Deletion => String::new(),
         ForeignKind::RangeDeletion => range_end(out, entry.value),
-        _ => out.value_of(entry.key, entry.value),
+        _ => out.data.value_of(entry.key, entry.value),
     };
     EntryRow {
         seqno: entry.seqno.to_string(),
         kind: entry.kind.id().to_owned(),
-        key: cell(out, &format!("{prefix}{}", out.user_key(entry.key))),
+        key: cell(out, &format!("{prefix}{}", out.data.user_key(entry.key))),
         value: cell(out, &value),
         expires: String::new(),
     }
 }
 
 fn range_end(out: &Output, end: &[u8]) -> String {
-    format!("up to {}", out.user_key(end))
+    format!("up to {}", out.data.user_key(end))
 }
 
 /// Escapes a key or a value, and keeps no more of it than a line can show.

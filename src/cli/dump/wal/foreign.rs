@@ -289,8 +289,9 @@ impl ForeignLogDump<'_> {
                 true => format!("as seqno {first}"),
                 false => format!("as seqno {first} to {last}"),
             });
-            let parts: Vec<_> = range.into_iter().chain(value.map(|it| out.encode(it))).collect();
-            row.key = transaction.map_or(String::new(), |name| out.encode(name));
+            let parts: Vec<_> =
+                range.into_iter().chain(value.map(|it| out.data.encode(it))).collect();
+            row.key = transaction.map_or(String::new(), |name| out.data.encode(name));
             (row.op, row.value, row.is_secondary) = (kind, parts.join(", "), true);
             return self.printer.view.as_mut().map_or(Ok(()), |view| view.marker(out, &row));
         };
@@ -298,11 +299,11 @@ impl ForeignLogDump<'_> {
         row.seqno = numbers.map(|it| it.0);
         row.keyspace = (op.family > 0)
             .then(|| family.map_or_else(|| format!("family {}", op.family), |it| it.name.clone()));
-        row.key = or_empty(out.user_key(op.key));
+        row.key = or_empty(out.data.user_key(op.key));
         (row.op, row.value) = match op.kind {
             ForeignKind::Deletion => ("del", String::new()),
             ForeignKind::RangeDeletion => ("del range", range_end(out, Some(op.value))),
-            kind => (kind.id(), or_empty(out.value_of(op.key, op.value))),
+            kind => (kind.id(), or_empty(out.data.value_of(op.key, op.value))),
         };
         if self.is_old(&op) {
             row.state = if family.is_some() { "flushed" } else { "dropped" };
@@ -330,8 +331,8 @@ impl ForeignLogDump<'_> {
                 keyspace,
                 key: ByteString(op.key),
                 value: value.map(ByteString),
-                decoded_key: dump.out.decoded_key(op.key),
-                decoded: value.and_then(|value| dump.out.decoded_of(op.key, value)),
+                decoded_key: dump.out.data.decoded_key(op.key),
+                decoded: value.and_then(|value| dump.out.data.decoded_of(op.key, value)),
                 to: to.map(ByteString),
                 prepared: op.is_prepared.then_some(true),
                 old: is_old.then_some(true),
@@ -344,7 +345,7 @@ impl ForeignLogDump<'_> {
             None if op.family > 0 => write!(line, "[family {}] \"", op.family),
             None => write!(line, "\""),
         };
-        dump.out.user_key_into(&mut line, op.key);
+        dump.out.data.user_key_into(&mut line, op.key);
         let _ = write!(
             line,
             "\"#{},{}",
@@ -353,7 +354,7 @@ impl ForeignLogDump<'_> {
         );
         if let Some(value) = value {
             line.extend_from_slice(b" = \"");
-            dump.out.value_of_into(&mut line, op.key, value);
+            dump.out.data.value_of_into(&mut line, op.key, value);
             line.push(b'"');
         }
         line.extend(to.map_or(String::new(), |to| format!(" up to {}", dump.quoted(to))).bytes());
@@ -380,7 +381,7 @@ fn marker(
         last_seqno: numbers.map(|it| it.1),
     ))?;
     let quoted =
-        transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.encode(it)));
+        transaction.into_iter().chain(value).map(|it| format!(" \"{}\"", dump.out.data.encode(it)));
     let numbers = numbers.map(|(first, last)| format!(", seqno {first}..{last}"));
     let line: String = quoted.chain(numbers).collect();
     dump.out.line(format!("    {kind}{line}"))

@@ -60,7 +60,7 @@ pub(super) fn end_of_file(dump: &mut Dump<'_>, path: &Path, totals: &LogTotals) 
 
 fn print_op(dump: &mut Dump<'_>, seqno: SeqNo, op: Op<'_>) -> CliResult<()> {
     if dump.out.is_json() {
-        let op = dump.out.op_fields(op);
+        let op = dump.out.data.op_fields(op);
         return dump.out.report(fields!("op", seqno, ..op));
     }
     let (mut line, trailer) = (b"    ".to_vec(), Trailer::new(seqno, op.kind()));

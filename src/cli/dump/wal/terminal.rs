@@ -103,7 +103,8 @@ impl TerminalView {
                 {
                     ttl = ttl_text(expires_ms.saturating_sub(written_ms));
                 }
-                let mut text = raft_entry(out, op).unwrap_or_else(|| or_empty(out.value(value)));
+                let mut text =
+                    raft_entry(out, op).unwrap_or_else(|| or_empty(out.data.value(value)));
                 if attributes != Attributes::default() {
                     text += &format!(" ({})", attributes_text(attributes).trim_start());
                 }
@@ -114,7 +115,7 @@ impl TerminalView {
             written_ms,
             op: name,
             keyspace: self.names.name(keyspace),
-            key: or_empty(out.user_key(key)),
+            key: or_empty(out.data.user_key(key)),
             value,
             ttl,
             is_secondary: keyspace == Keyspace::SYSTEM,
@@ -231,7 +232,7 @@ pub(super) fn or_empty(text: String) -> String {
 /// Describes the exclusive end of a range delete.
 pub(super) fn range_end(out: &Output, end: Option<&[u8]>) -> String {
     match end {
-        Some(end) => format!("up to {}", or_empty(out.user_key(end))),
+        Some(end) => format!("up to {}", or_empty(out.data.user_key(end))),
         None => "to the end".to_owned(),
     }
 }

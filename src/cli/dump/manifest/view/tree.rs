@@ -129,8 +129,9 @@ impl ManifestView {
         let rows = Rows::new(out, columns);
         rows.print_headings(out)?;
         for table in tables {
-            let keys = [table.keys.0, table.keys.1]
-                .map(|key| if kind == KeyKind::Stored { out.key(key) } else { out.user_key(key) });
+            let keys = [table.keys.0, table.keys.1].map(|key| {
+                if kind == KeyKind::Stored { out.data.key(key) } else { out.data.user_key(key) }
+            });
             self.is_shortened |= keys.iter().any(|key| !fits(key, key_width));
             let mut texts = vec![format!("L{}", table.level), table.name, size(table.size)];
             texts.extend(table.entries.map(|count| count.to_string()));

@@ -14,7 +14,7 @@ const BUFFER_SIZE: usize = 256 << 10;
 
 /// Opens an input file, or standard input for `-`; also returns the size if it is known.
 #[allow(clippy::disallowed_methods, reason = "a user's file is not part of a store")]
-pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
+pub(crate) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     if path == Path::new("-") {
         if store::STDIN_IS_SCRIPT.get() {
             let what = "standard input is the script itself; name a file instead of -";
@@ -28,14 +28,14 @@ pub(super) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
 }
 
 /// Standard input.
-pub(super) fn standard_input() -> Box<dyn BufRead> {
+pub(crate) fn standard_input() -> Box<dyn BufRead> {
     // Reads of `BUFFER_SIZE` bypass the internal buffer of `Stdin`. That matters because `poll`
     // cannot see input that is waiting in that buffer.
     Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(io::stdin())))
 }
 
 /// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
-pub(super) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
+pub(crate) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
     let (input, _) = open(path)?;
     let mut bytes = Vec::new();
     let read = input.take(size_max as u64 + 1).read_to_end(&mut bytes);
@@ -44,7 +44,7 @@ pub(super) fn read(path: &Path, size_max: usize) -> CliResult<Vec<u8>> {
 }
 
 /// Converts an input error into a command error that names the file.
-pub(super) fn to_command_error(file: &Path, problem: InputError) -> CommandError {
+pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError {
     let name = match file == Path::new("-") {
         true => "standard input".to_owned(),
         false => file.display().to_string(),

@@ -1,19 +1,12 @@
-//! Merge operators on the command line: the user's choice, and the merged values that `find` prints.
+//! The merged values that `find` prints for keys with merge operands.
 
 use crate::cli::view::print_labelled;
-use crate::cli::{Args, ByteString, CliResult, Output, fields};
+use crate::cli::{ByteString, CliResult, Output, fields};
 use crate::inspect::find::FindItem;
 use crate::inspect::foreign::ForeignStore;
-use crate::inspect::foreign::merge::{MergeSettings, Merger};
+use crate::inspect::foreign::merge::Merger;
 use crate::inspect::versions::DeadReason;
 use crate::types::SeqNo;
-
-/// Returns the settings of `--merge-operator` and `--merge-delimiter`.
-pub(super) fn settings(args: &Args) -> CliResult<MergeSettings> {
-    let delimiter = args.store.merge_delimiter.as_ref();
-    let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
-    Ok(MergeSettings { kind: args.store.merge_operator, delimiter })
-}
 
 /// Follows the versions that `find` lists, and prints each merged value after the versions of its
 /// key.
@@ -64,13 +57,13 @@ impl MergedValues {
         self.count += u64::from(merged.is_some());
         let Some((seqno, value)) = merged.filter(|_| self.prints_values) else { return Ok(()) };
         if out.is_json() {
-            let (key, decoded) = (out.key_fields(&self.key), out.decoded(&value));
+            let (key, decoded) = (out.data.key_fields(&self.key), out.data.decoded(&value));
             return out.report(fields!("merged", ..key, seqno, value: ByteString(&value), decoded));
         }
-        let value = out.value(&value);
+        let value = out.data.value(&value);
         if self.is_pretty {
             return print_labelled(out, ("  result", 8), &value);
         }
-        out.line(format!("{}\t#{seqno}\tRESULT\t{value}\treturned\t-", out.key(&self.key)))
+        out.line(format!("{}\t#{seqno}\tRESULT\t{value}\treturned\t-", out.data.key(&self.key)))
     }
 }

@@ -3,21 +3,21 @@
 use std::rc::Rc;
 
 use super::foreign::PairReader;
-use super::store_kind::StoreKind;
-use super::{range, store};
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, Output, Status};
+use crate::cli::{range, store};
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::{Attributes, Db, Keyspace, Snapshot};
 
 /// A consistent view of the store on the command line.
-pub(super) enum PairSource {
+pub(crate) enum PairSource {
     Native(Rc<Db>, Snapshot),
     Foreign(Box<PairReader>),
 }
 
 impl PairSource {
-    pub(super) fn open(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult<PairSource> {
+    pub(crate) fn open(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult<PairSource> {
         if let Some(reader) = PairReader::open(args, kind, out)? {
             return Ok(PairSource::Foreign(Box::new(reader)));
         }
@@ -27,7 +27,7 @@ impl PairSource {
     }
 
     /// The keyspace of `--in`, or the default keyspace.
-    pub(super) fn selected_keyspace(&self, args: &Args) -> CliResult<Keyspace> {
+    pub(crate) fn selected_keyspace(&self, args: &Args) -> CliResult<Keyspace> {
         Ok(match (self, &args.store.keyspace) {
             (PairSource::Foreign(reader), _) => reader.keyspace,
             (PairSource::Native(_, snapshot), Some(name)) => snapshot.keyspace(name)?,
@@ -36,7 +36,7 @@ impl PairSource {
     }
 
     /// All keyspaces, with their names.
-    pub(super) fn keyspaces(&self) -> CliResult<Vec<(String, Keyspace)>> {
+    pub(crate) fn keyspaces(&self) -> CliResult<Vec<(String, Keyspace)>> {
         Ok(match self {
             PairSource::Native(_, snapshot) => snapshot.keyspaces()?.into_iter().collect(),
             PairSource::Foreign(reader) => reader.store.keyspaces(),
@@ -44,7 +44,7 @@ impl PairSource {
     }
 
     /// Passes the pairs in a range of user keys to `visit`, until it returns false.
-    pub(super) fn for_each(
+    pub(crate) fn for_each(
         &mut self,
         (keyspace, range): (Keyspace, KeyRange),
         is_reverse: bool,
@@ -80,7 +80,7 @@ impl PairSource {
     }
 
     /// Warns if the output is incomplete, and returns the resulting exit status.
-    pub(super) fn end(self, out: &mut Output) -> CliResult {
+    pub(crate) fn end(self, out: &mut Output) -> CliResult {
         match self {
             PairSource::Native(..) => Ok(Status::Done),
             PairSource::Foreign(reader) => reader.end(out),

@@ -6,13 +6,14 @@ use std::rc::Rc;
 
 use serde_json::value::RawValue;
 
-use super::Output;
+use super::DataFormat;
 use crate::Keyspace;
-use crate::cli::{CliResult, Decoder, Status, ValueDecoder, plural};
+use crate::cli::{CliResult, Decoder, Output, Status, ValueDecoder, plural};
 use crate::inspect::find::VersionFate;
+use crate::inspect::foreign::browser_storage;
 use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::versions::KeyVersion;
-use crate::text::{browser_storage, json};
+use crate::text::json;
 
 /// The state for decoding the rows of an IndexedDB.
 #[derive(Default)]
@@ -24,7 +25,7 @@ pub(super) struct RowDecoding {
     undecoded_count: Cell<u64>,
 }
 
-impl Output {
+impl DataFormat {
     /// Whether `--decode` has its default kind.
     pub(crate) fn decodes_browser_storage(&self) -> bool {
         self.options.decode == Some(Decoder::Value(ValueDecoder::Chromium))
@@ -43,7 +44,7 @@ impl Output {
         }
     }
 
-    /// Like [`Output::decoded`], for the value of a known user key.
+    /// Like [`DataFormat::decoded`], for the value of a known user key.
     pub(crate) fn decoded_of(&self, key: &[u8], value: &[u8]) -> Option<Box<RawValue>> {
         if !self.decodes_browser_storage() {
             return self.decoded(value);
@@ -54,17 +55,17 @@ impl Output {
         Some(decoded.json)
     }
 
-    /// Like [`Output::value`], for the value of a known user key.
+    /// Like [`DataFormat::value`], for the value of a known user key.
     pub(crate) fn value_of(&self, key: &[u8], value: &[u8]) -> String {
         // With JSON output the text is discarded, so its placeholders must not be counted.
-        if !self.decodes_browser_storage() || self.is_json() {
+        if !self.decodes_browser_storage() || self.options.json {
             return self.value(value);
         }
         self.decoded_of(key, value)
             .map_or_else(|| self.encode(value), |it| json::shown_unquoted(&it))
     }
 
-    /// Like [`Output::value_into`], for the value of a known user key.
+    /// Like [`DataFormat::value_into`], for the value of a known user key.
     pub(crate) fn value_of_into(&self, line: &mut Vec<u8>, key: &[u8], value: &[u8]) {
         match self.decodes_browser_storage() {
             true => line.extend_from_slice(self.value_of(key, value).as_bytes()),
@@ -81,16 +82,18 @@ impl Output {
     pub(crate) fn undecoded_count(&self) -> Option<u64> {
         Some(self.rows.undecoded_count.get()).filter(|count| *count > 0)
     }
+}
 
+impl Output {
     /// Warns about undecoded and uncommitted data after a command, and returns the final status.
     pub(crate) fn end_decoding(&mut self, mut status: Status) -> CliResult {
-        let undecoded = self.undecoded_count().map(|count| {
+        let undecoded = self.data.undecoded_count().map(|count| {
             let records = plural(count, "record");
             format!(
                 "could not fully decode {records}; each \"Undecoded\" placeholder gives the reason"
             )
         });
-        let open_count = self.rows.db.as_ref().map_or(0, |db| db.recovery.open_count());
+        let open_count = self.data.rows.db.as_ref().map_or(0, |db| db.recovery.open_count());
         let uncommitted = (open_count > 0).then(|| {
             let transactions = plural(open_count, "uncommitted transaction");
             format!("the stored rows include the changes of {transactions}; `scan --records` shows only committed data")

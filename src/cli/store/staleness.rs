@@ -28,7 +28,7 @@ fn staleness(dir: &Path) -> Option<&'static str> {
 }
 
 /// Prints a warning if the store in `dir` may lack writes of its cluster.
-pub(super) fn warn_if_stale(dir: &Path, out: &mut Output) {
+pub(crate) fn warn_if_stale(dir: &Path, out: &mut Output) {
     if let Some(why) = staleness(dir) {
         out.warn(format_args!("{} may lack recent writes of its cluster: {why}", dir.display()));
     }
@@ -36,7 +36,7 @@ pub(super) fn warn_if_stale(dir: &Path, out: &mut Output) {
 
 /// Watches the cluster member whose change feed a command reads.
 #[derive(Debug, Default)]
-pub(super) struct FeedMonitor {
+pub(crate) struct FeedMonitor {
     /// Whether the previous check found that the member's server does not respond.
     is_server_down: bool,
     checked_at: Option<Instant>,
@@ -45,7 +45,7 @@ pub(super) struct FeedMonitor {
 impl FeedMonitor {
     /// Fails if the member is cut off from its cluster. If its server does not respond, only warns
     /// once, because the server may be restarting.
-    pub(super) fn check(&mut self, dir: &Path, out: &mut Output) -> CliResult<()> {
+    pub(crate) fn check(&mut self, dir: &Path, out: &mut Output) -> CliResult<()> {
         if self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }

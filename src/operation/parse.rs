@@ -1,78 +1,17 @@
-//! Records and operations as JSON, one object per line: the input of `apply`, `load` and the server's batches.
+//! Parses records and operations from JSON, one object per line.
 //!
-//! A byte string is `"key":"..."` when it is UTF-8, else `"key_b64":"..."`. This file parses a line. The lines of one
-//! batch are collected in a [`PendingBatch`], and [`execute`] runs each of them, in this process or in a server.
-
-mod batch;
-mod execute;
-mod field_names;
+//! A byte string is `"key":"..."` when it is UTF-8, and `"key_b64":"..."` otherwise.
 
 use std::time::Duration;
 
 use serde_json::value::RawValue;
 
-use super::encode::decode_base64;
-use super::json::{self, RawFields};
-use super::{excerpt, parse_duration};
+use super::{AppendCounter, Commit, Operation, Record, check_sizes, field_names};
 use crate::inspect::versions::KeyRange;
-use crate::{Attributes, ChangePosition, KEY_SIZE_MAX, VALUE_SIZE_MAX};
-
-pub(crate) use batch::{BatchEnd, Conditions, OperationResult, PendingBatch, stored_name};
-pub(crate) use execute::{BatchTransaction, Executed, execute};
-
-/// A key and its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Record {
-    /// The name of the record's keyspace, or `None` for the default keyspace.
-    pub keyspace: Option<String>,
-    /// The user key.
-    pub key: Vec<u8>,
-    /// The value.
-    pub value: Vec<u8>,
-    /// The value's attributes.
-    pub attributes: Attributes,
-}
-
-/// One operation of `apply`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
-    /// `{"op":"put","key":..,"value":..}`. The second field is the optional `ttl`.
-    Put(Record, Option<Duration>),
-    /// `{"op":"append","prefix":..,"value":..}`: a put under the next key of an append log. The
-    /// record's key is the log's prefix.
-    Append(Record, Option<Duration>),
-    /// `{"op":"incr","key":..,"by":..}`. The fields are the keyspace name, the key and the
-    /// increment.
-    Increment(Option<String>, Vec<u8>, i64),
-    /// `{"op":"expect","key":..,"value":..}`: the batch is written only if the key has this value.
-    /// With `"absent":true`, the value is `None` and the key must not exist.
-    Expect(Option<String>, Vec<u8>, Option<Vec<u8>>),
-    /// `{"op":"del","key":..}`. The fields are the keyspace name and the key.
-    Delete(Option<String>, Vec<u8>),
-    /// `{"op":"del_range","from":..,"to":..}`: either end may be missing
-    DeleteRange(Option<String>, KeyRange),
-    /// `{"op":"commit"}`: the operations before it are one batch.
-    Commit(Commit),
-}
-
-/// The fields that the change feed adds to a `commit`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Commit {
-    /// Whether the line comes from the change feed.
-    pub is_from_feed: bool,
-    /// Whether more chunks of the same initial copy or ingest follow.
-    pub is_partial: bool,
-    /// The new counter of each append log that the batch appended to.
-    pub append_counters: Vec<AppendCounter>,
-}
-
-/// The last number that an append log has assigned.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AppendCounter {
-    pub keyspace: Option<String>,
-    pub prefix: Vec<u8>,
-    pub last: u64,
-}
+use crate::text::encode::decode_base64;
+use crate::text::json::{self, RawFields};
+use crate::text::{excerpt, parse_duration};
+use crate::{Attributes, ChangePosition};
 
 /// Parses a line of `apply`'s input, or returns what is wrong with it; the caller adds the line number.
 pub(crate) fn parse_operation(line: &[u8]) -> Result<Operation, String> {
@@ -200,17 +139,4 @@ fn bytes_field(fields: &RawFields<'_>, name: &str) -> Result<Option<Vec<u8>>, St
 
 fn required(fields: &RawFields<'_>, name: &str) -> Result<Vec<u8>, String> {
     bytes_field(fields, name)?.ok_or_else(|| format!("missing field \"{name}\" or \"{name}_b64\""))
-}
-
-/// Checks the size limits of a key and a value, before anything is opened or written.
-pub(crate) fn check_sizes(key: &[u8], value: &[u8]) -> Result<(), String> {
-    match (key.len(), value.len()) {
-        (size, _) if size > KEY_SIZE_MAX => {
-            Err(format!("the key has {size} bytes, limit is {KEY_SIZE_MAX}"))
-        }
-        (_, size) if size > VALUE_SIZE_MAX => {
-            Err(format!("the value has {size} bytes, limit is {VALUE_SIZE_MAX}"))
-        }
-        _ => Ok(()),
-    }
 }

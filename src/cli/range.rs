@@ -11,7 +11,7 @@ use crate::text::glob;
 use crate::{Keyspace, StoredKey};
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
-pub(super) fn of(
+pub(crate) fn of(
     args: &Args,
     options: &RangeArgs,
     prefix: Option<&OsString>,
@@ -26,19 +26,19 @@ pub(super) fn of(
 }
 
 /// A range that contains every key that matches a glob pattern.
-pub(super) fn of_pattern(pattern: &[u8]) -> KeyRange {
+pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
     let head = glob::literal_prefix(pattern);
     if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
 }
 
 /// The intersection of two ranges.
-pub(super) fn intersect(a: KeyRange, b: KeyRange) -> KeyRange {
+pub(crate) fn intersect(a: KeyRange, b: KeyRange) -> KeyRange {
     KeyRange { from: a.from.max(b.from), to: [a.to, b.to].into_iter().flatten().min() }
 }
 
 /// Converts a range of user keys in a keyspace to stored keys. An unbounded range without `--in`
 /// covers the whole store.
-pub(super) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRange {
+pub(crate) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRange {
     if range == KeyRange::default() && args.store.keyspace.is_none() {
         return range;
     }
@@ -47,7 +47,7 @@ pub(super) fn within(args: &Args, keyspace: Keyspace, range: KeyRange) -> KeyRan
 
 /// Converts a range of user keys in a keyspace to stored keys. An unbounded range covers the whole
 /// keyspace.
-pub(super) fn in_keyspace(keyspace: Keyspace, range: KeyRange) -> KeyRange {
+pub(crate) fn in_keyspace(keyspace: Keyspace, range: KeyRange) -> KeyRange {
     let stored = |key: Vec<u8>| keyspace.key(key).into_stored();
     let from = stored(range.from.unwrap_or_default());
     let to = range.to.map_or_else(|| keyspace.end(), stored);
@@ -55,7 +55,7 @@ pub(super) fn in_keyspace(keyspace: Keyspace, range: KeyRange) -> KeyRange {
 }
 
 /// Converts a range of stored keys into the engine's bounds.
-pub(super) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
+pub(crate) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
     let stored = |key: &Vec<u8>| StoredKey::from_stored(&key[..]);
     (
         range.from.as_ref().map_or(Bound::Unbounded, |from| Bound::Included(stored(from))),
@@ -64,12 +64,12 @@ pub(super) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
 }
 
 /// Whether the range can contain no key.
-pub(super) fn is_empty(range: &KeyRange) -> bool {
+pub(crate) fn is_empty(range: &KeyRange) -> bool {
     range.from.as_ref().zip(range.to.as_ref()).is_some_and(|(from, to)| from >= to)
 }
 
 /// Whether an SSTable may hold a key in the range.
-pub(super) fn overlaps(range: &KeyRange, table: &TableMeta) -> bool {
+pub(crate) fn overlaps(range: &KeyRange, table: &TableMeta) -> bool {
     range.overlaps(&table.smallest.user, &table.largest.user) && !is_empty(range)
 }
 

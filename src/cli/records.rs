@@ -6,25 +6,27 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::find::{long_place, short_place};
-use super::foreign::{self, PairReader};
 use super::inspection::Inspection;
 use super::store::Catalog;
-use super::store_kind::StoreKind;
 use crate::Keyspace;
 use crate::cli::args::{FindArgs, ScanArgs};
+use crate::cli::commands::find::{long_place, short_place};
 use crate::cli::output::{BOLD, DIM, PLAIN};
+use crate::cli::store::foreign;
+use crate::cli::store::foreign::PairReader;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
 };
 use crate::inspect::find::{FindItem, FindTotals, KeyQuery, VersionFate, find_among};
+use crate::inspect::foreign::browser_storage;
+use crate::inspect::foreign::browser_storage::DecodedJson;
 use crate::inspect::foreign::indexeddb::{IndexedDb, RecordAge, RecordHistory, RowKey};
 use crate::inspect::versions::{KeyRange, KeyVersion, Versions};
-use crate::text::browser_storage::{self, DecodedJson};
 use crate::text::{glob, json};
 
 /// A store that is read as IndexedDB records.
-pub(super) struct RecordView {
+pub(crate) struct RecordView {
     reader: PairReader,
     db: Rc<IndexedDb>,
 }
@@ -32,7 +34,7 @@ pub(super) struct RecordView {
 impl RecordView {
     /// Opens the view if `--records` requests it, or if it is the default. It is the default of
     /// `--decode` on a terminal, unless another option refers to the stored rows.
-    pub(super) fn open(
+    pub(crate) fn open(
         args: &Args,
         kind: &StoreKind,
         (is_requested, needs_rows): (bool, bool),
@@ -40,8 +42,10 @@ impl RecordView {
     ) -> CliResult<Option<RecordView>> {
         let needs_rows =
             needs_rows || args.common.enc.is_some() || args.common.decode_keys.is_some();
-        let is_default =
-            out.decodes_browser_storage() && out.is_terminal() && !out.is_json() && !needs_rows;
+        let is_default = out.data.decodes_browser_storage()
+            && out.is_terminal()
+            && !out.is_json()
+            && !needs_rows;
         if kind.is_foreign() && (is_requested || is_default) {
             let store = foreign::open_store(args)?;
             if let Some(db) = foreign::read_indexeddb(args, &store)? {
@@ -60,7 +64,7 @@ impl RecordView {
     }
 
     /// Lists the committed records.
-    pub(super) fn scan(mut self, args: &Args, options: &ScanArgs, out: &mut Output) -> CliResult {
+    pub(crate) fn scan(mut self, args: &Args, options: &ScanArgs, out: &mut Output) -> CliResult {
         let decode = |name, given: &Option<OsString>| {
             given.as_ref().map(|it| args.common.decode(name, it)).transpose()
         };
@@ -84,7 +88,7 @@ impl RecordView {
             out.line(count)?;
         }
         let status = self.end("are left out; `find --records` shows them", out)?;
-        out.end(status, fields!(records: count, undecoded: out.undecoded_count()))
+        out.end(status, fields!(records: count, undecoded: out.data.undecoded_count()))
     }
 
     /// Visits the stored records, merged with the values that the undo log restores.
@@ -119,7 +123,7 @@ impl RecordView {
     }
 
     /// Lists every version of the matching records, with its value.
-    pub(super) fn find(self, given: &[u8], options: &FindArgs, out: &mut Output) -> CliResult {
+    pub(crate) fn find(self, given: &[u8], options: &FindArgs, out: &mut Output) -> CliResult {
         let is_match = |key: &[u8]| match (options.is_pattern, options.prefix) {
             (true, _) => glob::matches(given, key),
             (_, true) => key.starts_with(given),
@@ -150,7 +154,7 @@ impl RecordView {
             }
         }
         let totals = FindTotals { returned, ..totals };
-        out.end(status, fields!(..totals, undecoded: out.undecoded_count()))
+        out.end(status, fields!(..totals, undecoded: out.data.undecoded_count()))
     }
 
     /// Warns about transactions and corruption. `treatment` describes the uncommitted changes.
@@ -208,7 +212,7 @@ impl Record {
         let value =
             value.map(|(value, age)| browser_storage::record_value(Some(db), row, value, age));
         let is_complete = is_complete && value.as_ref().is_none_or(|it| it.is_complete);
-        out.count_record(is_complete);
+        out.data.count_record(is_complete);
         let (value, undecoded) = (value.map(|it| it.json), (!is_complete).then_some(true));
         Record { database, store, key: Some(key), value, undecoded }
     }

@@ -7,7 +7,7 @@ use crate::cli::args::Verb;
 use crate::cli::{Args, CliResult, Output};
 
 /// How a command reaches the store on its command line.
-pub(super) enum StoreKind {
+pub(crate) enum StoreKind {
     /// This process opens the store's files, or the command needs no store.
     Local,
     /// A server has the store open, and runs the command.
@@ -20,7 +20,7 @@ pub(super) enum StoreKind {
 impl StoreKind {
     /// Determines how the command reaches its store. For a foreign store, also sets `out.engine`,
     /// which names the engine in the JSON summary.
-    pub(super) fn of(args: &Args, verb: &Verb, out: &mut Output) -> CliResult<StoreKind> {
+    pub(crate) fn of(args: &Args, verb: &Verb, out: &mut Output) -> CliResult<StoreKind> {
         out.engine = foreign::engine(args, verb)?;
         if out.engine.is_some() {
             return Ok(StoreKind::Foreign);
@@ -34,14 +34,14 @@ impl StoreKind {
         Ok(StoreKind::Local)
     }
 
-    pub(super) fn is_foreign(&self) -> bool {
+    pub(crate) fn is_foreign(&self) -> bool {
         matches!(self, StoreKind::Foreign)
     }
 }
 
 /// Whether the whole command is sent to the server if a server has the store open. `apply` and
 /// `load` decide this for each batch instead.
-pub(super) fn goes_through_server(verb: &Verb) -> bool {
+pub(crate) fn goes_through_server(verb: &Verb) -> bool {
     matches!(
         verb,
         Verb::Put(_)

@@ -5,13 +5,14 @@ use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
 
-use super::range;
-use super::store::Catalog;
-use super::store_kind::StoreKind;
 use crate::cli::args::{StatsArgs, Verb};
+use crate::cli::range;
+use crate::cli::store::Catalog;
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::diff::{LeftOut, VisiblePairs};
 use crate::inspect::foreign::indexeddb::IndexedDb;
+use crate::inspect::foreign::merge::MergeSettings;
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
@@ -25,7 +26,7 @@ const PAIR_OVERHEAD: usize = 100;
 
 /// Returns the engine that wrote the command's store, or `None` for BeachDB. Fails if the store is
 /// foreign and the command does not support foreign stores.
-pub(super) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>> {
+pub(crate) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>> {
     let reads = match verb {
         Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
         #[cfg(not(target_family = "wasm"))]
@@ -60,7 +61,7 @@ fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
 
 /// Opens the command's store if it is foreign. Also returns the keyspace selected by `--in` and the
 /// current time.
-pub(super) fn open(
+pub(crate) fn open(
     args: &Args,
     kind: &StoreKind,
     out: &mut Output,
@@ -69,7 +70,7 @@ pub(super) fn open(
         return Ok(None);
     }
     let mut store = open_store(args)?;
-    store.merge_override = super::merge::settings(args)?;
+    store.merge_override = merge_settings(args)?;
     store.hints.iter().for_each(|hint| out.hint(hint));
     let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
@@ -77,24 +78,31 @@ pub(super) fn open(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
     }
-    if out.decodes_browser_storage()
+    if out.data.decodes_browser_storage()
         && matches!(args.verb, Some(Verb::Get(_) | Verb::Scan(_) | Verb::Find(_)))
         && let Some(db) = read_indexeddb(args, &store)?
     {
         out.hint("this is a browser's IndexedDB; `scan --records` and `find --records` show its records without indexes and bookkeeping");
-        out.set_indexeddb(db);
+        out.data.set_indexeddb(db);
     }
     Ok(Some((store, chosen)))
 }
 
+/// Returns the settings of `--merge-operator` and `--merge-delimiter`.
+pub(crate) fn merge_settings(args: &Args) -> CliResult<MergeSettings> {
+    let delimiter = args.store.merge_delimiter.as_ref();
+    let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
+    Ok(MergeSettings { kind: args.store.merge_operator, delimiter })
+}
+
 /// Opens the command's store, which must be foreign.
-pub(super) fn open_store(args: &Args) -> CliResult<ForeignStore> {
+pub(crate) fn open_store(args: &Args) -> CliResult<ForeignStore> {
     let dir = args.store.dir()?;
     Ok(waiting::retry_while_moved(|| ForeignStore::open(&OsVfs, dir))?)
 }
 
 /// Reads the bookkeeping of the command's store, if that is a browser's IndexedDB.
-pub(super) fn read_indexeddb(
+pub(crate) fn read_indexeddb(
     args: &Args,
     store: &ForeignStore,
 ) -> CliResult<Option<Rc<IndexedDb>>> {
@@ -108,14 +116,14 @@ pub(super) fn read_indexeddb(
 }
 
 /// Reads all of a store, with a progress bar.
-pub(super) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSurvey> {
+pub(crate) fn survey(store: &ForeignStore, out: &Output) -> CliResult<ForeignSurvey> {
     let mut bar = out.bytes_bar("read", None);
     Ok(store.survey(&mut |done, total| bar.reach(done, Some(total)))?)
 }
 
 /// Reports corruption on standard error, to keep it separate from the data. Returns the resulting
 /// exit status.
-pub(super) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
+pub(crate) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult {
     let mut status = Status::Done;
     for found in findings.iter().filter(|found| found.is_damage()) {
         out.flush_stdout()?;
@@ -127,7 +135,7 @@ pub(super) fn report_damage(findings: &[Finding], out: &mut Output) -> CliResult
 
 /// Warns about keys that the output omits or shows only in part, and returns the resulting exit
 /// status.
-pub(super) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> CliResult {
+pub(crate) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Output) -> CliResult {
     out.flush_stdout()?;
     for (count, what) in [
         (unmerged, "merge operands, which only the application that wrote the store can merge"),
@@ -149,19 +157,19 @@ type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> CliResult<bool> +
 
 /// Reads the key-value pairs of a foreign store, and continues after corruption.
 #[derive(Debug)]
-pub(super) struct PairReader {
-    pub(super) store: ForeignStore,
-    pub(super) keyspace: Keyspace,
+pub(crate) struct PairReader {
+    pub(crate) store: ForeignStore,
+    pub(crate) keyspace: Keyspace,
     now_ms: u64,
     reported: HashSet<Finding>,
     /// Counts the keys with merge operands, which are skipped, and the keys with wide columns,
     /// which are still visited.
-    pub(super) left_out: LeftOut,
+    pub(crate) left_out: LeftOut,
 }
 
 impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
-    pub(super) fn open(
+    pub(crate) fn open(
         args: &Args,
         kind: &StoreKind,
         out: &mut Output,
@@ -169,7 +177,7 @@ impl PairReader {
         Ok(open(args, kind, out)?.map(|(store, chosen)| PairReader::new(store, chosen)))
     }
 
-    pub(super) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
+    pub(crate) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
         let (reported, left_out) = Default::default();
         PairReader { store, keyspace, now_ms, reported, left_out }
     }
@@ -199,7 +207,7 @@ impl PairReader {
     }
 
     /// Returns a key's value, and whether the key has merge operands instead of a value.
-    pub(super) fn get(
+    pub(crate) fn get(
         &mut self,
         key: &[u8],
         out: &mut Output,
@@ -212,7 +220,7 @@ impl PairReader {
 
     /// Prints a key's merge operands and base value, newest first. Prints nothing with `raw`,
     /// because the output could be mistaken for the value.
-    pub(super) fn print_operands(
+    pub(crate) fn print_operands(
         &mut self,
         key: &[u8],
         raw: bool,
@@ -230,9 +238,9 @@ impl PairReader {
             if it.is_value() {
                 let t = if it.detail.is_operand { "operand" } else { "base" };
                 let (key, value, decoded) =
-                    (ByteString(key), ByteString(it.value), out.decoded(it.value));
+                    (ByteString(key), ByteString(it.value), out.data.decoded(it.value));
                 out.report(fields!(t, key, seqno: it.seqno, value, decoded))?;
-                out.line(format!("{t}\t#{}\t{}", it.seqno, out.value(it.value)))?;
+                out.line(format!("{t}\t#{}\t{}", it.seqno, out.data.value(it.value)))?;
             }
             if !(it.is_value() && it.detail.is_operand) {
                 break;
@@ -242,7 +250,7 @@ impl PairReader {
     }
 
     /// Visits the pairs in a range of user keys.
-    pub(super) fn forwards(
+    pub(crate) fn forwards(
         &mut self,
         range: KeyRange,
         out: &mut Output,
@@ -263,7 +271,7 @@ impl PairReader {
 
     /// Visits the pairs in a range of user keys in reverse order. Each pass reads the remaining
     /// range forwards and buffers as many of its last pairs as fit in memory.
-    pub(super) fn backwards(
+    pub(crate) fn backwards(
         &mut self,
         mut range: KeyRange,
         out: &mut Output,
@@ -299,7 +307,7 @@ impl PairReader {
 
     /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
     /// exit status.
-    pub(super) fn end(self, out: &mut Output) -> CliResult {
+    pub(crate) fn end(self, out: &mut Output) -> CliResult {
         if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
             out.flush_stdout()?;
             out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");

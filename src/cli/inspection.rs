@@ -6,7 +6,7 @@ use crate::inspect::versions;
 
 /// The progress and the exit status of a command that reads many SSTables.
 #[derive(Debug)]
-pub(super) struct Inspection {
+pub(crate) struct Inspection {
     bar: ProgressBar,
     status: Status,
 }
@@ -14,24 +14,24 @@ pub(super) struct Inspection {
 impl Inspection {
     /// Starts the progress bar. If the command `streams` its output to a terminal, the bar is
     /// hidden.
-    pub(super) fn begin(label: &'static str, streams: bool, out: &Output) -> Inspection {
+    pub(crate) fn begin(label: &'static str, streams: bool, out: &Output) -> Inspection {
         let bar = if streams { out.reading_bar(label, None) } else { out.bytes_bar(label, None) };
         Inspection { bar, status: Status::Done }
     }
 
-    pub(super) fn progress(&mut self, progress: versions::Progress) -> CliResult<()> {
+    pub(crate) fn progress(&mut self, progress: versions::Progress) -> CliResult<()> {
         self.bar.reach(progress.done, Some(progress.total));
         Ok(())
     }
 
     /// Removes the progress bar and returns the status.
-    pub(super) fn end(self) -> Status {
+    pub(crate) fn end(self) -> Status {
         self.status
     }
 
     /// Reports a finding. In text mode it goes to standard error, because it is not part of the
     /// command's output.
-    pub(super) fn finding(&mut self, found: &Finding, out: &mut Output) -> CliResult<()> {
+    pub(crate) fn finding(&mut self, found: &Finding, out: &mut Output) -> CliResult<()> {
         self.status = self.status.combine(finding::status(found));
         if out.is_json() {
             return finding::report(out, found);

@@ -5,8 +5,6 @@
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::ValueDecoder;
-use super::decoded::extract_strings;
 use super::javascript::{self, BlobInfo, Deserialized};
 use crate::format::foreign::indexeddb::key::RecordKey;
 use crate::format::foreign::indexeddb::value::{StoredValue, decompressed};
@@ -37,7 +35,7 @@ impl DecodedJson {
 }
 
 /// Decodes the key of any row to text.
-pub(super) fn row_key(key: &[u8]) -> Option<String> {
+pub(crate) fn row_key(key: &[u8]) -> Option<String> {
     let text = |key: &RecordKey<'_>| match key_to_json(key) {
         Value::String(text) => text,
         other => other.to_string(),
@@ -64,10 +62,7 @@ pub(crate) fn row_value(
         Some(row) if row.is_record() => return Some(record_value(db, row, value, age)),
         Some(row) if matches!(row.kind(), Some(RowKind::StoreName(_))) => string(value),
         Some(_) => {
-            return Some(DecodedJson {
-                json: ValueDecoder::Text.decode(value)?,
-                is_complete: true,
-            });
+            return Some(DecodedJson { json: embedded_text(value)?, is_complete: true });
         }
         None if is_session_item(key) => String::from_utf16_lossy(&code_units(value)?),
         None => local_storage(value)?,
@@ -115,8 +110,33 @@ pub(crate) fn record_value(
     }
 }
 
+/// Decodes the JavaScript value that `bytes` end with, or else extracts their text.
+pub(crate) fn embedded_text(bytes: &[u8]) -> Option<Box<RawValue>> {
+    match possible_record_value(bytes) {
+        Some(value) => RawValue::from_string(value.json).ok(),
+        None => to_raw_value(&extract_strings(bytes)?).ok(),
+    }
+}
+
+/// Extracts the runs of three or more printable characters, and joins them with spaces.
+fn extract_strings(bytes: &[u8]) -> Option<String> {
+    // Zeros that alternate with letters are the high bytes of UTF-16 code units.
+    let is_half = |at: usize| {
+        let near = |by| bytes.get(at.wrapping_add_signed(by)).copied();
+        let is_between = [-1, 1].into_iter().all(|by| near(by) >= Some(b' '));
+        bytes[at] == 0 && is_between && (near(-2) == Some(0) || near(2) == Some(0))
+    };
+    let narrow: Vec<u8> = (0..bytes.len()).filter(|at| !is_half(*at)).map(|at| bytes[at]).collect();
+    let latin = |byte: &u8| if (0xc0..0xff).contains(byte) { char::from(*byte) } else { '\0' };
+    let chunks = narrow.utf8_chunks();
+    let all: String =
+        chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().map(latin))).collect();
+    let pieces: Vec<_> = all.split(char::is_control).filter(|it| it.chars().count() > 2).collect();
+    (!pieces.is_empty()).then(|| pieces.join(" "))
+}
+
 /// Decodes bytes that may be the value of an IndexedDB record, or may end with such a value.
-pub(super) fn possible_record_value(bytes: &[u8]) -> Option<Deserialized> {
+fn possible_record_value(bytes: &[u8]) -> Option<Deserialized> {
     let whole = || match StoredValue::parse(bytes)? {
         StoredValue::Inline(stored) => javascript::deserialize(&decompressed(stored)?, &[]),
         StoredValue::InBlob { .. } => None,
@@ -154,7 +174,7 @@ fn key_to_json(key: &RecordKey<'_>) -> Value {
 
 /// Decodes local storage. A string is the byte 1 followed by Latin-1, or the byte 0 followed by
 /// UTF-16. A key is `_`, the origin, a zero byte and a string.
-pub(super) fn local_storage(bytes: &[u8]) -> Option<String> {
+pub(crate) fn local_storage(bytes: &[u8]) -> Option<String> {
     let text = |bytes: &[u8]| match bytes.split_first()? {
         (1, latin) => Some(latin.iter().map(|byte| char::from(*byte)).collect::<String>()),
         (0, wide) => String::from_utf16(&code_units(wide)?).ok(),

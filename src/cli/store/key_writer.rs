@@ -10,15 +10,15 @@ use std::time::Duration;
 
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
-use super::store_kind::StoreKind;
-use super::{range, store};
+use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, Output};
+use crate::cli::{range, store};
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
 use crate::{Attributes, Db, Keyspace, Result, WriteBatch};
 
 /// Writes keys to the store and keyspace that `--db` and `--in` select.
-pub(super) struct KeyWriter<'a> {
+pub(crate) struct KeyWriter<'a> {
     args: &'a Args,
     no_sync: bool,
     target: Target,
@@ -32,14 +32,14 @@ enum Target {
 
 /// Whether a command creates its store if there is none.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IfMissing {
+pub(crate) enum IfMissing {
     Create,
     Fail,
 }
 
 /// How a rename ended. Only `Renamed` changes the store.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RenameOutcome {
+pub(crate) enum RenameOutcome {
     Renamed,
     OldIsAbsent,
     NewExists,
@@ -47,7 +47,7 @@ pub(super) enum RenameOutcome {
 
 impl<'a> KeyWriter<'a> {
     /// Opens the store, unless a server has it open.
-    pub(super) fn open(
+    pub(crate) fn open(
         args: &'a Args,
         kind: StoreKind,
         if_missing: IfMissing,
@@ -62,7 +62,7 @@ impl<'a> KeyWriter<'a> {
         Ok(KeyWriter { args, no_sync, target })
     }
 
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8], ttl: Option<Duration>) -> CliResult<()> {
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8], ttl: Option<Duration>) -> CliResult<()> {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.put((key, value), ttl, false, None).map(drop),
@@ -78,7 +78,7 @@ impl<'a> KeyWriter<'a> {
 
     /// Stores a value only if the current value equals `old`, where `None` means that the key is
     /// absent. Returns whether the value was stored.
-    pub(super) fn put_if(
+    pub(crate) fn put_if(
         &mut self,
         key: &[u8],
         old: Option<Vec<u8>>,
@@ -105,7 +105,7 @@ impl<'a> KeyWriter<'a> {
     }
 
     /// Adds to a number and returns the sum.
-    pub(super) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
+    pub(crate) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.increment(key, by),
@@ -119,7 +119,7 @@ impl<'a> KeyWriter<'a> {
 
     /// Sets the TTL of a key, or removes it if `ttl` is `None`. A TTL below one millisecond deletes
     /// the key. Returns whether the key existed.
-    pub(super) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
+    pub(crate) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.expire(key, ttl),
@@ -142,7 +142,7 @@ impl<'a> KeyWriter<'a> {
 
     /// Atomically moves a value and its attributes to another key, like Redis's `RENAME`, or like
     /// `RENAMENX` with `if_absent`.
-    pub(super) fn rename(
+    pub(crate) fn rename(
         &mut self,
         old: &[u8],
         new: &[u8],
@@ -170,7 +170,7 @@ impl<'a> KeyWriter<'a> {
 
     /// Deletes keys, and a range of keys, atomically. If a range was deleted, returns the last
     /// sequence number before the delete.
-    pub(super) fn delete(
+    pub(crate) fn delete(
         &mut self,
         keys: &[Vec<u8>],
         range: Option<KeyRange>,
@@ -204,7 +204,7 @@ impl<'a> KeyWriter<'a> {
     }
 
     /// Atomically deletes the keys that match a glob pattern, and returns their number.
-    pub(super) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
+    pub(crate) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.delete_matching(pattern),
@@ -230,7 +230,7 @@ impl<'a> KeyWriter<'a> {
     }
 
     /// Deletes a key only if its current value equals `old`. Returns whether it did.
-    pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
+    pub(crate) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.delete_if(key, old),
@@ -242,7 +242,7 @@ impl<'a> KeyWriter<'a> {
     }
 
     /// Prints a hint if the keyspace of `--in` does not exist.
-    pub(super) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) {
+    pub(crate) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) {
         match &mut self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(server) => server.hint_if_unknown_keyspace(self.args, out),
@@ -251,7 +251,7 @@ impl<'a> KeyWriter<'a> {
     }
 
     /// Closes the store, and returns its last sequence number.
-    pub(super) fn close(self) -> CliResult<u64> {
+    pub(crate) fn close(self) -> CliResult<u64> {
         match self.target {
             #[cfg(all(feature = "server", unix))]
             Target::Served(mut server) => server.last_seqno(),

@@ -115,7 +115,7 @@ fn is_misspelling(word: &str, field: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::text::operation::parse_operation;
+    use crate::operation::parse_operation;
 
     const PUT: &str = r#""op":"put","key":"k","value":"v""#;
     const RANGE: &str = r#""op":"del_range","from":"a""#;

@@ -6,10 +6,10 @@ use std::io;
 use std::time::Duration;
 
 use super::key_writer::RenameOutcome;
-use super::store;
+use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output};
+use crate::operation::{BatchEnd, PendingBatch};
 use crate::server::{QueuedBatch, RespClient, RespValue};
-use crate::text::operation::{BatchEnd, PendingBatch};
 use crate::{Attributes, Keyspace};
 
 /// The Lua script that deletes the keys that match a pattern, and returns their number.
@@ -24,11 +24,11 @@ const INFO_STATS: [&[u8]; 2] = [b"INFO", b"stats"];
 const TTL_MAX_MS: u128 = i64::MAX as u128 / 2;
 
 /// A connection to the server that has the store open.
-pub(super) struct RemoteStore(RespClient);
+pub(crate) struct RemoteStore(RespClient);
 
 impl RemoteStore {
     /// Connects to the server of the store on the command line; `None` if no server has it open.
-    pub(super) fn of(args: &Args) -> CliResult<Option<RemoteStore>> {
+    pub(crate) fn of(args: &Args) -> CliResult<Option<RemoteStore>> {
         let Some(caller) = RespClient::connect_local(args.store.dir()?) else { return Ok(None) };
         let mut server = RemoteStore(caller);
         // Select the keyspace even if it is the default: after `SWAPDB`, database 0 may be a
@@ -40,7 +40,7 @@ impl RemoteStore {
 
     /// Runs `COMPACT` with these arguments on the local server, even if it is not its cluster's
     /// leader. Returns `None` if no server has the store open.
-    pub(super) fn compact(args: &Args, words: &[&[u8]]) -> CliResult<Option<Vec<u64>>> {
+    pub(crate) fn compact(args: &Args, words: &[&[u8]]) -> CliResult<Option<Vec<u64>>> {
         let Some(caller) = RespClient::connect_local(args.store.dir()?) else { return Ok(None) };
         let answers = match RemoteStore(caller).call(&[&[&b"COMPACT"[..]], words].concat())? {
             RespValue::List(Some(answers)) => answers,
@@ -53,7 +53,7 @@ impl RemoteStore {
 
     /// Prints a hint if the keyspace of `--in` does not exist, like
     /// [`store::hint_if_unknown_keyspace`].
-    pub(super) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
+    pub(crate) fn hint_if_unknown_keyspace(&mut self, args: &Args, out: &mut Output) {
         if args.store.keyspace.is_some()
             && let Some(names) = self.keyspace_names()
         {
@@ -62,7 +62,7 @@ impl RemoteStore {
     }
 
     /// Whether the keyspace of `--in` exists. It is assumed to exist if that cannot be determined.
-    pub(super) fn has_keyspace(&mut self, args: &Args) -> bool {
+    pub(crate) fn has_keyspace(&mut self, args: &Args) -> bool {
         let name = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
         name.is_none_or(|name| self.keyspace_names().is_none_or(|names| names.contains(name)))
     }
@@ -78,7 +78,7 @@ impl RemoteStore {
     }
 
     /// Returns the server's trace of a get, as JSON. Returns `None` if the get fails there.
-    pub(super) fn explain(&mut self, key: &[u8]) -> CliResult<Option<Vec<u8>>> {
+    pub(crate) fn explain(&mut self, key: &[u8]) -> CliResult<Option<Vec<u8>>> {
         match self.0.call(&[b"EXPLAIN", key]).map_err(connection_error())? {
             RespValue::Bytes(steps) => Ok(steps),
             _ => Ok(None),
@@ -86,13 +86,13 @@ impl RemoteStore {
     }
 
     /// Deletes a key if it has the `old` value; returns whether it did.
-    pub(super) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
+    pub(crate) fn delete_if(&mut self, key: &[u8], old: &[u8]) -> CliResult<bool> {
         Ok(self.call(&[b"DELIFEQ", key, old])? == RespValue::Number(1))
     }
 
     /// Stores a value, optionally only if the key is absent or has the value `old`. Returns whether
     /// the value was stored.
-    pub(super) fn put(
+    pub(crate) fn put(
         &mut self,
         (key, value): (&[u8], &[u8]),
         ttl: Option<Duration>,
@@ -108,7 +108,7 @@ impl RemoteStore {
     }
 
     /// Adds to a number and returns the sum.
-    pub(super) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
+    pub(crate) fn increment(&mut self, key: &[u8], by: i64) -> CliResult<i64> {
         // Use the engine's wording, so that the error is the same with and without a server.
         let invalid = |what| {
             CommandError::Usage(format!("invalid argument: {what} \"{}\"", key.escape_ascii()))
@@ -131,7 +131,7 @@ impl RemoteStore {
     }
 
     /// The value of a key and its expiry time.
-    pub(super) fn get(&mut self, key: &[u8]) -> CliResult<Option<(Vec<u8>, Attributes)>> {
+    pub(crate) fn get(&mut self, key: &[u8]) -> CliResult<Option<(Vec<u8>, Attributes)>> {
         let answers = self.transact(&[&[b"GET", key], &[b"PEXPIRETIME", key]])?;
         let [RespValue::Bytes(value), RespValue::Number(expires_ms)] = &answers[..] else {
             return Err(answers
@@ -143,7 +143,7 @@ impl RemoteStore {
     }
 
     /// Sets or removes the TTL of a key, and returns whether the key existed.
-    pub(super) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
+    pub(crate) fn expire(&mut self, key: &[u8], ttl: Option<Duration>) -> CliResult<bool> {
         let existed = RespValue::Number(1);
         let Some(ttl) = ttl else {
             // `PERSIST` gives the same reply for an absent key and for a key without a TTL.
@@ -155,7 +155,7 @@ impl RemoteStore {
     }
 
     /// Moves a value and its attributes to another key.
-    pub(super) fn rename(
+    pub(crate) fn rename(
         &mut self,
         old: &[u8],
         new: &[u8],
@@ -172,7 +172,7 @@ impl RemoteStore {
     }
 
     /// Atomically deletes the keys that match a glob pattern, and returns their number.
-    pub(super) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
+    pub(crate) fn delete_matching(&mut self, pattern: &[u8]) -> CliResult<u64> {
         // Without `ATOMIC`, a script that fails would keep its earlier deletes.
         let script: [&[u8]; 4] = [b"EVAL", DELETE_MATCHING, b"0", pattern];
         match self.transact(&[&[&b"ATOMIC"[..]], &script])?.pop() {
@@ -183,7 +183,7 @@ impl RemoteStore {
 
     /// Deletes keys, and a range of keys, atomically. With a range, returns the last sequence
     /// number that was committed before the delete.
-    pub(super) fn delete(
+    pub(crate) fn delete(
         &mut self,
         keys: &[Vec<u8>],
         range: Option<(&[u8], &[u8])>,
@@ -200,7 +200,7 @@ impl RemoteStore {
     }
 
     /// Commits a batch of operations as one transaction.
-    pub(super) fn commit(&mut self, batch: &PendingBatch) -> CliResult<BatchEnd> {
+    pub(crate) fn commit(&mut self, batch: &PendingBatch) -> CliResult<BatchEnd> {
         let mut queued = match QueuedBatch::new(batch) {
             Ok(queued) => queued,
             Err(refused) => return Ok(refused),
@@ -240,12 +240,12 @@ impl RemoteStore {
     }
 
     /// The sequence number of the last operation in the store.
-    pub(super) fn last_seqno(&mut self) -> CliResult<u64> {
+    pub(crate) fn last_seqno(&mut self) -> CliResult<u64> {
         last_seqno_in(&self.call(&INFO_STATS)?)
     }
 
     /// The server's time, in milliseconds since 1970.
-    pub(super) fn now_ms(&mut self) -> CliResult<u64> {
+    pub(crate) fn now_ms(&mut self) -> CliResult<u64> {
         let answer = self.call(&[b"TIME"])?;
         let RespValue::List(Some(parts)) = &answer else { return Err(unexpected_reply(&answer)) };
         let number = |part: Option<&RespValue>| match part {

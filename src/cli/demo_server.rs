@@ -18,13 +18,13 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 
-use super::serve::{address_in_use_error, parse_address};
+use crate::cli::commands::serve::{address_in_use_error, parse_address};
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
 use crate::page::{self, PageMode};
 use crate::server::check_origin;
 use crate::text::json;
 
-pub(super) type Body = BoxBody<Bytes, io::Error>;
+pub(crate) type Body = BoxBody<Bytes, io::Error>;
 
 /// The default address. It differs from the addresses of `serve`, because the web UI is often left
 /// running.
@@ -51,7 +51,7 @@ pub(crate) struct DemoServerArgs {
 
 /// Binds the listener, calls `begin` to start serving, and waits for a signal. The value that
 /// `begin` returns is dropped only after the signal.
-pub(super) fn run_until_signal<T>(
+pub(crate) fn run_until_signal<T>(
     options: &DemoServerArgs,
     what: &str,
     out: &mut Output,
@@ -99,7 +99,7 @@ fn open_browser(page: &str) {
 
 /// Serves the files of the web UI and passes all other requests to `handler`, until the returned
 /// runtime is dropped.
-pub(super) fn open<F>(
+pub(crate) fn open<F>(
     listener: TcpListener,
     mode: PageMode,
     handler: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
@@ -155,17 +155,17 @@ async fn respond<F: Future<Output = io::Result<Response<Body>>>>(
 }
 
 /// Runs work to completion even if the browser disconnects.
-pub(super) async fn run_to_completion<T: Send + 'static>(
+pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = io::Result<T>> + Send + 'static,
 ) -> io::Result<T> {
     tokio::spawn(work).await.map_err(io::Error::other)?
 }
 
 /// The browser has disconnected.
-pub(super) struct DisconnectedError;
+pub(crate) struct DisconnectedError;
 
 /// Returns a response that streams the events that `produce` sends.
-pub(super) fn stream<F: Future<Output = ()> + Send + 'static>(
+pub(crate) fn stream<F: Future<Output = ()> + Send + 'static>(
     produce: impl FnOnce(Sender<Bytes, io::Error>) -> F,
 ) -> Response<Body> {
     let (out, body) = Channel::new(4);
@@ -175,27 +175,27 @@ pub(super) fn stream<F: Future<Output = ()> + Send + 'static>(
     page
 }
 
-pub(super) async fn send(
+pub(crate) async fn send(
     out: &mut Sender<Bytes, io::Error>,
     data: Bytes,
 ) -> Result<(), DisconnectedError> {
     out.send_data(data).await.map_err(|_| DisconnectedError)
 }
 
-pub(super) fn event(fields: &impl serde::Serialize) -> Bytes {
+pub(crate) fn event(fields: &impl serde::Serialize) -> Bytes {
     [b"data: ", &json::object(fields)[..], b"\n\n"].concat().into()
 }
 
-pub(super) fn full(body: impl Into<Bytes>) -> Body {
+pub(crate) fn full(body: impl Into<Bytes>) -> Body {
     Full::new(body.into()).map_err(|never: Infallible| match never {}).boxed()
 }
 
-pub(super) fn error_response(status: StatusCode, error: String) -> Response<Body> {
+pub(crate) fn error_response(status: StatusCode, error: String) -> Response<Body> {
     let mut response = Response::new(full(json::line(&fields!("error", error))));
     *response.status_mut() = status;
     response
 }
 
-pub(super) fn method_not_allowed() -> Response<Body> {
+pub(crate) fn method_not_allowed() -> Response<Body> {
     error_response(StatusCode::METHOD_NOT_ALLOWED, "method not allowed".to_owned())
 }

@@ -1,0 +1,121 @@
+//! Formats keys and values, according to `--enc`, `--decode` and `--decode-keys`.
+
+mod browser_storage;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::cli::{ByteString, Common, Decoder, Encoding, KeyFields, ValueDecoder, fields};
+use crate::inspect::Op;
+use crate::{Attributes, Keyspace};
+use browser_storage::RowDecoding;
+
+/// How a command shows keys and values.
+#[derive(Default)]
+pub(crate) struct DataFormat {
+    options: Common,
+    /// The names of keyspaces, if the command has looked them up.
+    pub(crate) keyspaces: BTreeMap<Keyspace, String>,
+    rows: RowDecoding,
+}
+
+impl DataFormat {
+    pub(super) fn new(options: &Common) -> DataFormat {
+        DataFormat { options: options.clone(), ..DataFormat::default() }
+    }
+
+    /// The encoding of keys and values in text output.
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.options.enc.unwrap_or_default()
+    }
+
+    /// Encodes bytes for text output.
+    pub(crate) fn encode(&self, bytes: &[u8]) -> String {
+        self.encoding().encode(bytes)
+    }
+
+    /// Formats a value for text output: decoded if `--decode` applies, and otherwise in the output
+    /// encoding.
+    pub(crate) fn value(&self, bytes: &[u8]) -> String {
+        let decoded = self.options.decode.and_then(|it| it.show(bytes));
+        decoded.unwrap_or_else(|| self.encode(bytes))
+    }
+
+    /// Formats a user key for text output: decoded if a key decoder applies, and otherwise in the
+    /// output encoding.
+    pub(crate) fn user_key(&self, bytes: &[u8]) -> String {
+        let decoded = self.key_decoder().and_then(|it| it.show(bytes));
+        decoded.unwrap_or_else(|| self.encode(bytes))
+    }
+
+    /// Appends the result of [`DataFormat::value`] to `line`. Allocates only if a decoder is set.
+    pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
+        match self.options.decode {
+            None => self.encoding().encode_into(line, value),
+            Some(_) => line.extend_from_slice(self.value(value).as_bytes()),
+        }
+    }
+
+    /// Appends the result of [`DataFormat::user_key`] to `line`.
+    pub(crate) fn user_key_into(&self, line: &mut Vec<u8>, key: &[u8]) {
+        match self.key_decoder() {
+            None => self.encoding().encode_into(line, key),
+            Some(_) => line.extend_from_slice(self.user_key(key).as_bytes()),
+        }
+    }
+
+    /// The decoded value for JSON output, if `--decode` was given and applies.
+    pub(crate) fn decoded(&self, value: &[u8]) -> Option<Box<RawValue>> {
+        self.options.decode?.decode(value)
+    }
+
+    /// Returns the decoded user key for JSON output, if a key decoder is set and applies.
+    pub(crate) fn decoded_key(&self, key: &[u8]) -> Option<Box<RawValue>> {
+        self.key_decoder()?.decode(key)
+    }
+
+    pub(crate) fn key_decoder(&self) -> Option<Decoder> {
+        let chromium = Decoder::Value(ValueDecoder::Chromium);
+        let given =
+            self.options.decode_keys.or(self.options.decode.filter(|it| *it == chromium))?;
+        Some(if given == chromium { Decoder::BrowserKey } else { given })
+    }
+
+    /// Splits a stored key into its user key and its keyspace name, in the form that `--in`
+    /// accepts. The default keyspace is omitted.
+    pub(crate) fn key_fields<'a>(&self, stored: &'a [u8]) -> KeyFields<'a> {
+        let (keyspace, key) = Keyspace::split(stored);
+        let name = || self.keyspaces.get(&keyspace).cloned();
+        let name =
+            (keyspace != Keyspace::DEFAULT).then(|| name().unwrap_or_else(|| keyspace.to_string()));
+        KeyFields { keyspace: name, key: ByteString(key) }
+    }
+
+    /// An operation of a batch, for JSON output.
+    pub(crate) fn op_fields<'a>(&self, op: Op<'a>) -> impl Serialize + use<'a> {
+        let (attributes, value) = Attributes::of(op.kind(), op.value());
+        let (value, to) = match op {
+            Op::Put { .. } | Op::PutWith { .. } => (Some(ByteString(value)), None),
+            Op::Delete { .. } => (None, None),
+            Op::DeleteRange { from, to } => (None, Keyspace::split_end(from, to).map(ByteString)),
+        };
+        let (kind, key) = (op.kind(), self.key_fields(op.key()));
+        fields!(kind, ..key, value, ..attributes, to)
+    }
+
+    /// Formats a stored key for text output: `[users] ada`, or `ada` in the default keyspace.
+    /// Brackets in the key or keyspace name are escaped where they would be ambiguous.
+    pub(crate) fn key(&self, stored: &[u8]) -> String {
+        let KeyFields { keyspace, key } = self.key_fields(stored);
+        let key = self.user_key(key.0);
+        match (keyspace, key.strip_prefix('[')) {
+            (Some(name), _) => {
+                format!("[{}] {key}", name.replace('\\', r"\\").replace(']', r"\x5d"))
+            }
+            (None, Some(rest)) if rest.contains("] ") => format!(r"\x5b{rest}"),
+            (None, _) => key,
+        }
+    }
+}

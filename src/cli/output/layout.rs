@@ -1,0 +1,87 @@
+//! Fits pages and tables to the terminal.
+
+use super::terminal::{has_unicode, preferred_width, stderr_width};
+use super::{BOLD, CYAN, Output};
+use crate::cli::{CliResult, TextTable, fields, size};
+use crate::{Level, LevelStats};
+
+/// Text is wrapped at this width, even on wider terminals.
+const PAGE_WIDTH: usize = 100;
+
+impl Output {
+    /// Returns the terminal's width in columns, if standard output is a terminal. `COLUMNS`
+    /// overrides the detected width.
+    pub(crate) fn width(&self) -> Option<usize> {
+        let width = || preferred_width().or_else(|| comfy_table::Table::new().width());
+        self.is_terminal.then(width)?.filter(|width| *width > 0).map(usize::from)
+    }
+
+    /// Returns the width for a terminal view. In a pipe, that is the width of the terminal on
+    /// standard error, where a pager will show the view, or else 80 columns.
+    pub(crate) fn view_width(&self) -> usize {
+        let piped = || preferred_width().or_else(stderr_width).filter(|width| *width > 0);
+        self.width().or_else(|| piped().map(usize::from)).unwrap_or(80)
+    }
+
+    /// Replaces the symbols and bar characters in `text` with ASCII if the output is a terminal
+    /// whose locale is not UTF-8. Do not use this for keys and values.
+    pub(crate) fn ascii_fallback(&self, text: &str) -> String {
+        if !self.is_terminal || has_unicode() {
+            return text.to_owned();
+        }
+        let ascii = |c| match c {
+            'µ' => 'u',
+            '…' => '.',
+            '·' => '-',
+            '→' => '>',
+            c if c.is_ascii() => c,
+            _ => '#',
+        };
+        text.chars().map(ascii).collect()
+    }
+
+    /// Writes a page of Markdown: unchanged to a file or pipe, formatted on a terminal.
+    pub(crate) fn page(&mut self, markdown: &str) -> CliResult<()> {
+        let Some(width) = self.width() else { return self.lines(markdown) };
+        // After splitting at the delimiter, the parts with an odd index are inside a pair of
+        // delimiters, so color those parts.
+        let styled = |text: String, mark: &str, color: &str| -> String {
+            let paint = |(at, part): (usize, &str)| match at % 2 {
+                1 => self.painted(color, part),
+                _ => part.to_owned(),
+            };
+            text.split(mark).enumerate().map(paint).collect()
+        };
+        let text = styled(styled(markdown.to_owned(), "**", BOLD), "`", CYAN);
+        self.styled_line(&textwrap::fill(&text, width.min(PAGE_WIDTH)))
+    }
+
+    /// Writes a text table, unless output is JSON.
+    pub(crate) fn table(&mut self, table: &TextTable) -> CliResult<()> {
+        if self.options.json {
+            return Ok(());
+        }
+        let (text, hidden) = table.render(self.stdout_color, self.width());
+        self.styled_line(&text)?;
+        if !hidden.is_empty() {
+            self.flush_stdout()?;
+            self.hint(format_args!("columns hidden to fit the terminal: {}", hidden.join(", ")));
+        }
+        Ok(())
+    }
+
+    /// Writes a row for each level that has SSTables. `bytes` is the heading of the size column.
+    pub(crate) fn levels(
+        &mut self,
+        bytes: &str,
+        levels: impl IntoIterator<Item = (Level, LevelStats)>,
+    ) -> CliResult<()> {
+        let mut rows = TextTable::new(&format!("level\ttables\t{bytes}\tentries\ttombstones"));
+        for (level, sums) in levels.into_iter().filter(|(_, sums)| sums.tables > 0) {
+            let LevelStats { tables, bytes, entries, tombstones, .. } = sums;
+            self.report(fields!("level", level, tables, bytes, entries, tombstones))?;
+            rows.row(format_args!("{level}\t{tables}\t{}\t{entries}\t{tombstones}", size(bytes)));
+        }
+        self.table(&rows)
+    }
+}

@@ -1,0 +1,80 @@
+//! Writes hints, warnings and errors to standard error.
+
+use std::fmt;
+use std::io::{self, Write};
+
+use super::{Output, RED, terminal};
+use crate::runtime::streams;
+use crate::text::encode::printable;
+
+/// The maximum size of a message, in bytes. The middle of a longer message is removed.
+const MESSAGE_SIZE_MAX: usize = 4000;
+
+impl Output {
+    /// Writes a hint to standard error, unless `-q`.
+    pub(crate) fn hint(&mut self, text: impl fmt::Display) {
+        if !self.options.quiet {
+            self.write_message("2", "", text);
+        }
+    }
+
+    /// Writes a warning to standard error, even with `-q`.
+    pub(crate) fn warn(&mut self, text: impl fmt::Display) {
+        self.write_message("33", "warning: ", text);
+    }
+
+    /// Writes to standard error why the command failed.
+    pub(crate) fn error(&mut self, text: impl fmt::Display) {
+        self.write_message("31", "error: ", text);
+    }
+
+    /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
+    fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
+        let text = shortened(text.to_string());
+        // Escape every line feed that is not followed by an indent, so that a file name cannot
+        // forge a second message.
+        let text = text.split("\n  ").map(printable).collect::<Vec<_>>().join("\n  ");
+        let message = match (self.stderr_color, label) {
+            (false, _) => format!("{label}{text}\n"),
+            (true, "") => format!("\x1b[{style}m{text}\x1b[0m\n"),
+            (true, _) => format!("\x1b[1;{style}m{label}\x1b[0m{text}\n"),
+        };
+        // Ignore a write error: if standard error is closed, it cannot be reported.
+        let _ = self.stderr.write_all(message.as_bytes());
+    }
+}
+
+/// Removes the middle of a message that quotes a huge input. This keeps the location at the start
+/// and the advice at the end.
+fn shortened(mut message: String) -> String {
+    if message.len() > MESSAGE_SIZE_MAX {
+        let start = message.floor_char_boundary(MESSAGE_SIZE_MAX / 8);
+        let end = message.floor_char_boundary(message.len() - MESSAGE_SIZE_MAX / 8);
+        message.replace_range(start..end, "...");
+    }
+    message
+}
+
+/// Prints the help, the version, or what is wrong with a command line.
+pub(crate) fn print_help(help: &clap::Error) -> io::Result<()> {
+    if !help.use_stderr() {
+        return match cfg!(not(target_family = "wasm")) {
+            true => help.print().and_then(|()| io::stdout().flush()),
+            false => write!(streams::stdout(), "{help}"),
+        };
+    }
+    // Use clap's plain text, because its color codes cannot be distinguished from escape sequences
+    // in a quoted argument.
+    let plain = help.to_string();
+    let lines = plain.split('\n').map(|line| printable(&shortened(line.to_owned())).into_owned());
+    let mut text = lines.collect::<Vec<_>>().join("\n");
+    if terminal::has_color(&io::stderr())
+        && let Some(rest) = text.strip_prefix("error:")
+    {
+        text = format!("\x1b[1;{RED}merror:\x1b[0m{rest}");
+    }
+    if cfg!(target_family = "wasm") && help.kind() == clap::error::ErrorKind::InvalidSubcommand {
+        text += "Commands that write or repair need the installed program.\n";
+    }
+    streams::stderr().write_all(text.as_bytes())
+}

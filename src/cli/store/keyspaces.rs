@@ -1,0 +1,152 @@
+//! Resolves the keyspace of `--in`, and suggests a name if it is misspelt.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::Path;
+
+use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use crate::inspect::foreign::{ForeignStore, dialect_of};
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+use crate::vfs::os::OsVfs;
+use crate::{Db, Error, Keyspace, Result};
+
+/// The keyspace of `--in`, created if it does not exist.
+pub(crate) fn keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
+    args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.keyspace(name))
+}
+
+/// The keyspace of `--in` for a command that writes no keys: it is never created, since the name may be misspelt.
+pub(crate) fn existing_keyspace(args: &Args, db: &Db) -> Result<Keyspace> {
+    args.store.keyspace.as_ref().map_or(Ok(Keyspace::DEFAULT), |name| db.snapshot().keyspace(name))
+}
+
+/// Prints a hint if the keyspace of `--in` does not exist. This is not an error, because scripts
+/// may read before their first write.
+pub(crate) fn hint_if_unknown_keyspace(args: &Args, db: &Db, out: &mut Output) {
+    if existing_keyspace(args, db).is_ok_and(|keyspace| keyspace == Keyspace::NONEXISTENT)
+        && let Ok(names) = db.snapshot().keyspace_names()
+    {
+        hint_if_keyspace_not_in(args, "the store", names.into_values(), out);
+    }
+}
+
+/// Prints a hint with the closest match if the keyspace of `--in` is not among `names`.
+pub(crate) fn hint_if_keyspace_not_in(
+    args: &Args,
+    store: impl Display,
+    names: impl IntoIterator<Item = String>,
+    out: &mut Output,
+) {
+    let requested = args.store.keyspace.as_ref().filter(|name| name.parse::<Keyspace>().is_err());
+    let Some(requested) = requested else { return };
+    if let Some(nearest) = nearest(requested, names).filter(|nearest| nearest != requested) {
+        out.hint(format_args!(
+            "{store} has no keyspace {requested}; the nearest name is {nearest}"
+        ));
+    }
+}
+
+/// Returns the name that is most similar to `requested`.
+pub(crate) fn nearest(requested: &str, names: impl IntoIterator<Item = String>) -> Option<String> {
+    let lower = requested.to_lowercase();
+    names.into_iter().min_by_key(|name| {
+        // Divide the edit distance by the length, so that `ord` is closer to `orders` than to
+        // `log`.
+        let edits = strsim::osa_distance(&lower, &name.to_lowercase());
+        (edits * 1000 / name.len().max(requested.len()).max(1), name != requested)
+    })
+}
+
+/// The keyspace names and the clock of a store, for commands that read its files directly.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    /// The keyspaces that have keys, by name; `None` if this is not a store or it cannot be read.
+    pub(crate) keyspaces: Option<BTreeMap<String, Keyspace>>,
+    /// The store's current time, in milliseconds since 1970.
+    pub(crate) now_ms: u64,
+    /// How far the store's time is ahead of the system clock, in milliseconds.
+    pub(crate) ahead_ms: u64,
+}
+
+impl Catalog {
+    /// Reads the catalog of a store, which may be corrupt.
+    pub(crate) fn load(dir: &Path) -> CliResult<Catalog> {
+        if dialect_of(&OsVfs, dir).is_some() {
+            return Ok(Catalog::of_foreign(&waiting::retry_while_moved(|| {
+                ForeignStore::open_without_scan(&OsVfs, dir)
+            })?));
+        }
+        let read = || {
+            let db = Db::open_read_only(dir)?;
+            let snapshot = db.snapshot();
+            let mut keyspaces = snapshot.keyspaces()?;
+            keyspaces.extend(snapshot.keyspace_names()?.into_iter().map(|(it, name)| (name, it)));
+            let keyspaces = Some(keyspaces.into_iter().collect());
+            Ok(Catalog { keyspaces, now_ms: db.now_ms(), ahead_ms: db.ahead_ms() })
+        };
+        match waiting::retry_while_moved(read) {
+            Err(error @ Error::Outdated { .. }) => Err(error.into()),
+            read => Ok(read.unwrap_or_else(|_| Catalog {
+                keyspaces: None,
+                now_ms: ThreadRuntime::default().now_ms(),
+                ahead_ms: 0,
+            })),
+        }
+    }
+
+    /// Builds the catalog of a foreign store, with its column families as keyspaces.
+    pub(crate) fn of_foreign(store: &ForeignStore) -> Catalog {
+        let keyspaces = Some(store.keyspaces().into_iter().collect());
+        Catalog { keyspaces, now_ms: ThreadRuntime::default().now_ms(), ahead_ms: 0 }
+    }
+
+    /// Returns the keyspace of `--in` and the store's time, and passes the keyspace names to `out`.
+    pub(crate) fn select_keyspace(
+        self,
+        args: &Args,
+        out: &mut Output,
+    ) -> CliResult<(Keyspace, u64)> {
+        self.hint_if_unknown_keyspace(args, "the store", out);
+        let keyspace = args.store.keyspace.as_ref().map(|name| self.keyspace(name)).transpose()?;
+        out.data.keyspaces =
+            self.keyspaces.into_iter().flatten().map(|(name, it)| (it, name)).collect();
+        Ok((keyspace.unwrap_or_default(), self.now_ms))
+    }
+
+    /// Like [`hint_if_unknown_keyspace`]. Does nothing if the keyspace names could not be read.
+    pub(crate) fn hint_if_unknown_keyspace(
+        &self,
+        args: &Args,
+        store: impl Display,
+        out: &mut Output,
+    ) {
+        hint_if_keyspace_not_in(
+            args,
+            store,
+            self.keyspaces.iter().flatten().map(|it| it.0.clone()),
+            out,
+        );
+    }
+
+    /// The number of a keyspace. If the names cannot be read, only a number like `#2` is accepted.
+    pub(crate) fn keyspace(&self, name: &str) -> CliResult<Keyspace> {
+        match (&self.keyspaces, name.parse()) {
+            (_, Ok(keyspace)) => Ok(keyspace),
+            (Some(keyspaces), _) => {
+                Ok(keyspaces.get(name).copied().unwrap_or(Keyspace::NONEXISTENT))
+            }
+            (None, _) => {
+                let what =
+                    "cannot read the keyspace names; give the keyspace number instead, like #2";
+                Err(CommandError::Damaged(what.to_owned()))
+            }
+        }
+    }
+}
+
+/// Returns the keyspace of `--in` and the store's time, for a command that reads the files
+/// directly. Also passes the keyspace names to `out`.
+pub(crate) fn catalog(args: &Args, dir: &Path, out: &mut Output) -> CliResult<(Keyspace, u64)> {
+    Catalog::load(dir)?.select_keyspace(args, out)
+}

@@ -1,0 +1,160 @@
+//! Opens a store for writing, and closes it.
+
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use super::creation::missing_parent;
+use super::script::{KEPT, STDIN_IS_SCRIPT, kept, release};
+use crate::cli::{Args, CliResult, CommandError, Output, waiting};
+use crate::{Db, Durability, Error, Options, Recovery};
+
+/// Opens the store for writing, and waits for its lock. In a script, the next command uses the same handle.
+pub(crate) fn open_writer(args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
+    match kept(args.store.dir()?) {
+        Some(db) => Ok(db),
+        None => reopen_writer(args, create, out, |options| options),
+    }
+}
+
+/// Like [`open_writer`], but first closes the store if a script keeps it open. `set` adjusts the
+/// engine options.
+pub(crate) fn reopen_writer(
+    args: &Args,
+    create: bool,
+    out: &mut Output,
+    set: impl Fn(Options) -> Options,
+) -> CliResult<Rc<Db>> {
+    let dir = args.store.dir()?;
+    release()?;
+    #[cfg(all(feature = "server", unix))]
+    if crate::cluster::is_of_cluster(dir) && !is_served(dir) {
+        let what = format!(
+            "{} belongs to a cluster, so only its server may write to it; start the server, or see: beach cluster recover --help",
+            dir.display()
+        );
+        return Err(CommandError::Usage(what));
+    }
+    let db = Rc::new(open_writer_with(args, create, out, set)?);
+    if STDIN_IS_SCRIPT.get() {
+        KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
+    }
+    Ok(db)
+}
+
+/// Opens the store for writing, even if it belongs to a cluster. `set` adjusts the engine options.
+pub(crate) fn open_writer_with(
+    args: &Args,
+    create: bool,
+    out: &mut Output,
+    set: impl Fn(Options) -> Options,
+) -> CliResult<Db> {
+    let db = open_writer_silently(args, create, set)?;
+    report_recovery(db.recovery(), args.store.dir()?, out);
+    Ok(db)
+}
+
+/// Like [`open_writer_with`], but prints nothing about the store's creation or recovery.
+pub(crate) fn open_writer_silently(
+    args: &Args,
+    create: bool,
+    set: impl Fn(Options) -> Options,
+) -> CliResult<Db> {
+    let dir = args.store.dir()?;
+    let create = create && !args.store.no_create;
+    if create && let Some(parent) = missing_parent(dir) {
+        // Fail here, because the engine would create the parent too, and a misspelt path would
+        // become a new store.
+        let why = format!("there is no directory {}", parent.display());
+        let why = io::Error::new(io::ErrorKind::NotFound, why);
+        return Err(CommandError::file("create a store in", dir)(why));
+    }
+    let mut served = None;
+    let open = || match set(args.store.options().create(create)).open(dir) {
+        // A server keeps the lock, so there is no point in waiting.
+        Err(error @ Error::Locked { .. }) => match server_lock_error(dir, &error) {
+            Some(server_error) => {
+                served = Some(server_error);
+                Err(Error::ReadOnly)
+            }
+            None => Err(error),
+        },
+        opened => opened,
+    };
+    let opened = waiting::retry_while_locked(args.store.wait, open);
+    if let Some(server_error) = served {
+        return Err(server_error);
+    }
+    Ok(opened?)
+}
+
+/// Reports a new store, dropped torn tails and a network file system on standard error.
+pub(crate) fn report_recovery(recovery: &Recovery, dir: &Path, out: &mut Output) {
+    if recovery.created {
+        out.hint(format_args!("created a new store: {}", dir.display()));
+    }
+    report_dropped(recovery, |text| out.warn(text));
+    if let Some(network) = recovery.network {
+        out.warn(format!(
+            "{} is on a file system ({network}) that may be on another machine: locks and fsync may be unreliable there; keep the store on a local disk",
+            dir.display()
+        ));
+    }
+}
+
+/// Whether a server has the store open.
+#[cfg(all(feature = "server", unix))]
+pub(crate) fn is_served(dir: &Path) -> bool {
+    crate::server::RespClient::connect_local(dir).is_some()
+}
+
+/// Returns a more specific error for a locked store if a server holds the lock.
+#[cfg(all(feature = "server", unix))]
+fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {
+    if is_served(dir) {
+        return Some(CommandError::Served(locked.clone()));
+    }
+    let Error::Locked { pid: Some(pid), .. } = locked else { return None };
+    let address = crate::server::address_noted(dir, *pid)?;
+    Some(CommandError::ServedAt(locked.clone(), address))
+}
+
+#[cfg(not(all(feature = "server", unix)))]
+fn server_lock_error(_: &Path, _: &Error) -> Option<CommandError> {
+    None
+}
+
+pub(crate) fn report_dropped(recovery: &Recovery, mut report: impl FnMut(String)) {
+    for tail in &recovery.dropped {
+        report(format!(
+            "{}@{:#x}: dropped {} bytes of a torn tail ({}); nothing in it was acknowledged as durable",
+            tail.path.display(),
+            tail.offset,
+            tail.bytes,
+            tail.reason,
+        ));
+    }
+}
+
+/// The durability with or without `--no-sync`.
+pub(crate) fn durability(no_sync: bool) -> Durability {
+    if no_sync { Durability::Buffered } else { Durability::Sync }
+}
+
+/// A store is closed with an fsync and a flush, despite `--no-sync`, if opening it replayed at
+/// least this many bytes of WAL. Without this limit, a shell loop of `--no-sync` commands would
+/// replay a longer WAL on each iteration.
+const UNSYNCED_MAX: u64 = 1 << 20;
+
+/// Closes the store after writing. Closing would sync buffered writes, so `--no-sync` drops the handle instead.
+///
+/// In a script the store stays open, and the writes are synced unless `no_sync` is set.
+pub(crate) fn close(db: Rc<Db>, no_sync: bool) -> CliResult<()> {
+    match Rc::try_unwrap(db) {
+        Ok(db) if no_sync && db.recovery().replayed_bytes < UNSYNCED_MAX => drop(db),
+        Ok(db) => db.close()?,
+        Err(kept) if !no_sync => kept.sync()?,
+        Err(_) => {}
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! The operations of the data commands, and their only executor.
+//!
+//! A command collects its operations in a [`PendingBatch`]. [`execute`] runs each of them, either in
+//! the command's own process or in a server.
+#![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
+
+mod batch;
+mod execute;
+mod field_names;
+mod local;
+mod parse;
+
+use std::time::Duration;
+
+use crate::inspect::versions::KeyRange;
+use crate::{Attributes, KEY_SIZE_MAX, VALUE_SIZE_MAX};
+
+pub(crate) use batch::{BatchEnd, Conditions, OperationResult, PendingBatch, stored_name};
+pub(crate) use execute::{BatchTransaction, Executed, execute};
+pub(crate) use local::commit;
+pub(crate) use parse::{parse_operation, record, whole_number};
+
+/// A key and its value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    /// The name of the record's keyspace, or `None` for the default keyspace.
+    pub keyspace: Option<String>,
+    /// The user key.
+    pub key: Vec<u8>,
+    /// The value.
+    pub value: Vec<u8>,
+    /// The value's attributes.
+    pub attributes: Attributes,
+}
+
+/// One operation of `apply`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    /// `{"op":"put","key":..,"value":..}`. The second field is the optional `ttl`.
+    Put(Record, Option<Duration>),
+    /// `{"op":"append","prefix":..,"value":..}`: a put under the next key of an append log. The
+    /// record's key is the log's prefix.
+    Append(Record, Option<Duration>),
+    /// `{"op":"incr","key":..,"by":..}`. The fields are the keyspace name, the key and the
+    /// increment.
+    Increment(Option<String>, Vec<u8>, i64),
+    /// `{"op":"expect","key":..,"value":..}`: the batch is written only if the key has this value.
+    /// With `"absent":true`, the value is `None` and the key must not exist.
+    Expect(Option<String>, Vec<u8>, Option<Vec<u8>>),
+    /// `{"op":"del","key":..}`. The fields are the keyspace name and the key.
+    Delete(Option<String>, Vec<u8>),
+    /// `{"op":"del_range","from":..,"to":..}`: either end may be missing
+    DeleteRange(Option<String>, KeyRange),
+    /// `{"op":"commit"}`: the operations before it are one batch.
+    Commit(Commit),
+}
+
+/// The fields that the change feed adds to a `commit`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Commit {
+    /// Whether the line comes from the change feed.
+    pub is_from_feed: bool,
+    /// Whether more chunks of the same initial copy or ingest follow.
+    pub is_partial: bool,
+    /// The new counter of each append log that the batch appended to.
+    pub append_counters: Vec<AppendCounter>,
+}
+
+/// The last number that an append log has assigned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AppendCounter {
+    pub keyspace: Option<String>,
+    pub prefix: Vec<u8>,
+    pub last: u64,
+}
+
+/// Checks the size limits of a key and a value, before anything is opened or written.
+pub(crate) fn check_sizes(key: &[u8], value: &[u8]) -> Result<(), String> {
+    match (key.len(), value.len()) {
+        (size, _) if size > KEY_SIZE_MAX => {
+            Err(format!("the key has {size} bytes, limit is {KEY_SIZE_MAX}"))
+        }
+        (_, size) if size > VALUE_SIZE_MAX => {
+            Err(format!("the value has {size} bytes, limit is {VALUE_SIZE_MAX}"))
+        }
+        _ => Ok(()),
+    }
+}
