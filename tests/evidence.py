@@ -132,7 +132,7 @@ def coverage(_):
     with tempfile.TemporaryDirectory() as out:
         words = f"cargo {TARPAULIN} --skip-clean --out Json --timeout 3000 --output-dir {out}"
         # What drives the tools and hostile bytes is slow when it is instrumented, and says little of the engine.
-        skipped = ["--skip", "hostile::", "--skip", "lab::", "--skip", "kills::", "--skip", "tools::", "--skip", "inspect::"]
+        skipped = ["--skip", "campaigns::", "--skip", "lab::", "--skip", "kills::", "--skip", "cli::", "--skip", "inspect::"]
         status, _ = output_of([*words.split(), "--", *skipped])
         try:
             with open(os.path.join(out, "tarpaulin-report.json")) as report:

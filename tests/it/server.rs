@@ -7,6 +7,7 @@ mod backup;
 mod batches;
 pub(crate) mod changes;
 mod clients;
+mod cluster;
 mod conditions;
 mod config;
 mod demo;

@@ -19,7 +19,7 @@ use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
 use super::stores::{BEACH, Beach};
-use crate::history::{DIR, Dice, tiny};
+use crate::engine::history::{DIR, Dice, tiny};
 
 /// Checks the store in `DIR`, and returns all findings and the report.
 fn findings(vfs: &SimVfs) -> Result<(Vec<Finding>, CheckReport), Error> {

@@ -9,7 +9,7 @@ use beachdb::{Durability, Error, WriteBatch};
 use beachdb::inspect::coverage::{Bytes, coverage};
 
 use super::stores::{BEACH, Beach};
-use crate::history::{DIR, tiny};
+use crate::engine::history::{DIR, tiny};
 use crate::support::by_tier;
 
 /// Returns the coverage totals of the store in `DIR`, and the total size of its files.

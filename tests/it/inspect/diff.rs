@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::histories::{History, Pairs, bytes};
 use super::stores::{BEACH, Beach, ToolOutput};
-use crate::history::Dice;
+use crate::engine::history::Dice;
 use crate::support::by_tier;
 
 /// Maps each key that differs to its values on the two sides.

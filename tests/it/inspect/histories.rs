@@ -6,7 +6,7 @@ use std::path::Path;
 use beachdb::{Compression, Db, Durability, Options, SeqNo, Strategy, WriteBatch};
 
 use super::stores::Beach;
-use crate::history::Dice;
+use crate::engine::history::Dice;
 
 /// Keys and their values.
 pub(super) type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;

@@ -20,7 +20,7 @@ use beachdb::vfs::os::OsVfs;
 use beachdb::{Db, Durability, Error, Options, WriteBatch};
 
 use super::stores::{BEACH, Beach, MANIFEST, SST, WAL};
-use crate::history::Dice;
+use crate::engine::history::Dice;
 use crate::support::by_tier;
 
 /// How many times to open the store while the writer is active.
@@ -274,7 +274,7 @@ const INSPECTING: &[(&str, &str)] = &[
 /// The commands that a tool's help lists.
 fn commands(beach: &Beach, tool: &str) -> BTreeSet<String> {
     let help = beach.run(tool, &["--help"]).out;
-    crate::tools::help::listed_commands(&help).into_iter().map(str::to_owned).collect()
+    crate::cli::help::listed_commands(&help).into_iter().map(str::to_owned).collect()
 }
 
 /// Content, size, inode and times of every file, and of the directory.

@@ -4,7 +4,7 @@ use beachdb::{Db, Durability, Options, WriteBatch};
 
 use super::histories::{Pairs, bytes};
 use super::stores::{BEACH, Beach};
-use crate::history::{Dice, content_of};
+use crate::engine::history::{Dice, content_of};
 use crate::support::by_tier;
 
 /// Writes random puts, deletes and range deletes on a few keys, and returns the live pairs. For

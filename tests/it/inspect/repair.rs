@@ -8,7 +8,7 @@ use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Options, WriteBatch};
 use serde_json::Value;
 
-use crate::history::{DIR, tiny};
+use crate::engine::history::{DIR, tiny};
 
 use super::stores::{BEACH, Beach, MANIFEST, SST, ToolOutput, WAL};
 

@@ -14,7 +14,7 @@ use beachdb::vfs::Vfs;
 use beachdb::vfs::sim::{CrashPlan, SimVfs};
 use beachdb::{Attributes, Db, Durability, Error, Options, SeqNo, Snapshot, Strategy, WriteBatch};
 
-use crate::history::{Dice, STRATEGIES, tiny};
+use crate::engine::history::{Dice, STRATEGIES, tiny};
 use crate::support::by_tier;
 
 const KEYS: u64 = 40;

@@ -12,7 +12,7 @@ use beachdb::{Db, Error, Options};
 
 use super::histories::Pairs;
 use super::stores::{BEACH, Beach, SST};
-use crate::history::{DIR, content_of};
+use crate::engine::history::{DIR, content_of};
 use crate::support::by_tier;
 
 /// The directory for the repaired store.

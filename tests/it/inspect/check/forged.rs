@@ -13,7 +13,7 @@ use beachdb::types::{Level, SeqNo};
 use beachdb::vfs::sim::SimVfs;
 
 use super::{busy_store, damage, files, is_log, options};
-use crate::history::DIR;
+use crate::engine::history::DIR;
 
 /// Replaces the manifest with a new one of the same name, padded to the size that the WALs promise.
 /// Its first edit has the whole state, as modified by `change`.

@@ -9,7 +9,7 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Durability, Options, WriteBatch};
 
-use crate::history::DIR;
+use crate::engine::history::DIR;
 use crate::inspect::stores::WAL;
 use crate::support::process::Command;
 

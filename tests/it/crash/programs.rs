@@ -1,0 +1,412 @@
+//! Tests `beach-crash run -- PROGRAM` with shell scripts that keep their acknowledged writes, and
+//! with scripts that lose them.
+#![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
+
+use std::fs;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::inspect::schema::assert_valid;
+use crate::support::process::Command;
+use crate::support::skips::{Need, has};
+
+/// Shell functions for the scripts: `say KEY VALUE` prints a put.
+const SAY: &str = r#"say() { printf '{"op":"put","key":"%s","value":"%s"%s}\n' "$1" "$2" "$3"; }"#;
+
+/// A directory in which shell commands run.
+struct ShellDir(TempDir);
+
+impl ShellDir {
+    fn new() -> ShellDir {
+        ShellDir(tempfile::tempdir().expect("a directory"))
+    }
+
+    fn shell(&self, text: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", text]).current_dir(&self.0);
+        shell
+    }
+
+    /// Runs a shell command, asserts that it exits with `code`, and returns its standard output and
+    /// standard error.
+    #[track_caller]
+    fn run(&self, text: &str, code: i32) -> (String, String) {
+        let output = self.shell(text).output().expect("a shell");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"));
+        assert_eq!(output.status.code(), Some(code), "{text}\n{out}{err}");
+        (out, err)
+    }
+
+    fn script(&self, text: &str) {
+        fs::write(self.0.path().join("w.sh"), format!("{SAY}\n{text}\n")).expect("a file");
+    }
+
+    /// Runs `beach-crash run` on a script, and returns the JSON objects that it prints and its
+    /// standard error.
+    #[track_caller]
+    fn test(&self, options: &str, script: &str, code: i32) -> (Vec<Value>, String) {
+        self.script(script);
+        let (out, err) =
+            self.run(&format!("beach-crash run --json --seed 1 {options} -- sh w.sh"), code);
+        assert_valid("crash-program", &out);
+        (out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect(), err)
+    }
+
+    /// Asserts that none of the processes listed in the file `pids` is still running.
+    fn assert_no_process_left(&self) {
+        self.run("test -s pids && for id in $(cat pids); do ! kill -0 $id || exit 1; done", 0);
+    }
+}
+
+/// The option that dumps a toy database: the file `db` has a line for each write, and the last line
+/// for a key wins.
+const FILE: &str = "--dump 'touch db; cat db'";
+const HONEST: &str = r#"for n in $(seq 500); do say k$n $BEACH_SEED; printf 'k%s\t%s\n' $n $BEACH_SEED >> db; echo ok; done"#;
+
+/// Appends a new value of the key `k` to the file `db` forever. The shell function `after` runs
+/// after each `ok`, and `before` runs before each write.
+const ENDLESS: &str = r#"while n=$((n+1)); v=$n.$BEACH_SEED; say k $v; do before; printf 'k\t%s\n' $v >> db; echo ok; after; done"#;
+
+/// Returns the script [`ENDLESS`] with these bodies for its two functions.
+fn endless(before: &str, after: &str) -> String {
+    format!("before() {{ {before}; }}; after() {{ {after}; }}; {ENDLESS}")
+}
+
+/// Returns the command on the last line of an error message.
+fn repeat_command(err: &str) -> &str {
+    let line = err.lines().last().expect("a line").trim();
+    assert!(line.starts_with("beach-crash run "), "{err}");
+    line
+}
+
+/// Each command block in `docs/crash-testing.md` has the documented result, and Redis loses data
+/// where that page says it does.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn the_examples_for_testing_your_program_work() {
+    let (page, yard) = (include_str!("../../../docs/crash-testing.md"), ShellDir::new());
+    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<&str> = blocks.collect();
+    let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
+    let (out, _) = yard.run(honest, 0);
+    assert!(
+        out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"),
+        "{out}"
+    );
+    let (out, err) = yard.run(hasty, 7);
+    assert!(out.starts_with("lost \"order:1\": expected"), "{out}");
+    let repeated = yard.run(repeat_command(&err), 7);
+    assert_eq!(repeated, (out, err));
+    if has(Need::Sqlite, "python3 -c 'import sqlite3' && sqlite3 -json :memory: 'select 1'") {
+        // `python3` may be a wrapper script that makes more system calls than the program itself,
+        // so use the real interpreter.
+        let (python, _) = yard.run("python3 -c 'import sys; print(sys.executable)'", 0);
+        yard.run(&sqlite.replace("python3", python.trim()), 0);
+    }
+    if has(Need::Redis, "redis-server --version && redis-cli -e --version") {
+        yard.run(redis, 0);
+        ShellDir::new().run(&redis.replace("--appendonly yes", ""), 7);
+    }
+}
+
+/// Three concurrent writers use a server that is killed together with them. The script also uses
+/// batches, deletes and keyspaces. The store's earlier content survives.
+#[cfg(all(feature = "server", unix))]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn writers_that_use_a_server_lose_nothing() {
+    let yard = ShellDir::new();
+    yard.run("beach --db db put old 1 && beach --db db --in users put old 2", 0);
+    let script = r#"
+        batch='{"op":"del_range","keyspace":"users","from":"p"}
+        {"op":"put","keyspace":"users","key":"p'$BEACH_SEED'","value":"1","expires_ms":9999999999999,"tag":7}
+        {"op":"put","key":"gone","value":"1","expires_ms":1}
+        {"op":"commit"}'
+        echo "$batch"; echo "$batch" | beach apply --batch 0 && echo ok
+        rm -f said; beach serve --listen 127.0.0.1:0 > said & echo $! >> pids
+        until [ -s said ]; do sleep 0.01; done
+        for w in a b c; do
+          while n=$((n+1)); say shared $w$n.$BEACH_SEED ',"writer":"'$w'"'; do
+            beach put shared $w$n.$BEACH_SEED || exit; echo ok $w
+          done &
+        done; wait"#;
+    let (objects, _) = yard.test("--db db --cycles 10 --wait 60", script, 0);
+    let summary = objects.last().expect("a summary");
+    assert!(summary["kills"] == 10 && summary["operations"].as_u64() >= Some(10), "{summary}");
+    assert_eq!(yard.run("beach --db db get old", 0).0, "1\n");
+    yard.assert_no_process_left();
+}
+
+/// The script truncates its file before it rewrites it. Only a kill between these two system calls
+/// reveals the bug.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_system_call_at_which_data_is_lost_is_reported() {
+    let script = r#"while n=$((n+1)); say k $n.$BEACH_SEED; do printf 'k\t%s\n' $n.$BEACH_SEED > db; echo ok; done"#;
+    let (objects, _) = ShellDir::new().test(FILE, script, 7);
+    assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
+    let (objects, err) = ShellDir::new().test(&format!("{FILE} --kill-at 3:write:2"), script, 7);
+    assert!(err.contains("killed at the system call write (db), after ok number 3"), "{err}");
+    assert_eq!((&objects[1]["line"], &objects[2]["file"]), (&5.into(), &"db".into()));
+    ShellDir::new().test(&format!("{FILE} --kill-at 3:openat:1"), script, 0);
+}
+
+/// The script acknowledges one write too early. Once a run gets past that point, the value is
+/// stored permanently and hides the bug from later runs.
+#[cfg(target_os = "linux")]
+#[test]
+fn one_early_ok_is_found_in_a_program_that_always_writes_the_same() {
+    let script = r#"for n in $(seq 20); do say k$n v; [ $n = 13 ] && echo ok; printf 'k%s\tv\n' $n >> db; echo ok; done"#;
+    let (objects, _) = ShellDir::new().test(FILE, script, 7);
+    assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["key"], "k13");
+}
+
+/// A `beach-crash` that runs under another `beach-crash` is not allowed to use ptrace.
+#[test]
+fn without_ptrace_kills_come_at_random_moments() {
+    let yard = ShellDir::new();
+    yard.script(&format!("{HONEST}; sleep 60"));
+    let inner = format!("beach-crash run {FILE} --cycles 6 -- sh w.sh > out 2>&1");
+    fs::write(yard.0.path().join("inner.sh"), inner).expect("a file");
+    yard.run("beach-crash run --dump true --cycles 1 --wait 60 -- sh inner.sh", 4);
+    let (out, _) = yard.run("cat out", 0);
+    assert!(
+        out.contains("only at random moments") && out.contains("6 kills (0 at system calls)"),
+        "{out}"
+    );
+    yard.test(&format!("{FILE} --no-trace"), "say a 1; echo ok; sleep 60", 7);
+}
+
+#[test]
+fn a_run_that_could_not_find_anything_does_not_pass() {
+    let once = r#"say a 1; printf 'a\t1\n' >> db; echo ok"#;
+    let buffered = r#"printf 'a\t1\n' >> db; sleep 60"#;
+    for (options, script, code, why) in [
+        ("--cycles 3", "echo hello", 4, "no operation was confirmed"),
+        ("--cycles 0", HONEST, 4, "no operation was confirmed"),
+        ("--wait 0.1", "sleep 60", 4, "no `ok` within"),
+        ("--kill-at 2:0us", once, 4, "always ended before it was killed"),
+        ("--cycles 1", "say a 0; echo ok; sleep 60", 4, "changed no value"),
+        (
+            "",
+            "echo no such thing >&2; exit 3",
+            4,
+            "(exit status: 3); the end of its standard error:\n  no such thing",
+        ),
+        ("--wait 0.3", buffered, 4, "flush each line"),
+        ("", r#"echo '{"op":"set"}'; sleep 60"#, 2, "line 1 of the program's output"),
+        ("--cycles 2", "echo nonsense > db", 2, "the output of --dump"),
+    ] {
+        let yard = ShellDir::new();
+        yard.run(r"printf 'a\t0\n' > db", 0);
+        let (objects, err) = yard.test(&format!("{FILE} {options}"), script, code);
+        assert!(
+            err.contains(why) && objects.iter().all(|it| it["t"] == "cycle"),
+            "{script}: {err}"
+        );
+    }
+    let yard = ShellDir::new();
+    assert!(yard.test("--dump false", HONEST, 4).1.contains("--dump failed"));
+    assert!(
+        yard.run("beach-crash run --db new -- ./absent", 5).1.contains("could not start ./absent")
+    );
+    assert!(yard.run("beach-crash run -- true", 2).1.contains("--db DIR"));
+    assert!(yard.run("beach-crash run --dir db -- true", 2).1.contains("--db DIR"));
+}
+
+/// `beach-crash` kills even a process that has left its session. This holds with and without
+/// tracing, and whether `beach-crash` exits normally or by a signal.
+#[cfg(target_os = "linux")]
+#[test]
+fn no_child_process_outlives_beach_crash() {
+    let daemon = "rm -f up; (setsid sh -c 'echo $$ >> pids; : > up; exec sleep 600' &); until [ -e up ]; do sleep 0.01; done";
+    for options in ["", "--no-trace"] {
+        let yard = ShellDir::new();
+        yard.test(
+            &format!("{FILE} {options} --cycles 3"),
+            &format!("{daemon}; {HONEST}; sleep 60"),
+            0,
+        );
+        yard.assert_no_process_left();
+        yard.script(&format!("{daemon}; echo $$ >> pids; kill -TERM $PPID; sleep 600"));
+        yard.run(&format!("beach-crash run {FILE} {options} --wait 600 -- sh w.sh; exit $?"), 143);
+        yard.assert_no_process_left();
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_database_that_a_kill_makes_unreadable_is_a_violation() {
+    let options = "--dump '[ ! -e db ] || grep . db' --kill-at 3:write:1";
+    let (objects, err) = ShellDir::new().test(options, &endless(":", "[ $n != 3 ] || : > db"), 7);
+    assert!(err.contains("cannot be read after this kill: --dump failed"), "{err}");
+    assert!(err.contains("write (standard output), after ok number 3"), "{err}");
+    assert!(repeat_command(&err).contains("--seed 1 --kill-at 3:write:1"), "{err}");
+    assert_eq!(objects.last().expect("a summary")["violations"], 1);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_dump_that_hangs_after_a_kill_is_a_violation() {
+    let options = "--dump '[ ! -e db ] || sleep 600' --wait 2";
+    let (_, err) = ShellDir::new().test(options, &endless(":", ":"), 7);
+    assert!(err.contains("after this kill: --dump did not finish within 2 s"), "{err}");
+}
+
+/// The script's recovery empties the journal before it applies it. The dump runs the same recovery,
+/// so the bug shows only if the script restarts without a dump and is killed again.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_recovery_of_the_program_is_killed_too() {
+    let script = r#"
+        apply() { printf 'a\t%s\n' $v >> db; printf 'b\t%s\n' $v >> db; }
+        if [ -s journal ]; then read v < journal; : > journal; apply; fi
+        if [ "$1" = dump ]; then touch db; exec cat db; fi
+        while n=$((n+1)); v=$n.$BEACH_SEED; do
+          say a $v; say b $v; echo '{"op":"commit"}'
+          echo $v > journal; apply; : > journal; echo ok
+        done"#;
+    let (dump, yard) = ("--dump 'sh w.sh dump'", ShellDir::new());
+    yard.test(&format!("{dump} --kill-at 1:openat:3 --cycles 2"), script, 0);
+    let (objects, err) = yard.test(&format!("{dump} --kill-at 1:openat:3,0:openat:2"), script, 7);
+    assert!(objects[0]["checked"] == false && objects[2]["kind"] == "torn", "{objects:?}");
+    assert!(err.contains("openat (db), before its first ok"), "{err}");
+    yard.run(repeat_command(&err), 7);
+    if cfg!(feature = "full-tests") {
+        let (_, err) = ShellDir::new().test(&format!("{dump} --cycles 600"), script, 7);
+        assert!(err.contains("then cycle"), "{err}");
+    }
+}
+
+/// The second execution prints nothing, and restores a value that the first had replaced.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_key_that_goes_back_to_an_older_value_is_lost() {
+    let undo = "if [ -s db ]; then head -n 1 db > old; mv old db; exit; fi";
+    let script = format!("{undo}; {}", endless(":", ":"));
+    let (objects, err) = ShellDir::new().test(&format!("{FILE} --kill-at 3:any:1"), &script, 7);
+    assert!(objects[2]["kind"] == "lost" && !err.contains("flush"), "{objects:?} {err}");
+}
+
+/// Once in 300 writes, the first script moves its file away and back, and the second prints `ok`
+/// early.
+#[cfg(target_os = "linux")]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_rare_step_is_killed() {
+    let rarely = |command: &str| format!("[ $((n % 300)) != 0 ] || {command}");
+    let moving = endless(":", &rarely("{ mv db old; mv old db; }"));
+    for script in [moving, endless(&rarely("echo ok"), ":")] {
+        let (objects, _) = ShellDir::new().test(FILE, &script, 7);
+        assert_eq!(objects.iter().find(|it| it["t"] == "wrong").expect("a key")["kind"], "lost");
+    }
+}
+
+/// Half of the script's system calls write to standard output.
+#[cfg(target_os = "linux")]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn few_kills_are_spent_on_standard_output_and_the_coverage_is_reported() {
+    let (objects, _) = ShellDir::new().test(&format!("{FILE} --cycles 30"), &endless(":", ":"), 0);
+    let is_at_call = |it: &&Value| it["kill_at"].as_str().is_some_and(|at| !at.ends_with("us"));
+    let (at_output, at_files): (Vec<&Value>, Vec<&Value>) =
+        objects.iter().filter(is_at_call).partition(|it| it["file"] == "standard output");
+    assert!(at_output.len() < at_files.len(), "{objects:?}");
+    let summary = objects.last().expect("a summary");
+    assert!(
+        summary["step_kinds"] == 5 && summary["step_kinds_killed"].as_u64() >= Some(4),
+        "{summary}"
+    );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_timed_kill_is_repeated_at_a_system_call() {
+    let (options, script) = ("--dump true --kill-at 1:0us", "say a 1; say b 1; echo ok; sleep 60");
+    let (_, err) = ShellDir::new().test(options, script, 7);
+    assert!(repeat_command(&err).contains("--kill-at 1:any:1"), "{err}");
+    assert!(err.contains("the dump has never printed a key") && !err.contains("threads"), "{err}");
+    let (_, err) = ShellDir::new().test(&format!("{options} --no-trace"), script, 7);
+    assert!(repeat_command(&err).contains("1:0us") && err.contains("may differ"), "{err}");
+}
+
+/// The dump fails before the first cycle, because the file does not exist yet.
+#[test]
+fn a_clean_run_prints_no_error_and_ends_with_a_sentence() {
+    let yard = ShellDir::new();
+    yard.script(&endless(":", ":"));
+    let (out, err) = yard.run("beach-crash run --dump 'cat db' --cycles 2 -- sh w.sh", 0);
+    let last = "nothing was lost: after each kill, every acknowledged write was there";
+    assert!(out.lines().last() == Some(last) && !err.contains("--dump"), "{out}{err}");
+    let (objects, err) = yard.test("--dump no-such-command", HONEST, 2);
+    assert!(
+        objects.is_empty() && err.contains("--dump names a command that was not found"),
+        "{err}"
+    );
+}
+
+/// The scripts replace a file, by a rename or in place. One prints nothing, and exits by itself.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_check_command_judges_a_program_that_prints_no_operations() {
+    let check = "--check '[ ! -e file ] || [ -s file ]'";
+    let (objects, _) = ShellDir::new().test(
+        &format!("{check} --cycles 7"),
+        "echo a > new; mv new file; echo saved",
+        0,
+    );
+    assert!(objects.last().expect("a summary")["kills"].as_u64() > Some(0), "{objects:?}");
+    for script in ["while :; do echo a > file; echo saved; done", "echo a > file"] {
+        let yard = ShellDir::new();
+        let (_, err) = yard.test(check, script, 7);
+        assert!(err.contains("the check fails after this kill"), "{script}: {err}");
+        yard.run(&format!("rm file; {}", repeat_command(&err)), 7);
+    }
+    for (options, code, why) in [
+        ("--check 'echo never; false'", 4, "the check has not passed"),
+        ("--check true --cycles 2", 4, "the run proves nothing"),
+        ("--check true --db db", 2, "cannot be used with"),
+        ("--check true --dump true", 2, "cannot be used with"),
+    ] {
+        let (_, err) = ShellDir::new().test(options, "echo hello", code);
+        assert!(err.contains(why), "{options}: {err}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_check_sees_the_whole_lines_of_all_cycles() {
+    let yard = ShellDir::new();
+    let options = r#"--check 'cp "$BEACH_PRINTED" seen' --kill-at 1:openat:1 --cycles 2"#;
+    yard.test(options, "echo saved $BEACH_SEED; printf half; : > file", 0);
+    assert_eq!(yard.run("cat seen", 0).0, "saved 1\nsaved 2\n");
+}
+
+/// The program truncates its only copy, and fills it with `sendfile`.
+#[cfg(target_os = "linux")]
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn sendfile_is_a_kill_point() {
+    if !has(Need::Python, "python3 -c 'import os; os.sendfile'") {
+        return;
+    }
+    let copy = "import os; os.sendfile(1, 0, 0, 9999)";
+    let script = endless(":", &format!("cp db copy; python3 -c '{copy}' < copy > db"));
+    let (_, err) = ShellDir::new().test(&format!("{FILE} --kill-at 1:sendfile:1"), &script, 7);
+    assert!(err.contains("killed at the system call sendfile (db)"), "{err}");
+}
+
+/// A child stops itself. The script fails if the child goes on before it receives SIGCONT.
+#[cfg(target_os = "linux")]
+#[test]
+fn sigstop_pauses_a_traced_process() {
+    let pause = r#"
+        sh -c ': > stopping; kill -STOP $$; : > resumed' &
+        until [ -e stopping ]; do sleep 0.01; done
+        sleep 0.2; [ ! -e resumed ] || exit 1
+        until [ -e resumed ]; do kill -CONT $!; sleep 0.01; done"#;
+    let script = format!("{pause}\n{}", endless(":", ":"));
+    ShellDir::new().test(&format!("{FILE} --cycles 1"), &script, 0);
+}
