@@ -1,6 +1,7 @@
 //! The error type. The variants are grouped by what the caller can do next. Messages say what
 //! failed, where and why.
 
+use crate::shell::ShellCommand;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -80,7 +81,8 @@ pub enum Error {
     /// The store predates keyspaces, and has keys that would be mistaken for keyspace-prefixed
     /// keys. It can still be read.
     #[error(
-        "{path} has keys that begin with ff ff, from before keyspaces existed, and is read-only; run: beach --db {path} dump | beach --db NEW load -",
+        "{path} has keys that begin with ff ff, from before keyspaces existed, and is read-only; run: {beach} dump | beach --db NEW load -",
+        beach = ShellCommand::beach(path),
         path = path.display()
     )]
     Outdated {

@@ -12,6 +12,7 @@ mod dump_programs;
 mod groups;
 pub(crate) mod help;
 mod hyphens;
+pub(crate) mod ignored;
 mod optional_kind;
 mod plain;
 mod spellings;
@@ -44,6 +45,9 @@ pub(crate) use verbs::*;
 
 type ClapResult<A> = Result<A, clap::Error>;
 
+/// The default of `--wait`.
+const DEFAULT_WAIT: Duration = Duration::from_secs(5);
+
 /// An LSM key-value store you can see inside.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "beach", arg_required_else_help = true)]
@@ -63,6 +67,9 @@ pub(crate) struct Args {
     /// A warning about a surprising interpretation of the command line.
     #[arg(skip)]
     pub warning: Option<String>,
+    /// The global options that have no effect on the command.
+    #[arg(skip)]
+    pub ignored: Vec<ignored::IgnoredOption>,
     /// The command-line arguments that were parsed, including those from a configuration file.
     #[arg(skip)]
     pub words: Vec<OsString>,
@@ -146,6 +153,8 @@ pub(crate) struct StoreArgs {
     #[arg(long, global = true)]
     pub no_create: bool,
     /// Wait up to this long for another process to release the store, like 5 or 2m
+    ///
+    /// On a cluster member, a listing also waits this long for the member to catch up.
     #[arg(
         long,
         global = true,
@@ -203,10 +212,19 @@ pub(crate) fn definition<A: CommandFactory>() -> clap::Command {
 /// and carries the exit status: 2 for a usage error, 0 for help and version.
 pub(crate) fn parse<A: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
-) -> ClapResult<A> {
+) -> ClapResult<Parsed<A>> {
     let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
     apply_color(&words);
-    A::from_arg_matches(&parse_matches(definition::<A>, &words)?)
+    let matches = parse_matches(definition::<A>, &words)?;
+    let path = ignored::path_of(A::command().get_name(), &matches);
+    Ok(Parsed { args: A::from_arg_matches(&matches)?, path })
+}
+
+/// The command line of a program other than `beach`.
+pub(crate) struct Parsed<A> {
+    pub args: A,
+    /// The program's name followed by its command.
+    pub path: String,
 }
 
 /// Applies `--color` early, because clap prints help and errors before parsing has finished.
@@ -251,6 +269,7 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     };
     hyphens::check_option_values(&words)?;
     let mut args = Args { words, verb: args.verb.map(spellings::convert_selector), ..args };
+    args.ignored = ignored::of_command(&args);
     dump_programs::parse_forwarded(&mut args)?;
     Ok(args)
 }
@@ -428,7 +447,7 @@ mod tests {
         {
             for line in [[*before, verb].concat(), [*verb, before].concat()] {
                 let quick = parse_fast_path(&words(&line)).map(|args| format!("{args:?}"));
-                let whole = parse::<Args>(words(&line)).map(|args| format!("{args:?}"));
+                let whole = parse::<Args>(words(&line)).map(|it| format!("{:?}", it.args));
                 if let Some(quick) = quick {
                     assert_eq!(quick, whole.unwrap(), "{line:?}");
                 }

@@ -11,8 +11,10 @@
 use std::path::Path;
 use std::{fmt, io};
 
+use crate::cli::table;
 use crate::inspect::check;
 use crate::inspect::finding::Code;
+use crate::shell::ShellCommand;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Corruption, Error};
@@ -125,7 +127,7 @@ pub(crate) enum CommandError {
     Stream(String, io::Error),
     /// Corrupt input, such as a dump whose count or checksum does not match.
     Damaged(String),
-    /// A test run that checked nothing, so its result is meaningless.
+    /// The command has no result, for example because a test run checked nothing.
     Vacuous(String),
     /// The reader closed standard output.
     ClosedPipe,
@@ -213,14 +215,16 @@ impl CommandError {
         }
     }
 
-    /// Returns a command to suggest to the user, if a useful one exists.
-    pub(crate) fn next_step(&self) -> Option<String> {
+    /// Returns the advice that ends the message, if there is any.
+    fn advice(&self) -> Option<String> {
         let CommandError::Engine(error) = self else { return None };
         match error {
-            Error::Corruption(damage) => Some(next_step_for(damage)),
-            Error::Locked { .. } => Some("the same command with a larger --wait SECS".to_owned()),
+            Error::Corruption(damage) => Some(format!("run: {}", next_step_for(damage))),
+            Error::Locked { .. } => {
+                Some("run: the same command with a larger --wait SECS".to_owned())
+            }
             Error::NoStore { path, .. } if is_vacant(path) => {
-                Some(format!("beach --db {} put KEY VALUE to make one", path.display()))
+                Some(format!("to create one, run: {} put KEY VALUE", ShellCommand::beach(path)))
             }
             _ => None,
         }
@@ -234,7 +238,8 @@ impl fmt::Display for CommandError {
             CommandError::Engine(error) => write!(f, "{error}")?,
             CommandError::Served(error) => write!(
                 f,
-                "{error}, a server; stop it first (only put, del, incr, expire, rename, apply, load without --sorted, flush and compact can write through it)"
+                "{error}, a server; stop it first (only {} can write through it)",
+                table::names(|it| it.writes_through_server())
             )?,
             CommandError::ServedAt(error, address) => write!(
                 f,
@@ -255,8 +260,8 @@ impl fmt::Display for CommandError {
         {
             write!(f, " (beach explain {code})")?;
         }
-        match self.next_step() {
-            Some(command) => write!(f, "; run: {command}"),
+        match self.advice() {
+            Some(advice) => write!(f, "; {advice}"),
             None => Ok(()),
         }
     }
@@ -278,18 +283,18 @@ impl From<Error> for CommandError {
 
 /// Returns the command that inspects a corrupt file, based on the file's name. For a missing file,
 /// returns the command that checks the store.
-fn next_step_for(damage: &Corruption) -> String {
+fn next_step_for(damage: &Corruption) -> ShellCommand {
     let name = damage.path.file_name().unwrap_or_default().to_string_lossy();
     let dir = damage.path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let (dir, path) = (dir.unwrap_or(Path::new(".")).display(), damage.path.display());
+    let dir = dir.unwrap_or(Path::new("."));
     if damage.offset.is_none() && !OsVfs.exists(&damage.path).unwrap_or(true) {
-        format!("beach --db {dir} check")
+        ShellCommand::beach(dir).words("check")
     } else if name.ends_with(".sst") {
-        format!("beach-sstDump doctor {path}")
+        ShellCommand::new("beach-sstDump doctor").path(&damage.path)
     } else if name.ends_with(".wal") {
-        format!("beach-walDump {path}")
+        ShellCommand::new("beach-walDump").path(&damage.path)
     } else {
-        format!("beach-manifest {dir}")
+        ShellCommand::new("beach-manifest").path(dir)
     }
 }
 
@@ -299,14 +304,6 @@ fn open_failure_code(damage: &Corruption) -> Option<Code> {
     let is_in_table =
         damage.offset.is_some() && damage.path.extension().is_some_and(|it| it == "sst");
     if is_in_table { None } else { check::code_of(&OsVfs, damage) }
-}
-
-/// Quotes a word for a shell, if necessary.
-pub(crate) fn quoted(word: &str) -> String {
-    match shlex::try_quote(word).is_ok_and(|it| it == word) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 /// Whether a store could be created in `dir`: it does not exist, or holds only desktop metadata
@@ -402,7 +399,7 @@ mod tests {
         let absent = dir.path().join("absent");
         for vacant in [dir.path(), &absent] {
             let advice =
-                format!("; run: beach --db {} put KEY VALUE to make one", vacant.display());
+                format!("; to create one, run: {} put KEY VALUE", ShellCommand::beach(vacant));
             assert!(shown(vacant).ends_with(&advice));
         }
         // A directory with an unrelated file in it.

@@ -6,9 +6,10 @@ use serde::Serialize;
 
 use crate::SeqNo;
 use crate::cli::output::{RED, YELLOW};
-use crate::cli::{CliResult, Output, Status, fields, plural, quoted};
+use crate::cli::{CliResult, Output, Status, fields, plural};
 use crate::inspect::foreign::unverified;
 use crate::inspect::{Code, Finding, Severity};
+use crate::shell::ShellCommand;
 
 /// The smallest torn tail for which `--unverified` is suggested. Smaller ones are common after a
 /// crash, and hold little data.
@@ -24,7 +25,7 @@ pub(crate) fn recovery_command(found: &Finding) -> Option<String> {
     let (_, size) = unverified::region(found)?;
     let tool = if found.code == Code::BlockDamaged { "beach-sstDump" } else { "beach-walDump" };
     (found.is_damage() || size >= RECOVERABLE_TAIL_SIZE_MIN)
-        .then(|| format!("{tool} --unverified {}", quoted(&found.path.to_string_lossy())))
+        .then(|| ShellCommand::new(tool).words("--unverified").path(&found.path).to_string())
 }
 
 /// Prints a finding as NDJSON.

@@ -1,7 +1,7 @@
 //! Code shared by the binaries: arguments, exit statuses, encodings, output.
 //!
 //! [`run`] is the entry point of `beach`. The other binaries use `args::Common`, `Output` and
-//! `run_parsed`, so that options, output and exit statuses are the same everywhere.
+//! `run_program`, so that options, output and exit statuses are the same everywhere.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 pub(crate) mod args;
@@ -32,6 +32,7 @@ mod records;
 pub(crate) mod scratch;
 pub(crate) mod signals;
 mod store;
+mod table;
 mod text_table;
 mod units;
 pub(crate) mod view;
@@ -50,7 +51,7 @@ pub(crate) use crate::text::{
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
-pub(crate) use exit::{CliResult, CommandError, Status, quoted};
+pub(crate) use exit::{CliResult, CommandError, Status};
 #[cfg(target_family = "wasm")]
 pub(crate) use no_progress::NoBar as ProgressBar;
 pub(crate) use output::Output;
@@ -65,8 +66,23 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_parsed(args::parse_beach(words), |args| &args.common, commands::run)
 }
 
+/// Runs a program other than `beach` with these arguments, the program's name first.
+pub(crate) fn run_program<A: clap::Parser>(
+    words: impl IntoIterator<Item = OsString>,
+    common: fn(&A) -> &Common,
+    work: impl FnOnce(&A, &mut Output) -> CliResult,
+) -> ExitCode {
+    let work = |parsed: &args::Parsed<A>, out: &mut Output| {
+        for ignored in args::ignored::of_program(&parsed.path, common(&parsed.args)) {
+            out.warn(ignored);
+        }
+        work(&parsed.args, out)
+    };
+    run_parsed(args::parse(words), |parsed| common(&parsed.args), work)
+}
+
 /// Runs a binary once its arguments are parsed; clap itself prints help, version and usage errors.
-pub(crate) fn run_parsed<A>(
+fn run_parsed<A>(
     parsed: Result<A, clap::Error>,
     common: impl Fn(&A) -> &args::Common,
     work: impl FnOnce(&A, &mut Output) -> CliResult,

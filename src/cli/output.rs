@@ -79,8 +79,16 @@ pub(crate) struct Output {
     /// A buffer that is reused for each line, because there may be millions of lines.
     pub(crate) line_buffer: Vec<u8>,
     pub(crate) data: DataFormat,
-    /// The engine that wrote the store being read, or `None` for BeachDB.
+    pub(crate) source: SourceFields,
+}
+
+/// The fields of every summary that describe the store that was read.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct SourceFields {
+    /// The engine that wrote the store, or `None` for BeachDB.
     pub(crate) engine: Option<&'static str>,
+    /// Set if the store belongs to a cluster member that may lack recent writes.
+    pub(crate) stale: Option<bool>,
 }
 
 impl Output {
@@ -95,7 +103,7 @@ impl Output {
             is_terminal: io::stdout().is_terminal(),
             line_buffer: Vec::new(),
             data: DataFormat::new(common),
-            engine: None,
+            source: SourceFields::default(),
             stdout: Box::new(BufWriter::with_capacity(32 << 10, stdout)),
             stderr: Box::new(stderr),
         }
@@ -120,7 +128,7 @@ impl Output {
             is_terminal,
             line_buffer: Vec::new(),
             data: DataFormat::default(),
-            engine: None,
+            source: SourceFields::default(),
         }
     }
 
@@ -213,7 +221,7 @@ impl Output {
 
     /// Writes the summary object that ends JSON output.
     pub(crate) fn summary(&mut self, sums: impl Serialize) -> CliResult<()> {
-        self.report(fields!("summary", ..sums, engine: self.engine, complete: true))
+        self.report(fields!("summary", ..sums, ..source: self.source, complete: true))
     }
 
     /// Ends a command: writes the summary and returns the status.

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::Error;
-use crate::cli::{Output, plural, quoted};
+use crate::cli::{Output, plural};
 use crate::inspect::foreign::nearby::{self, DataKind, NearbyData};
+use crate::shell::ShellCommand;
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
 
@@ -78,13 +79,14 @@ fn name(kind: DataKind) -> &'static str {
     }
 }
 
-fn command((kind, path): &(DataKind, PathBuf)) -> String {
-    let path = quoted(&path.to_string_lossy());
+fn command((kind, path): &(DataKind, PathBuf)) -> ShellCommand {
     match kind {
-        DataKind::Store => format!("beach --db {path} scan"),
-        DataKind::Table => format!("beach-sstDump --entries {path}"),
-        DataKind::Log => format!("beach-walDump --ops {path}"),
-        DataKind::Manifest => format!("beach-manifest {path}"),
-        DataKind::SqliteIndexedDb => format!("sqlite3 -readonly {path} .dump"),
+        DataKind::Store => ShellCommand::beach(path).words("scan"),
+        DataKind::Table => ShellCommand::new("beach-sstDump --entries").path(path),
+        DataKind::Log => ShellCommand::new("beach-walDump --ops").path(path),
+        DataKind::Manifest => ShellCommand::new("beach-manifest").path(path),
+        DataKind::SqliteIndexedDb => {
+            ShellCommand::new("sqlite3 -readonly").path(path).words(".dump")
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::ops::Bound;
 
 use crate::cli::args::RangeArgs;
-use crate::cli::{Args, CliResult};
+use crate::cli::{Args, CliResult, Output};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
@@ -29,6 +29,13 @@ pub(crate) fn of(
 pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
     let head = glob::literal_prefix(pattern);
     if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
+}
+
+/// Warns if a pattern has a set that a shell would read differently.
+pub(crate) fn warn_if_ambiguous(pattern: &[u8], out: &mut Output) {
+    if let Some(why) = glob::ambiguity(pattern) {
+        out.warn(why);
+    }
 }
 
 /// The intersection of two ranges.

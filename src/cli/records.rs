@@ -36,7 +36,7 @@ impl RecordView {
     /// `--decode` on a terminal, unless another option refers to the stored rows.
     pub(crate) fn open(
         args: &Args,
-        kind: &StoreKind,
+        kind: StoreKind,
         (is_requested, needs_rows): (bool, bool),
         out: &mut Output,
     ) -> CliResult<Option<RecordView>> {

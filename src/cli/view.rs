@@ -127,10 +127,15 @@ impl Rows {
 
 /// Prints a sentence in a color, wrapped at the view's width. Continuation lines are indented.
 pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliResult<()> {
+    let text = printable(text);
+    // A suggested command gets a line of its own, because a wrapped command cannot be pasted.
+    let (text, command) = match text.split_once("; run: ") {
+        Some((text, command)) => (format!("{text}; run:"), Some(format!("{GAP}{command}"))),
+        None => (text.into_owned(), None),
+    };
     let options = textwrap::Options::new(out.view_width()).subsequent_indent(GAP);
-    textwrap::wrap(&printable(text), options)
-        .iter()
-        .try_for_each(|line| out.spans(&[(color, line)]))
+    let mut lines = textwrap::wrap(&text, options).into_iter().chain(command.map(Into::into));
+    lines.try_for_each(|line| out.spans(&[(color, &line)]))
 }
 
 /// Prints `label  text`, with the text wrapped in a column that starts after `label_width`.

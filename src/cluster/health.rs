@@ -35,6 +35,8 @@ pub(super) struct PeerReport {
     removed: BTreeSet<u64>,
     /// Whether the sender has the role of leader, but cannot reach a majority.
     has_lost_quorum: bool,
+    /// Whether the sender answers [`PeerRequest::ReadIndex`].
+    has_read_index: bool,
     /// The health of each member. Only the leader reports it.
     pub(super) health: BTreeMap<u64, MemberHealth>,
 }
@@ -96,6 +98,11 @@ impl Observations {
 
     pub(super) fn report_of(&self, node: u64) -> Option<&PeerReport> {
         self.peers.get(&node)?.report.as_ref()
+    }
+
+    /// Whether a peer is known to be too old for [`PeerRequest::ReadIndex`].
+    pub(super) fn lacks_read_index(&self, node: u64) -> bool {
+        self.report_of(node).is_some_and(|report| !report.has_read_index)
     }
 
     /// Returns the time since a peer last responded to Raft. Uses the probes instead if this server
@@ -190,6 +197,7 @@ impl NodeShared {
             version: VERSION.to_owned(),
             removed: self.applied_members()?.former,
             has_lost_quorum,
+            has_read_index: true,
             health: members.map(|member| (member.node, member.health)).collect(),
         })
     }

@@ -11,6 +11,7 @@
 //! ```
 
 mod bootstrap;
+mod catch_up;
 mod entry;
 mod forward;
 mod health;
@@ -31,6 +32,7 @@ mod timing;
 mod transport;
 
 pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
+pub(crate) use catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub use log::{RaftLog, is_raft_log};

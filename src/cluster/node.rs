@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::bootstrap::{NodeOptions, incoming_dir, open_raft_log};
+use super::catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
 use super::entry::{Proposal, ProposalEnd, RaftTypes};
 use super::health::Observations;
 use super::members::MemberChange;
@@ -38,6 +39,9 @@ use crate::{Db, Error, Result};
 
 /// How long to wait for a commit.
 const COMMIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long a backup or a new consumer of the change feed waits for this server to catch up.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 /// Why a commit failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,6 +206,21 @@ impl Replica {
     /// Whether this server has had no leader for longer than a failover takes.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.shared.observations.lock().is_cut_off()
+    }
+
+    /// Waits up to `limit` until this server has applied every write that the cluster has
+    /// acknowledged.
+    pub(crate) fn catch_up(&self, limit: Duration) -> std::result::Result<(), Staleness> {
+        self.runtime().block_on(self.shared.catch_up(limit))
+    }
+
+    /// Catches up before the server reads its whole store, and returns why the store may still lack
+    /// recent writes. Fails if the server has no data yet.
+    pub(crate) fn prepare_full_read(&self) -> std::result::Result<Option<Staleness>, &'static str> {
+        match self.catch_up(CATCH_UP_MAX) {
+            Err(_) if awaits_snapshot(&self.shared.db) => Err(AWAITS_SNAPSHOT),
+            caught_up => Ok(caught_up.err()),
+        }
     }
 
     /// Returns how long a client waits for a leader.

@@ -68,11 +68,21 @@ impl RaftNetworkFactory<RaftTypes> for Peers {
     type Network = PeerClient;
 
     async fn new_client(&mut self, number: u64, peer: &ClusterNode) -> PeerClient {
-        PeerClient { node: Arc::clone(&self.node), number, peer: peer.clone(), connection: None }
+        PeerClient::new(&self.node, number, peer)
     }
 }
 
 impl PeerClient {
+    pub(super) fn new(node: &Arc<NodeShared>, number: u64, peer: &ClusterNode) -> PeerClient {
+        PeerClient { node: Arc::clone(node), number, peer: peer.clone(), connection: None }
+    }
+
+    /// Returns the peer's commit index, or `None` unless the peer confirms that it is the leader.
+    pub(super) async fn read_index(mut self) -> Option<u64> {
+        let limit = self.node.transport.timing.reachable();
+        self.call(&PeerRequest::ReadIndex, &[], limit).await.ok()
+    }
+
     async fn connect(&self) -> io::Result<PeerConnection> {
         // The peer's address may have changed since this client was created.
         let peer = self.node.members().remove(&self.number).unwrap_or_else(|| self.peer.clone());

@@ -182,6 +182,7 @@ async fn serve_rpcs(
                 reply(&mut connection, answer).await?;
             }
             PeerRequest::Report => reply(&mut connection, node.report()).await?,
+            PeerRequest::ReadIndex => reply(&mut connection, node.read_index().await).await?,
             PeerRequest::Pairs => {
                 return Err(io_error("received snapshot data outside a snapshot transfer"));
             }

@@ -143,18 +143,6 @@ impl DetailedStatus {
         let is_healthy = |member: &DetailedMember| member.health == MemberHealth::Healthy;
         self.leader.is_some() && !self.members.is_empty() && self.members.iter().all(is_healthy)
     }
-
-    /// Returns the reason why the server's store may lack recent writes.
-    pub(crate) fn staleness(&self) -> Option<&'static str> {
-        let own = self.members.iter().find(|member| member.node == self.node);
-        if self.leader.is_none() {
-            Some("its server is not in contact with a leader")
-        } else if own.is_none_or(|own| !own.votes || own.health == MemberHealth::Behind) {
-            Some("its server has not caught up with the leader")
-        } else {
-            None
-        }
-    }
 }
 
 impl NodeShared {

@@ -77,7 +77,7 @@ pub(super) enum PeerRejection {
     Elsewhere(Option<String>),
 }
 
-/// Raft RPC requests. The replies are openraft's own types, except for `Report`.
+/// Raft RPC requests. The replies are openraft's own types, except for `Report` and `ReadIndex`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum PeerRequest {
     /// The entries follow as bytes.
@@ -92,6 +92,8 @@ pub(super) enum PeerRequest {
     Pairs,
     /// A health probe. Older servers close the connection when they receive it.
     Report,
+    /// Asks the leader for its commit index. Older servers close the connection when they receive it.
+    ReadIndex,
 }
 
 /// Mutual TLS between the servers. The keys can be renewed at any time.

@@ -11,6 +11,7 @@ use serde::{Serialize, Serializer};
 
 use crate::format::filename::{self, CLUSTER_LOG, CURRENT, FileName};
 use crate::format::table::Handle;
+use crate::shell::{ShellCommand, with_suffix};
 use crate::types::Level;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
@@ -112,18 +113,21 @@ impl Finding {
     /// The command to run next; none if nothing needs to be done.
     #[must_use]
     pub fn next_step(&self) -> Option<String> {
-        let path = self.path.display();
-        Some(match self.code.next() {
+        let path = &self.path;
+        let command = match self.code.next() {
             NextStep::Nothing => return None,
             next if self.is_foreign && !(self.is_bit_corrected() && next == NextStep::Doctor) => {
                 return None;
             }
-            _ if self.is_in_cluster_log() => "beach cluster remove --help".to_owned(),
-            NextStep::Salvage => format!("beach-walDump salvage {path} -o {path}.salvaged"),
-            NextStep::Doctor => format!("beach-sstDump doctor {path}"),
-            NextStep::Repair => format!("beach --db {} repair", self.store_dir().display()),
-            NextStep::Check => format!("beach --db {} check", self.store_dir().display()),
-        })
+            _ if self.is_in_cluster_log() => ShellCommand::new("beach cluster remove --help"),
+            NextStep::Salvage => ShellCommand::new("beach-walDump salvage")
+                .path(path)
+                .option("-o", with_suffix(path, ".salvaged")),
+            NextStep::Doctor => ShellCommand::new("beach-sstDump doctor").path(path),
+            NextStep::Repair => ShellCommand::beach(self.store_dir()).words("repair"),
+            NextStep::Check => ShellCommand::beach(self.store_dir()).words("check"),
+        };
+        Some(command.to_string())
     }
 
     /// Whether the finding is about a cluster member's Raft log. Repair is not advised there,

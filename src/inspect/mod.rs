@@ -43,6 +43,7 @@ pub mod wal;
 
 use crate::error::{Error, Result};
 use crate::format::foreign::HEAD_SIZE;
+use crate::shell::ShellCommand;
 use crate::vfs::{self, File};
 
 pub use crate::format::batch::Op;
@@ -102,7 +103,7 @@ fn wrong_kind(file: &dyn File, expected: &'static str) -> Result<Error> {
     let found = identify(file)?;
     let path = file.path().to_owned();
     let detail = match found.tool() {
-        Some(tool) => format!("it is {found}; run: {tool} {}", path.display()),
+        Some(tool) => format!("it is {found}; run: {}", ShellCommand::new(tool).path(&path)),
         None if found == FileType::Unknown => {
             let head = vfs::read_all(file, HEAD_SIZE)?;
             match recognise(&head) {

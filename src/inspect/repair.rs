@@ -29,10 +29,11 @@
 //!   Any uncertainty is reported as a possible loss.
 //!
 //! An SSTable with a corrupt part is rewritten without that part. Every readable data block is
-//! kept.
+//! kept. If a backup has the same SSTable intact, that copy is used instead.
 
 mod arrange;
 mod build;
+mod fill;
 mod history;
 mod inventory;
 mod lenient;
@@ -47,12 +48,16 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::finding::Finding;
-use super::versions::KeyVersion;
+use super::live_files::number_of;
+use super::versions::{KeyVersion, Versions};
+use super::view::{StoreTable, StoreView};
 use crate::error::{Error, Result};
 use crate::format::range_tombstone::RangeTombstone;
+use crate::format::table::TableMeta;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
+pub(crate) use fill::{FillOptions, Filled, UncertainKey};
 pub use lost_keys::LostKey;
 use survey::SurveyedTable;
 
@@ -225,7 +230,16 @@ impl RepairPlan {
         leaves_out: bool,
         visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
     ) -> Result<Repaired, E> {
-        build::build(&self.build_plan, vfs, out, runtime, leaves_out, visit)
+        build::build(&self.build_plan, vfs, out, runtime, &mut |tables, write| {
+            let open = |range| Versions::of_tables(tables, range);
+            lost_keys::find(open, &|_| true, &self.build_plan.lost, &mut |key| {
+                let LostKey::Older(version) = key else { return Ok(()) };
+                if leaves_out {
+                    write(version.key, None)?;
+                }
+                visit(version)
+            })
+        })
     }
 }
 
@@ -236,6 +250,16 @@ impl RepairPlan {
 /// later format version; [`crate::Error::Io`] when the directory cannot be read. An unreadable part
 /// of a file is treated as corruption.
 pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Result<RepairPlan> {
+    plan_with_backups(vfs, dir, &[], progress)
+}
+
+/// Like [`plan`], but takes a corrupt or missing SSTable from a backup that has it intact.
+pub(crate) fn plan_with_backups(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    backups: &[StoreView],
+    progress: &mut dyn FnMut(&Path),
+) -> Result<RepairPlan> {
     let mut inventory = inventory::take(&lenient::LenientVfs { vfs, corrects_flips: false }, dir)?;
     let mut plan = RepairPlan {
         dir: dir.to_owned(),
@@ -253,7 +277,7 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
         let why = "from the SSTables and the readable manifest edits";
         plan.step(RepairAction::Rebuild, path, None, why);
     }
-    plan.tables(&inventory, progress)?;
+    plan.tables(&inventory, backups, progress)?;
     let has_state = inventory.has_state();
     plan.logs(inventory.logs, has_state, progress)?;
     for path in inventory.strays {
@@ -263,10 +287,32 @@ pub fn plan(vfs: &dyn Vfs, dir: &Path, progress: &mut dyn FnMut(&Path)) -> Resul
     Ok(plan)
 }
 
+/// Finds an SSTable by its id in the backups, and returns the first copy that is intact.
+fn intact_copy(
+    backups: &[StoreView],
+    level: Level,
+    meta: &TableMeta,
+) -> Result<Option<SurveyedTable>> {
+    let is_same = |table: &&StoreTable| table.meta.as_ref().is_some_and(|it| it.id == meta.id);
+    for copy in backups.iter().flat_map(|view| &view.tables).filter(is_same) {
+        let table = StoreTable {
+            number: meta.number,
+            level: Some(level),
+            meta: Some(meta.clone()),
+            ..copy.clone()
+        };
+        if let Some(intact) = survey::survey(&table)?.found.filter(|found| found.is_intact) {
+            return Ok(Some(intact));
+        }
+    }
+    Ok(None)
+}
+
 impl RepairPlan {
     fn tables(
         &mut self,
         inventory: &inventory::RepairInventory,
+        backups: &[StoreView],
         progress: &mut dyn FnMut(&Path),
     ) -> Result<()> {
         let mut surveyed = Vec::new();
@@ -284,6 +330,21 @@ impl RepairPlan {
         }
         let state = inventory.view.state.as_ref();
         if let Some(state) = state {
+            let lost: BTreeSet<_> = self
+                .losses
+                .iter()
+                .filter(|it| it.keys.is_some())
+                .map(|it| number_of(&it.path))
+                .collect();
+            for (level, meta) in state.tables().filter(|(_, meta)| lost.contains(&meta.number)) {
+                let Some(intact) = intact_copy(backups, level, meta)? else { continue };
+                let is_its = |path: &Path| {
+                    number_of(path) == meta.number && path.extension().is_some_and(|it| it == "sst")
+                };
+                self.losses.retain(|loss| !is_its(&loss.path));
+                surveyed.retain(|table| table.meta.number != meta.number);
+                surveyed.push(intact);
+            }
             let left: BTreeSet<_> = surveyed.iter().map(|table| table.meta.number).collect();
             let units = surveyed.into_iter().map(|table| {
                 let level = table.table.level.unwrap_or_default();
@@ -302,6 +363,10 @@ impl RepairPlan {
             for SurveyedTable { table, meta, is_intact, is_patched, .. } in &unit.tables {
                 self.build_plan.in_tables = self.build_plan.in_tables.max(meta.max_seqno);
                 let (action, why) = match unit.tables.len() {
+                    1 if backups.iter().any(|it| table.path().parent() == Some(&it.dir)) => (
+                        RepairAction::Copy,
+                        "from a backup, in place of the store's own file".to_owned(),
+                    ),
                     1 if *is_intact && *is_patched => {
                         (RepairAction::Copy, "corrected, as verified by its checksums".to_owned())
                     }

@@ -13,6 +13,7 @@
 //!   and deleted ranges.
 
 mod copies;
+mod evidence;
 mod gaps;
 mod logs;
 mod marks;
@@ -40,6 +41,7 @@ use proof::{PastValue, RewindContext, TableSet};
 use reader::{KeyReader, SeenVersion};
 
 pub use copies::CopyRelation;
+pub(super) use evidence::{KeyEvidence, PastSources, Witness};
 
 /// The keys and the target time of a rewind.
 #[derive(Clone, Debug)]
@@ -126,9 +128,21 @@ pub type RewindVisitor<'v, E> = dyn FnMut(RewindItem<'_>) -> Result<(), E> + 'v;
 /// manifest is unreliable; [`Error::Moved`] if a WAL changed while it was read.
 pub fn rewind<E: From<Error>>(
     vfs: &dyn Vfs,
+    store: (&StoreView, &LogHistory),
+    copies: &[StoreView],
+    query: &RewindQuery,
+    visit: &mut RewindVisitor<'_, E>,
+) -> Result<RewindTotals, E> {
+    rewind_selected(vfs, store, copies, query, &|_| true, visit)
+}
+
+/// Like [`rewind`], for only those stored keys of the query's range that are selected.
+pub(crate) fn rewind_selected<E: From<Error>>(
+    vfs: &dyn Vfs,
     (view, log_history): (&StoreView, &LogHistory),
     copies: &[StoreView],
     query: &RewindQuery,
+    is_selected: &dyn Fn(&[u8]) -> bool,
     visit: &mut RewindVisitor<'_, E>,
 ) -> Result<RewindTotals, E> {
     let mut store = TableSet::of(view)?;
@@ -162,7 +176,9 @@ pub fn rewind<E: From<Error>>(
         if !more {
             break;
         }
-        rewinder.key(&reader.key, &reader.versions, visit)?;
+        if is_selected(&reader.key) {
+            rewinder.key(&reader.key, &reader.versions, visit)?;
+        }
         if let Some(progress) = reader.progress() {
             visit(RewindItem::Progress(progress))?;
         }

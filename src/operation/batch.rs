@@ -76,10 +76,23 @@ impl PendingBatch {
             Operation::Delete(keyspace, key) => {
                 self.push_words(line, keyspace, &[execute::DEL, &key])
             }
-            Operation::DeleteRange(keyspace, KeyRange { from, to }) => {
-                let mut words = vec![execute::DEL_RANGE, from.as_deref().unwrap_or_default()];
-                words.extend(to.as_deref());
-                self.push_words(line, keyspace, &words)
+            Operation::DeleteRange(keyspace, range) => {
+                self.push_range(line, execute::DEL_RANGE, keyspace, range)
+            }
+            Operation::AnyKey(range) => self.push_range(line, execute::ANY, None, range),
+            Operation::DeleteMatching(pattern) => {
+                self.push_words(line, None, &[execute::DEL_MATCH, &pattern])
+            }
+            Operation::Expire { key, ttl } => {
+                let ttl_ms = ttl.map(|ttl| milliseconds(ttl).to_string());
+                let mut words = vec![execute::EXPIRE, &key];
+                words.extend(ttl_ms.as_ref().map(String::as_bytes));
+                self.push_words(line, None, &words)
+            }
+            Operation::Rename { old, new, if_absent } => {
+                let mut words = vec![execute::RENAME, &old, &new];
+                words.extend(if_absent.then_some(execute::NX));
+                self.push_words(line, None, &words)
             }
             Operation::Commit(commit) => {
                 for AppendCounter { keyspace, prefix, last } in commit.append_counters {
@@ -130,6 +143,18 @@ impl PendingBatch {
         })
     }
 
+    fn push_range(
+        &mut self,
+        line: u64,
+        name: &[u8],
+        keyspace: Option<String>,
+        range: KeyRange,
+    ) -> Result<(), String> {
+        let mut words = vec![name, range.from.as_deref().unwrap_or_default()];
+        words.extend(range.to.as_deref());
+        self.push_words(line, keyspace, &words)
+    }
+
     fn push_value(
         &mut self,
         line: u64,
@@ -137,7 +162,7 @@ impl PendingBatch {
         Record { keyspace, key, value, attributes }: Record,
         ttl: Option<Duration>,
     ) -> Result<(), String> {
-        let ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        let ttl_ms = ttl.map(milliseconds);
         let tag = Some(u64::from(attributes.tag)).filter(|tag| *tag > 0);
         let options = [(TAG, tag), (PX, ttl_ms), (PXAT, attributes.expires_ms)];
         let options = options.map(|(name, number)| Some((name, number?.to_string())));
@@ -190,6 +215,10 @@ impl PendingBatch {
     }
 }
 
+fn milliseconds(ttl: Duration) -> u64 {
+    u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Maps the keyspace name in an input record to the name under which the record is stored. Returns
 /// an error message if the name is invalid.
 ///
@@ -238,7 +267,7 @@ impl Conditions {
 /// The result of committing a batch.
 #[derive(Debug)]
 pub(crate) enum BatchEnd {
-    /// The batch was written. Holds the results of its `append` and `incr` operations.
+    /// The batch was written. Holds the results of the operations that have one.
     Written(Vec<OperationResult>),
     /// Nothing was written, because the condition in this line does not hold.
     Unmet(u64),
@@ -246,16 +275,17 @@ pub(crate) enum BatchEnd {
     Refused(u64, String),
 }
 
-/// The result of an input line: the key that an `append` was assigned, or the sum of an `incr`.
+/// The result of an input line: the key that an `append` was assigned, or a number, such as the
+/// sum of an `incr`.
 #[derive(Debug)]
 pub(crate) struct OperationResult {
     pub line: u64,
     pub key: Option<Vec<u8>>,
-    pub sum: Option<i64>,
+    pub number: Option<i64>,
 }
 
 impl OperationResult {
     pub(crate) fn fields(&self) -> impl Serialize {
-        fields!("result", line: self.line, key: self.key.as_deref().map(ByteString), value: self.sum)
+        fields!("result", line: self.line, key: self.key.as_deref().map(ByteString), value: self.number)
     }
 }

@@ -3,13 +3,18 @@
 use std::ops::Bound;
 
 use super::{
-    BatchEnd, BatchTransaction, Executed, OperationResult, PendingBatch, check_sizes, execute,
+    BatchEnd, BatchTransaction, Executed, Keys, OperationResult, PendingBatch, ReadView,
+    check_sizes, execute,
 };
 use crate::{
-    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, Transaction, Value,
+    Attributes, Db, Durability, Error, Key, KeyRef, Keyspace, Result, SeqNo, StoredKey,
+    Transaction, Value,
 };
 
-/// Commits a batch to a store that this process has open, and returns the store's last sequence number too.
+/// A batch above this size, in bytes, is written only if enough memory is available.
+const LARGE_BATCH_SIZE: usize = 16 << 20;
+
+/// Commits a batch. Also returns the store's last sequence number.
 pub(crate) fn commit(
     db: &Db,
     batch: PendingBatch,
@@ -17,14 +22,17 @@ pub(crate) fn commit(
 ) -> Result<(BatchEnd, SeqNo)> {
     let snapshot = db.snapshot();
     let known = batch.keyspaces().iter().map(|name| snapshot.keyspace(name));
-    let (known, before) = (known.collect::<Result<Vec<_>>>()?, snapshot.seqno());
+    let known = known.collect::<Result<Vec<_>>>()?;
+    let before = snapshot.seqno();
     drop(snapshot);
-    let (last_line, clock) = (batch.last_line(), (db.now_ms(), db.ahead_ms()));
-    let committed = db.transact_with(durability, move |tx| {
+    let last_line = batch.last_line();
+    if !fits_into_memory(&batch) {
+        let why = "the batch does not fit into memory".to_owned();
+        return Ok((BatchEnd::Refused(last_line, why), before));
+    }
+    let committed = db.transaction_with(durability, |tx| {
         let start = tx.mark();
-        // Let the transaction read from disk while it blocks other writers. That is harmless here,
-        // because no other thread writes.
-        let end = tx.without_giving_way(|tx| execute_all(tx, &batch, known.clone(), clock))?;
+        let end = execute_all(db, tx, batch, known)?;
         if !matches!(end, BatchEnd::Written(_)) {
             tx.undo_to(start);
         }
@@ -36,28 +44,44 @@ pub(crate) fn commit(
     }
 }
 
+/// Whether the process can allocate the copies that the engine makes of a batch. The engine would
+/// abort if one of its own allocations failed.
+fn fits_into_memory(batch: &PendingBatch) -> bool {
+    /// The engine's batch grows by doubling, and the WAL frame and the memtable hold a copy each.
+    const COPIES: usize = 3;
+
+    let size = batch.size_bytes();
+    let mut trial = Vec::<u8>::new();
+    let fits = size < LARGE_BATCH_SIZE || trial.try_reserve_exact(COPIES * size).is_ok();
+    // The compiler would remove an allocation that is never used.
+    std::hint::black_box(trial);
+    fits
+}
+
 /// Executes the operations until one fails. `keyspaces[i]` is the keyspace of the batch's i-th
 /// keyspace name.
 fn execute_all(
+    db: &Db,
     tx: &mut Transaction,
-    batch: &PendingBatch,
+    batch: PendingBatch,
     mut keyspaces: Vec<Keyspace>,
-    (now_ms, ahead_ms): (u64, u64),
 ) -> Result<BatchEnd> {
+    let now_ms = db.now_ms();
+    let ahead_ms = db.ahead_ms();
     let mut results = Vec::new();
     for operation in batch.operations() {
         let (line, index) = (operation.line, operation.keyspace);
         let (name, keyspace) = (&batch.keyspaces()[index], &mut keyspaces[index]);
         let mut tx = LocalTransaction { tx, name, keyspace, now_ms, ahead_ms };
-        let (key, sum) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
+        let (key, number) = match execute(&mut tx, operation.words[0], &operation.words[1..]) {
             Ok(Executed::Done) => continue,
             Ok(Executed::Unmet) => return Ok(BatchEnd::Unmet(line)),
             Ok(Executed::Key(key)) => (Some(key), None),
-            Ok(Executed::Sum(sum)) => (None, Some(sum)),
+            Ok(Executed::Number(number)) => (None, Some(number)),
             Err(Error::InvalidArgument(why)) => return Ok(BatchEnd::Refused(line, why)),
             Err(other) => return Err(other),
         };
-        results.push(OperationResult { line, key, sum });
+        results.push(OperationResult { line, key, number });
     }
     Ok(BatchEnd::Written(results))
 }
@@ -84,6 +108,17 @@ impl LocalTransaction<'_> {
         check_sizes(&key.stored(), &[]).map_err(Error::InvalidArgument)?;
         Ok(key)
     }
+
+    /// Returns the bounds of a range, or `None` if the keyspace does not exist.
+    fn bounds(
+        &self,
+        from: &[u8],
+        to: Option<&[u8]>,
+    ) -> Option<(Bound<StoredKey>, Bound<StoredKey>)> {
+        let keyspace = Some(*self.keyspace).filter(|it| *it != Keyspace::NONEXISTENT)?;
+        let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
+        Some((Bound::Included(keyspace.key(from)), to))
+    }
 }
 
 impl BatchTransaction for LocalTransaction<'_> {
@@ -108,12 +143,19 @@ impl BatchTransaction for LocalTransaction<'_> {
     }
 
     fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<()> {
-        let keyspace = *self.keyspace;
-        if keyspace != Keyspace::NONEXISTENT {
-            let to = to.map_or(Bound::Unbounded, |to| Bound::Excluded(keyspace.key(to)));
-            self.tx.delete_range((Bound::Included(keyspace.key(from)), to));
+        if let Some(bounds) = self.bounds(from, to) {
+            self.tx.delete_range(bounds);
         }
         Ok(())
+    }
+
+    fn keys(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<Keys> {
+        let pairs = self.bounds(from, to).map(|bounds| self.tx.range(bounds));
+        Ok(Box::new(pairs.into_iter().flatten().map(|pair| Ok(pair?.0))))
+    }
+
+    fn check_room(&self) -> Result<()> {
+        self.tx.batch.check().map_err(Error::InvalidArgument)
     }
 
     fn append(&mut self, prefix: &[u8], value: &[u8], attributes: Attributes) -> Result<Vec<u8>> {
@@ -132,5 +174,27 @@ impl BatchTransaction for LocalTransaction<'_> {
 
     fn ahead_ms(&self) -> u64 {
         self.ahead_ms
+    }
+}
+
+/// One keyspace of a store that this process has open.
+pub(crate) struct LocalView<'a> {
+    pub db: &'a Db,
+    pub keyspace: Keyspace,
+}
+
+impl ReadView for LocalView<'_> {
+    type Error = Error;
+
+    fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>> {
+        self.db.multi_get(keys.iter().map(|key| self.keyspace.key(key)))
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.db.now_ms()
+    }
+
+    fn ahead_ms(&self) -> u64 {
+        self.db.ahead_ms()
     }
 }

@@ -1,13 +1,14 @@
 //! The operations of the data commands, and their only executor.
 //!
 //! A command collects its operations in a [`PendingBatch`]. [`execute`] runs each of them, either in
-//! the command's own process or in a server.
+//! the command's own process or in a server. Commands that only read keys call [`look_up`].
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
 
 mod batch;
 mod execute;
 mod field_names;
 mod local;
+mod lookup;
 mod parse;
 
 use std::time::Duration;
@@ -16,8 +17,11 @@ use crate::inspect::versions::KeyRange;
 use crate::{Attributes, KEY_SIZE_MAX, VALUE_SIZE_MAX};
 
 pub(crate) use batch::{BatchEnd, Conditions, OperationResult, PendingBatch, stored_name};
-pub(crate) use execute::{BatchTransaction, Executed, execute};
-pub(crate) use local::commit;
+#[cfg(all(feature = "server", unix))]
+pub(crate) use execute::{ANY, DEL_MATCH, EXPIRE, RENAME};
+pub(crate) use execute::{BatchTransaction, Executed, Keys, execute};
+pub(crate) use local::{LocalView, commit};
+pub(crate) use lookup::{Lookup, ReadView, look_up};
 pub(crate) use parse::{parse_operation, record, whole_number};
 
 /// A key and its value.
@@ -33,7 +37,7 @@ pub(crate) struct Record {
     pub attributes: Attributes,
 }
 
-/// One operation of `apply`.
+/// One operation of a batch. The operations that `apply` reads are shown with their JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// `{"op":"put","key":..,"value":..}`. The second field is the optional `ttl`.
@@ -53,6 +57,34 @@ pub(crate) enum Operation {
     DeleteRange(Option<String>, KeyRange),
     /// `{"op":"commit"}`: the operations before it are one batch.
     Commit(Commit),
+    /// Sets or removes the TTL of a key. A TTL below one millisecond deletes the key. The result is
+    /// 1 if the key existed, and 0 otherwise.
+    Expire { key: Vec<u8>, ttl: Option<Duration> },
+    /// Moves a value and its attributes to another key. The batch is unmet if `old` is absent. The
+    /// result is 0 if `if_absent` prevented the move.
+    Rename { old: Vec<u8>, new: Vec<u8>, if_absent: bool },
+    /// Deletes the keys that match a glob pattern. The result is their number.
+    DeleteMatching(Vec<u8>),
+    /// The result is 0 if the range certainly has no keys, and 1 otherwise.
+    AnyKey(KeyRange),
+}
+
+impl Operation {
+    /// The keyspace that the operation names, if it does not use its batch's default.
+    pub(crate) fn keyspace(&self) -> Option<&str> {
+        match self {
+            Operation::Put(record, _) | Operation::Append(record, _) => record.keyspace.as_deref(),
+            Operation::Increment(keyspace, ..)
+            | Operation::Expect(keyspace, ..)
+            | Operation::Delete(keyspace, _)
+            | Operation::DeleteRange(keyspace, _) => keyspace.as_deref(),
+            Operation::Commit(_)
+            | Operation::Expire { .. }
+            | Operation::Rename { .. }
+            | Operation::DeleteMatching(_)
+            | Operation::AnyKey(_) => None,
+        }
+    }
 }
 
 /// The fields that the change feed adds to a `commit`.

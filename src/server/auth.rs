@@ -17,7 +17,9 @@ use blake2::{Blake2s256, Digest as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
-use super::commands::{ADMIN, Command, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds};
+use super::commands::{
+    ADMIN, ANY, Command, DEL_MATCH, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds,
+};
 use super::resp::parser::Arguments;
 use crate::format::range_tombstone;
 use crate::runtime::Runtime as _;
@@ -170,7 +172,8 @@ impl User {
             // Each command that the script calls is checked separately.
             _ if command.is(SCRIPTED) => true,
             "range" | "delrange" => self.allows_range(range_bounds(args)),
-            DEL_RANGE => self.allows_range((arg(2), arg(3).to_vec())),
+            DEL_MATCH => self.allows_pattern(arg(2)),
+            DEL_RANGE | ANY => self.allows_range((arg(2), arg(3).to_vec())),
             "keys" => self.allows_pattern(arg(1)),
             "scan" => {
                 // `SCAN` uses only its last `MATCH` pattern, but this check requires every pattern

@@ -159,7 +159,7 @@ impl Databases {
 
     /// Looks up a keyspace by name or by number. Returns `None` for a valid name that is not in the
     /// table.
-    fn find(&self, name: &str) -> std::result::Result<Option<usize>, String> {
+    pub(crate) fn find(&self, name: &str) -> std::result::Result<Option<usize>, String> {
         Keyspace::check_name(name)?;
         if name == OWN_KEYSPACE {
             return Err(format!("keyspace {name:?} is reserved for the server"));

@@ -422,6 +422,15 @@ impl<'a> Dataset<'a> {
         }
     }
 
+    /// Checks that this transaction has room for more deletes. A cluster has the same limit as a
+    /// single server here, because one pattern may select millions of keys.
+    ///
+    /// # Errors
+    /// If it has already written too much.
+    pub(crate) fn check_room_for_deletes(&self) -> Result<(), RequestError> {
+        if self.written_size > WRITTEN_SIZE_MAX { refuse(TRANSACTION_TOO_LARGE) } else { Ok(()) }
+    }
+
     /// Deletes an existing key.
     pub(crate) fn delete(&mut self, database: usize, key: &[u8]) {
         self.written_size += key.len() + OPERATION_SIZE;

@@ -10,6 +10,8 @@ use std::str;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::shell::is_printable;
+
 /// How byte strings are written on the command line and in text output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Encoding {
@@ -156,16 +158,6 @@ fn push_hex(out: &mut Vec<u8>, bytes: &[u8]) {
 
 fn hex_digits(byte: u8) -> [u8; 2] {
     [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)])
-}
-
-/// Whether a character is safe to print. Control characters are not. Neither are invisible
-/// characters that affect how a line is read: line and paragraph separators, directional marks, the
-/// zero-width space and the byte order mark. Joiners are allowed, since some scripts and emoji need
-/// them.
-pub(super) fn is_printable(c: char) -> bool {
-    !c.is_control()
-        && !matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
-            | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
 fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {

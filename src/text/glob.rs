@@ -1,6 +1,7 @@
 //! Glob patterns for keys: `*`, `?`, `[a-z]`, `[^a]`, `\*`.
 
 use super::decoded::Decoder;
+use crate::shell;
 
 /// Whether all of `text` matches `pattern`.
 ///
@@ -55,6 +56,89 @@ pub(crate) fn literal_prefix(mut pattern: &[u8]) -> Vec<u8> {
             }
         }
     }
+}
+
+/// The POSIX classes, with the ranges that match the same ASCII characters.
+const POSIX_CLASSES: [(&str, &str); 6] = [
+    ("[:alnum:]", "0-9A-Za-z"),
+    ("[:alpha:]", "A-Za-z"),
+    ("[:digit:]", "0-9"),
+    ("[:lower:]", "a-z"),
+    ("[:upper:]", "A-Z"),
+    ("[:xdigit:]", "0-9A-Fa-f"),
+];
+
+/// Explains the first set of a pattern that matches other keys than it would in a shell, and names
+/// the right spelling. Returns `None` if there is no such set.
+pub(crate) fn ambiguity(pattern: &[u8]) -> Option<String> {
+    let mut at = 0;
+    loop {
+        at += match &pattern[at..] {
+            [] => return None,
+            [b'\\', _, ..] => 2,
+            [b'[', class @ ..] => {
+                let size = in_class(class, 0).1;
+                if let Some(why) = ambiguity_in_class(pattern, at + 1, size) {
+                    return Some(why);
+                }
+                size + 1
+            }
+            _ => 1,
+        };
+    }
+}
+
+/// Examines the class that has `size` bytes from `start` on, without its opening bracket.
+fn ambiguity_in_class(pattern: &[u8], start: usize, size: usize) -> Option<String> {
+    let respelt = |at: usize, old_size: usize, new: &str| {
+        let new = [&pattern[..at], new.as_bytes(), &pattern[at + old_size..]].concat();
+        shell::quote(&*String::from_utf8_lossy(&new))
+    };
+    if pattern[start..].starts_with(b"!") {
+        let (negated, literal) = (respelt(start, 1, "^"), respelt(start, 0, r"\"));
+        return Some(format!(
+            "`[!` does not negate a set; write {negated} to negate it, or {literal} to match `!`"
+        ));
+    }
+    let class = &pattern[start..start + size];
+    let mut characters = class.utf8_chunks().flat_map(|chunk| chunk.valid().chars());
+    if let Some(wide) = characters.find(|c| !c.is_ascii()) {
+        return Some(format!(
+            "a set matches one byte, but {wide} has several; use one pattern for each character, like {}",
+            respelt(start - 1, size + 1, &wide.to_string())
+        ));
+    }
+    let mut at = start + usize::from(class.starts_with(b"^"));
+    while at < start + size {
+        at += match &pattern[at..] {
+            [b'\\', _, ..] => 2,
+            rest @ [b'[', b':', ..] if rest.windows(2).skip(2).any(|it| it == b":]") => {
+                let known =
+                    POSIX_CLASSES.iter().find(|(name, _)| rest.starts_with(name.as_bytes()));
+                return Some(match known {
+                    Some((name, ranges)) => {
+                        format!(
+                            "a set has no classes like {name}; write {}",
+                            respelt(at, name.len(), ranges)
+                        )
+                    }
+                    None => {
+                        "a set has no POSIX classes; list its characters, as in [a-z_]".to_owned()
+                    }
+                });
+            }
+            [b']', ..] => break,
+            [_, b'-', b']', ..] => {
+                let literal = respelt(at + 1, 0, r"\");
+                return Some(format!(
+                    "`-]` makes a range that ends at `]`; write {literal} to match `-`"
+                ));
+            }
+            [_, b'-', _, ..] => 3,
+            _ => 1,
+        };
+    }
+    None
 }
 
 /// If the first element of the pattern matches `byte`, returns the element's size.
@@ -130,6 +214,37 @@ mod tests {
             assert!(!expected || text.as_bytes().starts_with(&literal_prefix(pattern.as_bytes())));
         }
         assert_eq!(literal_prefix(br"\[7\]:\\*a"), br"[7]:\");
+    }
+
+    /// Each suggested spelling is free of ambiguity, and matches the key that a shell would match.
+    #[test]
+    #[cfg(unix)]
+    fn an_ambiguous_set_gets_its_right_spelling() {
+        for (pattern, right, key) in [
+            ("log:202[!6]", "log:202[^6]", "log:2025"),
+            ("job:[[:digit:]]", "job:[0-9]", "job:1"),
+            ("[a-c][^x[:upper:]]*", "[a-c][^xA-Z]*", "ab"),
+            ("city:[東大]*", "city:東*", "city:東京"),
+            ("tmp[_-]*", r"tmp[_\-]*", "tmp-1"),
+        ] {
+            let why = ambiguity(pattern.as_bytes()).expect(pattern);
+            assert!(why.contains(&format!("'{right}'")), "{why}");
+            assert_eq!(ambiguity(right.as_bytes()), None);
+            assert!(matches(right.as_bytes(), key.as_bytes()), "{right}");
+        }
+        for pattern in [
+            &b"[^a-z]"[..],
+            br"\[!a]",
+            br"[\!a]",
+            b"[a!]",
+            b"[-a]",
+            b"[a-z-]",
+            b"[\x80-\xff]",
+            b"[",
+            b"[a-",
+        ] {
+            assert_eq!(ambiguity(pattern), None, "{}", pattern.escape_ascii());
+        }
     }
 
     /// Naive matchers take exponential time for patterns like this.

@@ -8,6 +8,7 @@ mod batches;
 pub(crate) mod changes;
 mod clients;
 mod cluster;
+mod command_line;
 mod conditions;
 mod config;
 mod demo;

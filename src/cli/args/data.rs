@@ -120,12 +120,15 @@ pub(crate) struct DelArgs {
     pub range: RangeArgs,
     /// Delete the keys that `scan --match PATTERN` lists
     ///
-    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. The keys are deleted
-    /// atomically in one batch. Through a server, one Lua script deletes them. If the batch or
-    /// script exceeds its limits, no key is deleted. --prefix has no such limit.
+    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. `[^a-z]` negates
+    /// the set. A set that a shell would read differently, such as `[!a]`, is refused. The keys are
+    /// deleted atomically in one batch, which holds a few million keys. --prefix has no such limit.
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["keys", "if_equals", "prefix", "from", "to"])]
     pub pattern: Option<OsString>,
+    /// List the keys that would be deleted, and delete nothing
+    #[arg(long)]
+    pub dry_run: bool,
     /// Skip fsync; a power failure may lose the write
     ///
     /// The write still survives a crash of the process.

@@ -2,9 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::FromArgMatches as _;
-
-use super::{Args, ClapResult, Common, Verb, definition, parse_matches};
+use super::{Args, ClapResult, Common, Parsed, Verb, ignored, parse};
 use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
 use crate::cli::output::Color;
 use crate::cli::{CliResult, Output};
@@ -35,23 +33,20 @@ impl DumpProgram {
     }
 
     /// Parses the words after `beach NAME`. Returns `None` if NAME is not a dump program.
-    fn parse(name: &str, words: &[OsString]) -> ClapResult<Option<DumpProgram>> {
+    fn parse(name: &str, words: &[OsString]) -> ClapResult<Option<Parsed<DumpProgram>>> {
         let words = [&[OsString::from(format!("beach {name}"))][..], words].concat();
         Ok(Some(match name {
-            "wal" => {
-                let matches = parse_matches(definition::<WalArgs>, &words)?;
-                DumpProgram::Wal(Box::new(WalArgs::from_arg_matches(&matches)?))
-            }
-            "sst" => {
-                let matches = parse_matches(definition::<TableArgs>, &words)?;
-                DumpProgram::Table(Box::new(TableArgs::from_arg_matches(&matches)?))
-            }
-            "manifest" => {
-                let matches = parse_matches(definition::<ManifestArgs>, &words)?;
-                DumpProgram::Manifest(Box::new(ManifestArgs::from_arg_matches(&matches)?))
-            }
+            "wal" => parse(words)?.map(|args| DumpProgram::Wal(Box::new(args))),
+            "sst" => parse(words)?.map(|args| DumpProgram::Table(Box::new(args))),
+            "manifest" => parse(words)?.map(|args| DumpProgram::Manifest(Box::new(args))),
             _ => return Ok(None),
         }))
+    }
+}
+
+impl<A> Parsed<A> {
+    fn map<B>(self, convert: impl FnOnce(A) -> B) -> Parsed<B> {
+        Parsed { args: convert(self.args), path: self.path }
     }
 }
 
@@ -67,7 +62,8 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     // Clap has removed a leading `--`, which the dump program needs too.
     let (before, _) = args.words.split_at(args.words.len() - forwarded.words.len());
     let start = before.len() - usize::from(before.last().is_some_and(|word| word == "--"));
-    let Some(mut program) = DumpProgram::parse(name, &args.words[start..])? else { return Ok(()) };
+    let parsed = DumpProgram::parse(name, &args.words[start..])?;
+    let Some(Parsed { args: mut program, path }) = parsed else { return Ok(()) };
     let (common, store) = match &mut program {
         DumpProgram::Wal(it) => (&mut it.common, &mut it.store),
         DumpProgram::Table(it) => (&mut it.common, &mut it.store),
@@ -76,6 +72,7 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     store.fallback = args.store.dir_if_given().map(ToOwned::to_owned);
     args.common = merge(&args.common, common);
     common.clone_from(&args.common);
+    args.ignored.extend(ignored::of_program(&path, &args.common));
     args.dump_program = Some(program);
     Ok(())
 }

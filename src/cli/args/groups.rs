@@ -1,18 +1,13 @@
 //! The groups in which the help lists commands, and the global options that apply to each command.
 
-/// A heading and the names of its commands, separated by spaces.
-pub(super) type Group = (&'static str, &'static str);
+use strum::VariantArray as _;
 
-const BEACH: &[Group] = &[
-    ("Data", "put get del scan keys exists ttl expire rename incr keyspaces"),
-    ("Import and export", "load dump apply changes"),
-    ("Inspect", "stats lsm du find diff explain wal sst manifest"),
-    ("Back up and repair", "backup restore checkpoint rewind check repair flush compact"),
-    ("Server", "serve cluster user cert"),
-    ("Learn", "tour play bench help man completions"),
-];
+use crate::cli::table::{self, GlobalOption};
 
-const CRASH: &[Group] = &[
+/// A heading and the names of its commands.
+pub(super) type Group = (&'static str, Vec<&'static str>);
+
+const CRASH: &[(&str, &str)] = &[
     ("Test your own program", "run power"),
     (
         "Test BeachDB itself",
@@ -31,40 +26,40 @@ pub(super) const OTHER_PROGRAMS: [(&str, &str); 4] = [
 ];
 
 /// Returns the groups of a program's commands. A short list of commands has no groups.
-pub(super) fn of(path: &str) -> &'static [Group] {
+pub(super) fn of(path: &str) -> Vec<Group> {
+    let of_beach = |group: &table::Group| {
+        let rows = table::rows().filter(|row| row.group == *group);
+        let mut names: Vec<_> = rows.map(|row| row.verb()).collect();
+        names.dedup();
+        ((*group).into(), names)
+    };
     match path {
-        "beach" => BEACH,
-        "beach-crash" => CRASH,
-        _ => &[],
+        "beach" => table::Group::VARIANTS.iter().map(of_beach).collect(),
+        "beach-crash" => {
+            CRASH.iter().map(|(title, it)| (*title, it.split(' ').collect())).collect()
+        }
+        _ => Vec::new(),
     }
 }
 
 /// Whether a global option has an effect on the command at `path`, such as `beach cluster add`.
 ///
-/// This decides only what the help shows. The parser accepts every global option everywhere.
-pub(super) fn is_relevant(option: &str, path: &str) -> bool {
+/// The parser accepts every global option everywhere. The help shows only the relevant options.
+pub(super) fn is_relevant(id: &str, path: &str) -> bool {
+    let is_option = |option: &&GlobalOption| <&str>::from(**option) == id;
+    let Some(&option) = GlobalOption::VARIANTS.iter().find(is_option) else { return true };
     let (program, command) = path.split_once(' ').unwrap_or((path, ""));
-    let is = |names: &str| names.split(", ").any(|name| name == command);
-    let writes_keys = is("put, del, expire, rename, incr, load, apply");
-    let opens_writer = writes_keys || is("keyspaces, flush, compact, serve, cluster recover");
-    let names_keys = is("put, get, del, scan, keys, exists, ttl, expire, rename, incr, dump")
-        || is("lsm, find, diff, explain get, rewind, compact");
     match (program, option) {
-        ("beach-crash", "enc" | "decode" | "decode_keys") => false,
+        ("beach-crash", _) => option == GlobalOption::Db,
+        ("beach-manifest", GlobalOption::Decode) => false,
         _ if command.is_empty() => true,
-        ("beach", "db") => !is("diff, play, user, cert, tour, completions, man, cluster demo"),
-        ("beach", "keyspace") => names_keys || writes_keys,
-        ("beach", "no_create") => is("put, get, incr, load, apply, serve"),
-        ("beach", "wait") => opens_writer || is("backup, bench"),
-        ("beach", "old_logs") => opens_writer,
-        ("beach", "merge_operator" | "merge_delimiter") => is("get, scan, keys, dump, find, diff"),
-        ("beach", "enc") => names_keys || is("du, check, repair, user"),
-        ("beach", "decode") => is("get, scan, keys, find, diff"),
-        ("beach", "decode_keys") => is("del, scan, keys, find, diff, lsm, du"),
-        (_, "db") => !is("at, get"),
-        (_, "enc" | "decode_keys") => !is("salvage, doctor, summarize, check"),
-        (_, "decode") => is("get"),
-        _ => true,
+        ("beach", _) => {
+            let is_command = |row: &table::Row| row.path() == command || row.verb() == command;
+            table::rows().filter(is_command).any(|row| row.uses(option))
+        }
+        (_, GlobalOption::Db) => !matches!(command, "at" | "get"),
+        (_, GlobalOption::Decode) => command == "get",
+        _ => !matches!(command, "salvage" | "summarize"),
     }
 }
 
@@ -79,8 +74,8 @@ mod tests {
         for program in [definition::<Args>(), definition::<CrashArgs>()] {
             let visible = program.get_subcommands().filter(|it| !it.is_hide_set());
             let mut commands: Vec<_> = visible.map(|it| it.get_name()).chain(["help"]).collect();
-            let groups = of(program.get_name()).iter();
-            let mut grouped: Vec<_> = groups.flat_map(|(_, names)| names.split(' ')).collect();
+            let groups = of(program.get_name()).into_iter();
+            let mut grouped: Vec<_> = groups.flat_map(|(_, names)| names).collect();
             if cfg!(not(all(feature = "server", unix))) {
                 grouped.retain(|name| commands.contains(name));
             }

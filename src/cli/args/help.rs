@@ -52,7 +52,7 @@ pub(crate) fn for_manual(program: Command) -> Command {
 pub(crate) fn overview() -> String {
     let program = super::definition::<super::Args>();
     let line = |(heading, names): &groups::Group| {
-        let names = names.split(' ').filter(|name| program.find_subcommand(name).is_some());
+        let names = names.iter().copied().filter(|name| program.find_subcommand(name).is_some());
         hang(&format!("{heading:20}"), 20, &names.collect::<Vec<_>>().join(" "), width())
     };
     groups::of("beach").iter().map(line).collect::<Vec<_>>().join("\n")
@@ -89,7 +89,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         }
     } else {
         for (title, names) in groups {
-            let members = names.split(' ').filter_map(|name| command.find_subcommand(name));
+            let members = names.iter().filter_map(|name| command.find_subcommand(name));
             let rows: Vec<_> = members.map(|it| (it.get_name(), description(it))).collect();
             if !rows.is_empty() {
                 sections.push(list(command, title, &rows, width));

@@ -2,9 +2,8 @@
 //! even a small clap definition is a noticeable part of such a short process.
 
 use std::ffi::OsString;
-use std::time::Duration;
 
-use super::{Args, Common, GetArgs, PutArgs, StoreArgs, Verb};
+use super::{Args, Common, DEFAULT_WAIT, GetArgs, PutArgs, StoreArgs, Verb};
 
 /// Parses `[--db DIR] put KEY VALUE` and `[--db DIR] get KEY...`. Returns `None` for any other
 /// command line, for an argument that starts with a hyphen, and if `BEACH_OLD_LOGS` is set.
@@ -27,13 +26,13 @@ pub(super) fn parse(words: &[OsString]) -> Option<Args> {
         }
         _ => return None,
     };
-    let wait = Duration::from_secs(5);
     Some(Args {
-        store: StoreArgs { db: db.map(Into::into), wait, ..StoreArgs::default() },
+        store: StoreArgs { db: db.map(Into::into), wait: DEFAULT_WAIT, ..StoreArgs::default() },
         common: Common::default(),
         verb: Some(verb),
         dump_program: None,
         warning: None,
+        ignored: Vec::new(),
         words: Vec::new(),
     })
 }

@@ -5,10 +5,7 @@ use std::ffi::OsString;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
-/// The commands that delete or overwrite data. They are never suggested, because the arguments that
-/// were meant for another command could then destroy data.
-const DESTRUCTIVE: [&str; 10] =
-    ["del", "put", "expire", "rename", "incr", "apply", "load", "compact", "remove", "recover"];
+use crate::cli::table::{self, Access, Platform};
 
 /// Commands of other programs that `beach` spells differently, each with a tip.
 const POINTERS: [(&str, &str); 3] = [
@@ -17,8 +14,19 @@ const POINTERS: [(&str, &str); 3] = [
     ("use", "`--keyspace NAME` selects a keyspace; `use` works only at the prompt and in scripts"),
 ];
 
-/// The commands of `beach` and `beach-crash` that only Unix has.
-const UNIX_ONLY: [&str; 7] = ["serve", "cluster", "play", "user", "cert", "server", "mutants"];
+/// The commands of `beach-crash` that only Unix has, besides `cluster`.
+const UNIX_CAMPAIGNS: [&str; 2] = ["server", "mutants"];
+
+fn is_unix_only(name: &str) -> bool {
+    UNIX_CAMPAIGNS.contains(&name)
+        || table::rows().any(|row| row.verb() == name && row.platform == Platform::UnixOnly)
+}
+
+/// Whether the command or subcommand with this name deletes or overwrites data.
+fn is_destructive(name: &str) -> bool {
+    table::rows()
+        .any(|row| row.access == Access::Destroys && row.name.rsplit(' ').next() == Some(name))
+}
 
 /// Removes destructive commands from an error's suggestions, and adds a tip for a known habit.
 pub(super) fn improve(
@@ -28,7 +36,7 @@ pub(super) fn improve(
 ) -> clap::Error {
     if cfg!(windows)
         && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
-        && UNIX_ONLY.contains(&name.as_str())
+        && is_unix_only(name)
     {
         let why = format!("the command '{name}' is not available on Windows\n");
         return clap::Error::raw(error.kind(), why);
@@ -36,7 +44,7 @@ pub(super) fn improve(
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
         names.retain(|name| {
             let command = program.find_subcommand(name).map_or(name.as_str(), Command::get_name);
-            !DESTRUCTIVE.contains(&command)
+            !is_destructive(command)
         });
         if !names.is_empty() {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));

@@ -47,9 +47,9 @@ pub(crate) enum Verb {
     Rename(RenameArgs),
     /// Delete keys; absent keys are not an error
     ///
-    /// After deleting a prefix or a range, `del` prints an undo command on standard error. The undo
-    /// command also reverts any later writes in the range. If you need it, run it soon, because
-    /// compactions remove the deleted values.
+    /// After deleting a prefix, a range or a pattern, `del` prints an undo command on standard error.
+    /// That command also reverts any later writes to the selected keys. If you need it, run it soon,
+    /// because compactions remove the deleted values.
     #[cfg_attr(not(target_family = "wasm"), command(visible_aliases = ["rm", "delete", "remove"]))]
     #[cfg_attr(target_family = "wasm", command(skip))]
     Del(DelArgs),
@@ -193,8 +193,8 @@ pub(crate) enum Verb {
     ///
     /// A `lost` line shows the key range of a corrupt region. Keys in that range that also appear
     /// in other SSTables or WALs are listed by name: as `older` if an older value survived, and as
-    /// `missing` if no value survived. Any other lost keys can be found only in a backup: compare
-    /// the backup with the repaired copy using `beach diff`.
+    /// `missing` if no value survived. With --with, the copy also gets the lost data that backups
+    /// and retained WALs still have.
     #[cfg_attr(target_family = "wasm", command(skip))]
     Repair(RepairArgs),
     /// Show the operations in the write-ahead log (WAL)
@@ -307,6 +307,14 @@ pub(crate) struct RewindArgs {
     /// Rewind the range of keys that ends before this key
     #[arg(long, value_name = "KEY", allow_hyphen_values = true, conflicts_with = "key")]
     pub to_key: Option<OsString>,
+    /// Rewind only the keys that match a pattern like 'a*'
+    #[arg(
+        long = "match",
+        value_name = "PATTERN",
+        allow_hyphen_values = true,
+        conflicts_with = "key"
+    )]
+    pub pattern: Option<OsString>,
     /// Rewind to this time: 90m (ago), 14:30, '2026-03-01 14:30:05' (local time),
     /// 2026-03-01T13:30:05Z
     #[arg(long = "to-time", visible_alias = "to", value_name = "TIME", group = "moment")]
@@ -441,6 +449,12 @@ pub(crate) struct RepairArgs {
     /// Write the repaired store into this new directory
     #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// Fill in lost data from the retained WALs, and from the backups in DIR; may be repeated
+    ///
+    /// DIR is a backup, a checkpoint or a directory of backups. Keys keep their keyspaces and TTLs.
+    /// A value that may have been changed or deleted later is listed as `older`.
+    #[arg(long, value_name = "DIR", num_args = 0..=1, requires = "out", conflicts_with = "dry_run")]
+    pub with: Option<Vec<PathBuf>>,
     /// Only print the plan, even with -o
     #[arg(long)]
     pub dry_run: bool,

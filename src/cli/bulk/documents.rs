@@ -23,6 +23,13 @@ impl Documents {
         InputError::Line { number: self.first_line, lines: None, why }
     }
 
+    /// Like [`Documents::error`], but a syntax error in `text` is located at its own line.
+    pub(super) fn parse_error(&self, text: &[u8], why: String) -> InputError {
+        let syntax_error = serde_json::from_slice::<serde::de::IgnoredAny>(text).err();
+        let lines_before = syntax_error.map_or(0, |error| error.line().saturating_sub(1));
+        InputError::Line { number: self.first_line + lines_before as u64, lines: None, why }
+    }
+
     fn read(&mut self, lines: &mut Lines) -> Result<Option<Vec<u8>>, InputError> {
         let mut text = Vec::new();
         loop {

@@ -386,7 +386,9 @@ impl Iterator for DumpReader {
             let item = match &mut self.form {
                 InputForm::Ndjson => lines.next_parsed(json),
                 InputForm::Json(documents) => documents.next(lines).map(|text| {
-                    text.and_then(|text| json(&text).map_err(|why| documents.error(why)))
+                    text.and_then(|text| {
+                        json(&text).map_err(|why| documents.parse_error(&text, why))
+                    })
                 }),
                 InputForm::Tsv => lines.next_parsed(|line| {
                     // `scan` escapes bytes that are not UTF-8, so its output never contains them.

@@ -65,12 +65,12 @@ impl DumpWriter {
     }
 
     /// Writes the end line. Without it, the dump counts as truncated.
-    pub(crate) fn finish(&self, out: &mut dyn Write) -> io::Result<Total> {
+    pub(crate) fn finish(&self, stale: Option<bool>, out: &mut dyn Write) -> io::Result<Total> {
         let total = self.checksum.total();
         let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
         match self.format {
             Format::Ndjson => {
-                ndjson::write(out, fields!("summary", records, crc32, complete: true))?
+                ndjson::write(out, fields!("summary", records, crc32, stale, complete: true))?
             }
             Format::Tsv => writeln!(out, "#end records={records} crc32={crc32}")?,
             Format::Csv => {

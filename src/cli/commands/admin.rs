@@ -40,8 +40,6 @@ pub(super) fn flush(args: &Args, out: &mut Output) -> CliResult {
 /// another process is writing.
 pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliResult {
     store::warn_of_missing_parent(target, out);
-    #[cfg(all(feature = "server", unix))]
-    crate::cli::store::staleness::warn_if_stale(args.store.dir()?, out);
     let made = store::read(args, out, |db| db.checkpoint(target))?;
     OsVfs::hand_over_store(target, args.store.dir()?);
     let (tables, linked, bytes) = (made.tables, made.linked, made.table_bytes);
@@ -62,7 +60,7 @@ pub(super) fn checkpoint(args: &Args, target: &Path, out: &mut Output) -> CliRes
 pub(super) fn stats(
     args: &Args,
     options: &StatsArgs,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
     match options.watch {

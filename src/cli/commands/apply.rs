@@ -8,18 +8,18 @@ use crate::cli::bulk::{InputError, Lines, Operation, parse_operation};
 use crate::cli::input;
 use crate::cli::input::to_command_error;
 use crate::cli::store;
-use crate::cli::store::batches::BatchWriter;
+use crate::cli::store::executor::Executor;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, plural};
 use crate::operation::{BatchEnd, Conditions, PendingBatch};
 
 /// Runs operations in atomic batches.
 pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliResult {
     let (input, _) = input::open(&options.file)?;
-    let writer = BatchWriter::new(args, store::durability(options.no_sync))?;
+    let writer = Executor::new(args, store::durability(options.no_sync))?;
     let (batch, conditions) = (writer.new_batch(), Conditions::default());
     let mut applier =
         Applier { options, writer, batch, conditions, operations: 0, batches: 0, unmet: 0 };
-    let applied = applier.run(input, out);
+    let applied = applier.run(input, store::OtherKeyspaces::new(args), out);
     let Applier { writer, operations, batches, unmet, .. } = applier;
     let closed = writer.close(applied.is_err(), options.no_sync, out);
     let seq = applied?;
@@ -32,7 +32,7 @@ pub(super) fn apply(args: &Args, options: &ApplyArgs, out: &mut Output) -> CliRe
 
 struct Applier<'a> {
     options: &'a ApplyArgs,
-    writer: BatchWriter<'a>,
+    writer: Executor<'a>,
     /// The operations that are not committed yet.
     batch: PendingBatch,
     /// The conditions read since the last `commit` line, which must hold for the batch to be
@@ -46,7 +46,12 @@ struct Applier<'a> {
 
 impl Applier<'_> {
     /// Applies the whole input, and returns the store's last sequence number.
-    fn run(&mut self, input: Box<dyn BufRead>, out: &mut Output) -> CliResult<SeqNo> {
+    fn run(
+        &mut self,
+        input: Box<dyn BufRead>,
+        mut other_keyspaces: store::OtherKeyspaces,
+        out: &mut Output,
+    ) -> CliResult<SeqNo> {
         let options = self.options;
         let input_error = |why| to_command_error(&options.file, why);
         let mut lines = Lines::open(input, None).map_err(input_error)?;
@@ -66,6 +71,7 @@ impl Applier<'_> {
                     )),
                 )
             })?;
+            other_keyspaces.check(operation.keyspace(), out);
             self.batch.push(line, operation).map_err(|why| line_error(line, &why))?;
             // Conditions guard all operations up to the next commit, so such a batch must not be
             // split.
@@ -107,7 +113,7 @@ impl Applier<'_> {
                     match &result.key {
                         _ if is_json => out.ndjson(result.fields())?,
                         Some(key) => out.line(out.data.user_key(key))?,
-                        None => out.line(result.sum.unwrap_or_default())?,
+                        None => out.line(result.number.unwrap_or_default())?,
                     }
                 }
                 if ack {

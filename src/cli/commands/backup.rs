@@ -11,14 +11,13 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
+use crate::shell::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.
 pub(super) fn back_up(args: &Args, backup_args: &BackupArgs, out: &mut Output) -> CliResult {
     let (store, dir) = (args.store.dir()?, backup_args.destination.path());
     store::warn_of_missing_parent(dir, out);
-    #[cfg(all(feature = "server", unix))]
-    crate::cli::store::staleness::warn_if_stale(store, out);
     let bar = out.bytes_bar("verify", None);
     let (backups, made) = check::with_progress(bar, |options| {
         store::read(args, out, |db| {
@@ -97,10 +96,9 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
 /// Adds advice to the error for a corrupt backup: restore an older backup, or repair this backup.
 fn with_restore_advice(error: Error, backup: &Path, target: &Path) -> CommandError {
     let Error::Corruption(damage) = &error else { return error.into() };
-    let target = target.display();
     let next = match backup::older(backup, &damage.path) {
-        Some(older) => format!("beach --db {target} restore {}", older.display()),
-        None => format!("beach --db {} repair -o {target}", backup.display()),
+        Some(older) => ShellCommand::beach(target).words("restore").path(&older),
+        None => ShellCommand::beach(backup).words("repair").option("-o", target),
     };
     CommandError::Damaged(format!("{error}; nothing was restored; run: {next}"))
 }

@@ -6,6 +6,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::user::write_secret;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
+use crate::shell::ShellCommand;
 
 /// `cert`.
 #[derive(Clone, Debug, clap::Args)]
@@ -41,11 +42,10 @@ pub(super) fn cert(options: &CertArgs, out: &mut Output) -> CliResult {
     write_secret(&key, &secret)?;
     write_secret(&certificate, &text)?;
     if !out.is_json() {
-        let (certificate, key) = (certificate.display(), key.display());
-        out.hint(format_args!(
-            "try: beach --db shop serve --tls-cert {certificate} --tls-key {key}"
-        ));
-        out.hint(format_args!("and: redis-cli -p 7379 --tls --cacert {certificate} ping"));
+        let serve = ShellCommand::new("beach --db shop serve").option("--tls-cert", &certificate);
+        out.hint(format_args!("try: {}", serve.option("--tls-key", &key)));
+        let client = ShellCommand::new("redis-cli -p 7379 --tls --cacert").path(&certificate);
+        out.hint(format_args!("and: {client} ping"));
     }
     let (certificate, key) = (ByteString::of(&certificate), ByteString::of(&key));
     out.end(Status::Done, fields!(certificate: certificate, key: key))

@@ -14,6 +14,7 @@ use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
 use crate::runtime::limits::processors;
+use crate::shell::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// The maximum number of SSTables read in parallel. The number of processors limits it further.
@@ -22,7 +23,7 @@ const THREADS_MAX: usize = 2;
 pub(super) fn check(
     args: &Args,
     with_coverage: bool,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
     if let Some((store, _)) = foreign::open(args, kind, out)? {
@@ -41,8 +42,8 @@ pub(super) fn check(
     if report.damaged > 0 && !out.is_json() {
         out.flush_stdout()?;
         out.hint(format_args!(
-            "to see what is lost, without writing anything: beach --db {} repair",
-            dir.display()
+            "to see what is lost, without writing anything: {} repair",
+            ShellCommand::beach(dir)
         ));
     }
     Ok(status)

@@ -12,6 +12,7 @@ use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{DetailedStatus, leave};
 use crate::server::{RespClient, RespValue};
+use crate::shell::ShellCommand;
 use crate::{Clock, Options};
 
 /// `cluster`.
@@ -105,9 +106,8 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
     let join = members.iter().find(|it| it.node == queried_node).map(|it| it.address.clone());
     let not_ready = "this server has not caught up yet; give the store of another member";
     let join = join.ok_or_else(|| CommandError::Usage(not_ready.to_owned()))?;
-    out.line(format_args!(
-        "beach --db n{node} serve --node {node} --peer-listen ADDRESS --join {join}"
-    ))?;
+    let serve = format!("beach --db n{node} serve --node {node} --peer-listen ADDRESS");
+    out.line(ShellCommand::new(&serve).option("--join", &join))?;
     out.hint("run this command on the new server's machine, with its ADDRESS; across machines, add --tls-cert, --tls-key and --peer-ca");
     out.end(Status::Done, fields!(node, join))
 }
@@ -159,8 +159,9 @@ fn recover(args: &Args, out: &mut Output) -> CliResult {
     let db = store::open_writer_with(args, false, out, |it: Options| it.clock(Clock::Written))?;
     let entries = leave(Arc::new(db), dir)?;
     out.hint(format_args!(
-        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with: beach serve --node 1 --peer-listen ADDRESS --bootstrap",
-        plural(entries, "entry")
+        "applied {} that had not been applied yet; the store now belongs to no cluster: start a new cluster from it with: {} serve --node 1 --peer-listen ADDRESS --bootstrap",
+        plural(entries, "entry"),
+        ShellCommand::beach(dir)
     ));
     out.end(Status::Done, fields!(entries))
 }

@@ -1,151 +1,216 @@
 //! `del`: deletes keys, a range of keys, or the keys that match a pattern.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
 
-use super::kv::{end_conditional, key_to_write};
+use super::kv::{self, end_conditional, key_to_write};
+use crate::SeqNo;
 use crate::cli::args::DelArgs;
-use crate::cli::range;
-use crate::cli::store::key_writer::{IfMissing, KeyWriter};
+use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::kind::StoreKind;
+use crate::cli::store::pairs::PairSource;
 use crate::cli::{
-    Args, CliResult, CommandError, Encoding, Output, Status, encode, fields, plural, quoted,
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural, range,
 };
 use crate::inspect::versions::KeyRange;
+use crate::operation::Operation;
+use crate::shell::ShellCommand;
+use crate::text::glob;
 
 /// The longest undo command that is printed, in bytes. [`Output`] shortens longer messages, and a
 /// shortened command would select the wrong keys.
 const COMMAND_SIZE_MAX: usize = 3900;
 
+/// The keys that a command line selects.
+#[derive(Default)]
+struct Selection {
+    keys: Vec<Vec<u8>>,
+    /// The value that the single key must have.
+    old: Option<Vec<u8>>,
+    range: Option<KeyRange>,
+    pattern: Option<Vec<u8>>,
+}
+
 /// Runs `del`.
-pub(super) fn del(args: &Args, options: &DelArgs, kind: StoreKind, out: &mut Output) -> CliResult {
-    if let Some(pattern) = &options.pattern {
-        return del_matching(args, pattern, options.no_sync, kind, out);
+pub(super) fn del(args: &Args, options: &DelArgs, out: &mut Output) -> CliResult {
+    let selection = Selection::of(args, options, out)?;
+    if options.dry_run {
+        return list(args, &selection, out);
     }
-    let decode = |key: &OsString| key_to_write(args, "KEY", key);
-    let keys = options.keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
-    if let Some(old) = &options.if_equals {
-        return del_if(args, &keys, &args.common.decode("OLD", old)?, kind, out);
+    if let (Some(old), [key]) = (&selection.old, &selection.keys[..]) {
+        let expect = Operation::Expect(None, key.clone(), Some(old.clone()));
+        let operations = vec![expect, Operation::Delete(None, key.clone())];
+        let (outcome, seq) = kv::write(args, operations, IfMissing::Fail, false, out)?;
+        return end_conditional(key, true, matches!(outcome, Outcome::Written(_)), seq, out);
     }
-    let ends = [&options.prefix, &options.range.from, &options.range.to];
-    if ends.into_iter().flatten().any(|end| end.is_empty()) {
-        let what = "--prefix, --from or --to is empty, which would select every key or none";
-        return Err(CommandError::Usage(what.to_owned()));
-    }
-    let range = range::of(args, &options.range, options.prefix.as_ref())?;
-    let selected = (range != KeyRange::default()).then(|| range.clone());
-    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, options.no_sync, out)?;
-    let seq_before = writer.delete(&keys, selected)?;
-    writer.hint_if_unknown_keyspace(out);
-    let seq = writer.close()?;
-    if range::is_empty(&range) {
-        out.hint("the range is empty, because it does not end after its start");
-    } else if let Some(seq_before) = seq_before {
-        hint_how_to_undo(args, &range, seq_before, out)?;
-    }
-    out.end(Status::Done, fields!(seq))
-}
-
-/// Removes a key only if its current value equals `old`.
-fn del_if(
-    args: &Args,
-    keys: &[Vec<u8>],
-    old: &[u8],
-    kind: StoreKind,
-    out: &mut Output,
-) -> CliResult {
-    let [key] = keys else {
-        return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
-    };
-    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, false, out)?;
-    let written = writer.delete_if(key, old)?;
-    end_conditional(writer, key, true, written, out)
-}
-
-/// Removes the keys that match a glob pattern, and reports their number.
-fn del_matching(
-    args: &Args,
-    pattern: &OsStr,
-    no_sync: bool,
-    kind: StoreKind,
-    out: &mut Output,
-) -> CliResult {
-    let pattern = args.common.decode("--match", pattern)?;
-    if pattern.is_empty() {
-        return Err(CommandError::Usage("--match is empty; is a variable unset?".to_owned()));
-    }
-    if out.data.key_decoder().is_some() {
-        // With a key decoder, `scan --match` lists other keys than this command would delete.
-        let what = "del --match cannot match decoded keys; leave out --decode and --decode-keys";
-        return Err(CommandError::Usage(what.to_owned()));
-    }
-    let mut writer = KeyWriter::open(args, kind, IfMissing::Fail, no_sync, out)?;
-    let deleted = writer.delete_matching(&pattern)?;
-    writer.hint_if_unknown_keyspace(out);
-    let seq = writer.close()?;
-    out.hint(format_args!("deleted {}", plural(deleted, "key")));
-    out.end(Status::Done, fields!(seq, deleted))
-}
-
-/// Names the deleted range, and prints the command that rewinds exactly that range to `seq`.
-fn hint_how_to_undo(args: &Args, range: &KeyRange, seq: u64, out: &mut Output) -> CliResult<()> {
-    // Each entry is an option of `rewind`, its description and its key.
-    let bounds = match range.from.as_deref() {
-        Some(prefix) if *range == KeyRange::prefix(prefix) => {
-            vec![("--prefix", "with the prefix", Some(prefix))]
+    let has_hint = !out.is_quiet() && (selection.range.is_some() || selection.pattern.is_some());
+    let mut undo_point = None;
+    let mut seq = None;
+    let outcome = with_executor(args, IfMissing::Fail, options.no_sync, out, |executor, out| {
+        if has_hint {
+            undo_point = executor.undo_point(out)?;
         }
-        from => vec![("--from", "from", from), ("--to-key", "before", range.to.as_deref())],
-    };
-    let (mut described, mut selection, mut is_escaped) = (Vec::new(), String::new(), false);
-    for (name, description, key) in bounds {
-        let Some(key) = key else { continue };
-        described.push(format!("{description} \"{}\"", out.data.user_key(key)));
-        let text = Encoding::Escape.encode(key);
-        is_escaped |= text.as_bytes() != key;
-        selection += &option(name, &text);
+        let outcome = executor.transact(selection.operations(has_hint), out)?;
+        executor.hint_if_unknown_keyspace(out)?;
+        seq = executor.seqno_for_summary(out)?;
+        Ok(outcome)
+    })?;
+    let count =
+        if let Outcome::Written(count) = outcome { count.map(i64::unsigned_abs) } else { None };
+    if has_hint {
+        print_hint(args, &selection, count, undo_point, out)?;
     }
-    let keyspace = args.store.keyspace.as_deref();
-    let place = keyspace.map(|name| format!(" in the keyspace {name}")).unwrap_or_default();
-    let deleted = format!("deleted all keys {}{place}", described.join(" and "));
-    let dir = args.store.dir()?;
-    let beach = format!("beach{}", db_option(dir));
-    let keyspace = keyspace.map(|name| option("--in", name)).unwrap_or_default();
-    let enc = if is_escaped { " --enc escape" } else { "" };
-    let command = format!(
-        "{beach}{keyspace}{enc} rewind{selection} --to-seq {seq} | {beach} apply --batch 1000"
-    );
-    // Each node of a cluster has its own sequence numbers, and `seq` comes from the leader.
-    #[cfg(all(feature = "server", unix))]
-    let is_in_cluster = crate::cluster::is_of_cluster(dir);
-    #[cfg(not(all(feature = "server", unix)))]
-    let is_in_cluster = false;
-    let condition = if is_in_cluster { ", with the leader's directory as --db" } else { "" };
-    if command.len() > COMMAND_SIZE_MAX {
-        out.hint(format_args!(
-            "{deleted}; to restore them, rewind them with --to-seq {seq}{condition}"
-        ));
+    out.end(Status::Done, fields!(seq, deleted: count.filter(|_| selection.pattern.is_some())))
+}
+
+impl Selection {
+    fn of(args: &Args, options: &DelArgs, out: &Output) -> CliResult<Selection> {
+        if let Some(pattern) = &options.pattern {
+            let pattern = Some(safe_pattern(args, pattern, out)?);
+            return Ok(Selection { pattern, ..Selection::default() });
+        }
+        let decode = |key: &OsString| key_to_write(args, "KEY", key);
+        let keys = options.keys.iter().map(decode).collect::<CliResult<Vec<_>>>()?;
+        let old =
+            options.if_equals.as_ref().map(|old| args.common.decode("OLD", old)).transpose()?;
+        if old.is_some() && keys.len() != 1 {
+            return Err(CommandError::Usage("--if-equals takes one key".to_owned()));
+        }
+        let ends = [&options.prefix, &options.range.from, &options.range.to];
+        if ends.into_iter().flatten().any(|end| end.is_empty()) {
+            let what = "--prefix, --from or --to is empty, which would select every key or none";
+            return Err(CommandError::Usage(what.to_owned()));
+        }
+        let range = range::of(args, &options.range, options.prefix.as_ref())?;
+        let range = Some(range).filter(|range| *range != KeyRange::default());
+        Ok(Selection { keys, old, range, pattern: None })
+    }
+
+    /// Returns the deletes. With `checks_range`, their result is whether the range had a key.
+    fn operations(&self, checks_range: bool) -> impl Iterator<Item = Operation> {
+        let check = self.range.clone().filter(|_| checks_range).map(Operation::AnyKey);
+        let keys = self.keys.iter().map(|key| Operation::Delete(None, key.clone()));
+        let range = self.range.clone().map(|range| Operation::DeleteRange(None, range));
+        let matches = self.pattern.clone().map(Operation::DeleteMatching);
+        check.into_iter().chain(keys).chain(range).chain(matches)
+    }
+
+    /// Returns the options of `rewind` that select the range or the pattern. Each has a description
+    /// and its argument.
+    fn rewind_options(&self) -> Vec<(&'static str, &'static str, &[u8])> {
+        let from = self.range.as_ref().and_then(|range| range.from.as_deref());
+        let to = self.range.as_ref().and_then(|range| range.to.as_deref());
+        let options = match from {
+            Some(prefix) if self.range == Some(KeyRange::prefix(prefix)) => {
+                vec![("--prefix", "with the prefix", from)]
+            }
+            _ => vec![
+                ("--from", "from", from),
+                ("--to-key", "before", to),
+                ("--match", "matching", self.pattern.as_deref()),
+            ],
+        };
+        options.into_iter().filter_map(|(name, text, key)| Some((name, text, key?))).collect()
+    }
+}
+
+/// Decodes the argument of `--match`. Fails if it would delete other keys than its author expects.
+fn safe_pattern(args: &Args, pattern: &OsStr, out: &Output) -> CliResult<Vec<u8>> {
+    let pattern = args.common.decode("--match", pattern)?;
+    let what = if pattern.is_empty() {
+        "--match is empty; is a variable unset?".to_owned()
+    } else if out.data.key_decoder().is_some() {
+        // With a key decoder, `scan --match` lists other keys than this command would delete.
+        "del --match cannot match decoded keys; leave out --decode and --decode-keys".to_owned()
+    } else if let Some(why) = glob::ambiguity(&pattern) {
+        format!("nothing was deleted: {why}")
     } else {
-        out.hint(format_args!("{deleted}; to restore them, run{condition}:"));
-        out.hint(format_args!("  {command}"));
+        return Ok(pattern);
+    };
+    Err(CommandError::Usage(what))
+}
+
+/// Lists the keys that `del` would delete now.
+fn list(args: &Args, selection: &Selection, out: &mut Output) -> CliResult {
+    let mut source = PairSource::open(args, StoreKind::Native, out)?;
+    let keyspace = source.selected_keyspace(args)?;
+    let is_in_range = |key: &&Vec<u8>| selection.range.as_ref().is_some_and(|it| it.contains(key));
+    let keys: BTreeSet<_> = selection.keys.iter().filter(|key| !is_in_range(key)).collect();
+    let ranges = keys.into_iter().map(|key| KeyRange::key(key)).chain(selection.range.clone());
+    let mut count = 0;
+    for range in ranges.chain(selection.pattern.as_deref().map(range::of_pattern)) {
+        source.for_each((keyspace, range), false, out, |key, value, _, out| {
+            if selection.old.as_ref().is_none_or(|old| old == value)
+                && selection.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+            {
+                count += 1;
+                out.report(fields!("entry", key: ByteString(key)))?;
+                out.line(out.data.user_key(key))?;
+            }
+            Ok(true)
+        })?;
+    }
+    out.flush_stdout()?;
+    out.hint(format_args!("would delete {}; nothing was deleted", plural(count, "key")));
+    let is_unmet = selection.old.is_some() && count == 0;
+    out.end(if is_unmet { Status::Negative } else { Status::Done }, fields!(would_delete: count))
+}
+
+/// Names the deleted keys, and prints the command that rewinds exactly those keys to `undo_point`.
+/// `count` is the number of matches, or for a range whether it had a key.
+fn print_hint(
+    args: &Args,
+    selection: &Selection,
+    count: Option<u64>,
+    undo_point: Option<SeqNo>,
+    out: &mut Output,
+) -> CliResult<()> {
+    if selection.range.as_ref().is_some_and(range::is_empty) {
+        out.hint("the range is empty, because it does not end after its start");
+        return Ok(());
+    }
+    let options = selection.rewind_options();
+    let described =
+        options.iter().map(|(_, text, key)| format!("{text} \"{}\"", out.data.encode(key)));
+    let place = args.store.keyspace.as_ref().map(|name| format!(" in the keyspace {name}"));
+    let which = described.collect::<Vec<_>>().join(" and ") + &place.unwrap_or_default();
+    let deleted = match count {
+        Some(count) if selection.pattern.is_some() => format!("deleted {}", plural(count, "key")),
+        Some(0) if options.iter().any(|(.., key)| key.contains(&b'*')) => {
+            format!("found no keys {which}; for a pattern, use --match")
+        }
+        Some(0) => format!("found no keys {which}"),
+        _ => format!("deleted all keys {which}"),
+    };
+    match undo_point {
+        _ if count == Some(0) => out.hint(deleted),
+        None => out.hint(format_args!(
+            "{deleted}; this member lags behind its leader, so to restore them, use `rewind --to-time` on the leader"
+        )),
+        Some(seqno) => match undo_command(args, selection, seqno)?.to_string() {
+            command if command.len() > COMMAND_SIZE_MAX => {
+                out.hint(format_args!("{deleted}; to restore them, rewind them with --to-seq {seqno}"));
+            }
+            command => {
+                out.hint(format_args!("{deleted}; to restore them, run:"));
+                out.hint(format_args!("  {command}"));
+            }
+        },
     }
     Ok(())
 }
 
-/// Formats an option and its value for a shell, with a leading space.
-fn option(name: &str, value: &str) -> String {
-    // After `=`, a value is never mistaken for an option.
-    let separator = if value.starts_with('-') { '=' } else { ' ' };
-    format!(" {name}{separator}{}", quoted(value))
-}
-
-/// Formats `--db` for a shell. `--enc` does not apply to paths, so the shell has to decode any
-/// bytes that cannot be printed.
-fn db_option(dir: &Path) -> String {
-    match dir.to_str().filter(|text| encode::printable(text) == *text) {
-        Some(text) => option("--db", text),
-        None => {
-            let text = Encoding::Escape.encode(dir.as_os_str().as_encoded_bytes());
-            format!(" --db=$'{}'", text.replace('\'', r"\'"))
-        }
+fn undo_command(args: &Args, selection: &Selection, seqno: SeqNo) -> CliResult<ShellCommand> {
+    let beach = ShellCommand::beach(args.store.dir()?);
+    let mut rewind =
+        args.store.keyspace.iter().fold(beach.clone(), |it, name| it.option("--in", name));
+    let options = selection.rewind_options();
+    if options.iter().any(|(.., key)| Encoding::Escape.encode(key).as_bytes() != *key) {
+        rewind = rewind.words("--enc escape");
     }
+    rewind = rewind.words("rewind");
+    for (name, _, key) in options {
+        rewind = rewind.option(name, Encoding::Escape.encode(key));
+    }
+    Ok(rewind.words(format_args!("--to-seq {seqno}")).pipe(beach.words("apply --batch 1000")))
 }

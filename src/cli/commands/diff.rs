@@ -21,6 +21,9 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    for dir in [&options.a, &options.b] {
+        crate::cli::store::catch_up(dir, args.store.wait, out)?;
+    }
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);
     catalogs[1].hint_if_unknown_keyspace(args, options.b.display(), out);

@@ -21,7 +21,7 @@ use crate::vfs::os::OsVfs;
 /// How many of the largest prefixes `du` shows by default.
 const PREFIXES_SHOWN: usize = 20;
 
-pub(super) fn du(args: &Args, options: &DuArgs, kind: &StoreKind, out: &mut Output) -> CliResult {
+pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Output) -> CliResult {
     let cut = prefix_cut(args, options)?;
     let by_separator = matches!(cut, Some(PrefixCut::Separator(..)));
     let limit = options.limit.or(by_separator.then_some(PREFIXES_SHOWN));
@@ -116,7 +116,7 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     out.table(&table)
 }
 
-fn print_uses(total: &Du, kind: &StoreKind, out: &mut Output) -> CliResult<()> {
+fn print_uses(total: &Du, kind: StoreKind, out: &mut Output) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
     let all = total.sums.total();
     let mut row = |what: &str, bytes: u64, count: u64| {

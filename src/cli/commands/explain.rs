@@ -12,6 +12,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
 };
 use crate::inspect::Code;
+use crate::shell::ShellCommand;
 use crate::{Level, Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
 
 pub(super) fn explain(args: &Args, options: &ExplainArgs, out: &mut Output) -> CliResult {
@@ -71,10 +72,13 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     )?;
     if is_served && !out.is_json() {
         out.flush_stdout()?;
-        let dir = args.store.dir()?.display();
+        let dir = args.store.dir()?;
         out.hint(format_args!(
-            "how long its clients wait: beach --db {dir} stats --watch; its slow commands: redis-cli -s {dir}/SOCKET slowlog get"
+            "how long its clients wait: {} stats --watch",
+            ShellCommand::beach(dir)
         ));
+        let client = ShellCommand::new("redis-cli -s").path(&dir.join("SOCKET"));
+        out.hint(format_args!("its slow commands: {client} slowlog get"));
     }
     out.end(
         if value.is_some() { Status::Done } else { Status::Negative },

@@ -22,7 +22,7 @@ const PROGRESS_STEP: u64 = 1000;
 pub(super) fn dump(
     args: &Args,
     options: &DumpArgs,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
     let (format, has_bom) = (options.format, options.bom);
@@ -154,12 +154,13 @@ impl Exporter {
     }
 
     fn finish(mut self, out: &mut Output) -> CliResult<()> {
-        let total = self.destination.write(out, |stream| self.writer.finish(stream))?;
+        let stale = out.source.stale;
+        let total = self.destination.write(out, |stream| self.writer.finish(stale, stream))?;
         if let Destination::File { file, path, signals: _signals } = self.destination {
             let file = file.into_inner().map_err(io::IntoInnerError::into_error);
             file.and_then(AtomicFile::commit).map_err(CommandError::file("write", &path))?;
             let crc32 = format!("{:08x}", total.crc32);
-            out.report(fields!("summary", records: total.records, crc32, complete: true))?;
+            out.report(fields!("summary", records: total.records, crc32, stale, complete: true))?;
         }
         out.flush_stdout()?;
         drop(self.progress);

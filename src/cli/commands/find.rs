@@ -29,9 +29,12 @@ pub(crate) use view::short_place;
 pub(super) fn find(
     args: &Args,
     options: &FindArgs,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
+    if options.is_pattern {
+        crate::cli::range::warn_if_ambiguous(&args.common.decode("KEY", &options.key)?, out);
+    }
     let given = args.common.decode("KEY", &options.key)?;
     if let Some(view) = RecordView::open(args, kind, (options.records, options.view.physical), out)?
     {

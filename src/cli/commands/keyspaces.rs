@@ -1,13 +1,19 @@
 //! `keyspaces`: lists the keyspaces, deletes one, or restores a lost name.
 
+use std::path::Path;
+
 use crate::Keyspace;
 use crate::cli::store;
+use crate::cli::store::executor::{IfMissing, Outcome, with_executor};
 use crate::cli::store::foreign;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
+use crate::inspect::versions::KeyRange;
+use crate::operation::Operation;
+use crate::shell::ShellCommand;
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
-pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult {
+pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult {
     let (found, status) = match foreign::open(args, kind, out)? {
         Some((store, _)) => (store.keyspaces(), foreign::report_damage(store.findings(), out)?),
         None => (store::read(args, out, |db| db.keyspaces())?, Status::Done),
@@ -16,16 +22,18 @@ pub(super) fn list(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult
         out.report(fields!("keyspace", name, number: keyspace.0))?;
         out.name_line(name)?;
     }
-    hint_nameless(&found, out);
+    hint_nameless(args.store.dir()?, &found, out);
     out.end(status, fields!(keyspaces: found.len()))
 }
 
 /// Prints a hint for each keyspace without a name. Names are stored like other data, so they can be
 /// lost too.
-pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
+pub(super) fn hint_nameless(dir: &Path, found: &[(String, Keyspace)], out: &mut Output) {
     for (number, _) in found.iter().filter(|(name, _)| name.starts_with('#')) {
+        let command = ShellCommand::beach(dir).words("keyspaces --set-name").arg(number);
         out.hint(format_args!(
-            "the name of a keyspace is lost; use --in '{number}' to access its keys, or name it with: beach keyspaces --set-name '{number}' NAME"
+            "the name of a keyspace is lost; use --in {} to access its keys, or name it with: {command} NAME",
+            crate::shell::quote(number)
         ));
     }
 }
@@ -33,16 +41,23 @@ pub(super) fn hint_nameless(found: &[(String, Keyspace)], out: &mut Output) {
 /// Deletes everything in a keyspace. An empty keyspace is reported as not found, because the name
 /// may be misspelt.
 pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
-    let db = store::open_writer(args, false, out)?;
-    let keyspace = db.snapshot().keyspace(name)?;
-    if db.prefix(keyspace).next().transpose()?.is_none() {
-        let nearest = store::nearest(name, db.keyspaces()?.into_iter().map(|(name, _)| name));
+    let mut selected = args.clone();
+    selected.store.keyspace = Some(name.to_owned());
+    let dropped = with_executor(&selected, IfMissing::Fail, false, out, |executor, out| {
+        let any = executor.transact([Operation::AnyKey(KeyRange::default())], out)?;
+        if matches!(any, Outcome::Written(Some(0))) {
+            return Ok(None);
+        }
+        executor.transact([Operation::DeleteRange(None, KeyRange::default())], out)?;
+        executor.seqno(out).map(Some)
+    })?;
+    let Some(seq) = dropped else {
+        let names = store::read(args, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
+        let nearest = store::nearest(name, names);
         let nearest = nearest.map_or(String::new(), |it| format!("; the nearest name is {it}"));
         out.hint(format_args!("not found: {name}{nearest}"));
         return out.end(Status::Negative, fields!());
-    }
-    let seq = db.delete_prefix(keyspace)?;
-    store::close(db, false)?;
+    };
     out.end(Status::Done, fields!(seq))
 }
 

@@ -7,7 +7,7 @@ use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
 use crate::cli::input;
 use crate::cli::input::to_command_error;
 use crate::cli::store;
-use crate::cli::store::batches::BatchWriter;
+use crate::cli::store::executor::Executor;
 use crate::cli::{
     Args, CliResult, CommandError, Output, ProgressBar, ShutdownGuard, Status, fields, plural,
 };
@@ -35,18 +35,20 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         .map_err(|why| to_command_error(&options.file, why))?;
     let (progress, signals) = (out.bytes_bar("load", size), ShutdownGuard::begin());
     let (loaded, skipped) = (0, Skipped::default());
-    let mut loader = Loader { options, reader, progress, signals, loaded, skipped };
+    let other_keyspaces = store::OtherKeyspaces::new(args);
+    let mut loader =
+        Loader { options, other_keyspaces, reader, progress, signals, loaded, skipped };
     let (ended, closed) = if options.sorted {
         let had_directory = args.store.dir()?.exists();
         let db = store::open_writer(args, true, out)?;
-        let ended = loader.ingest(args, &db);
+        let ended = loader.ingest(args, &db, out);
         match ended.is_err() && db.recovery().created {
             true => (ended, store::remove_new_store(args, db, had_directory, out)),
             false => (ended, store::close(db, false)),
         }
     } else {
         // Write without fsync: closing the store syncs all batches at once, even after an error.
-        let mut writer = BatchWriter::new(args, Durability::Buffered)?;
+        let mut writer = Executor::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
         let closed = writer.close(ended.is_err(), options.no_sync, out);
         (ended, closed)
@@ -105,6 +107,7 @@ impl std::fmt::Display for Skipped {
 
 struct Loader<'a> {
     options: &'a LoadArgs,
+    other_keyspaces: store::OtherKeyspaces,
     reader: DumpReader,
     progress: ProgressBar,
     /// Defers signals, so that an interrupted command can still report how much it has stored.
@@ -115,7 +118,7 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     /// Writes the records to SSTables, which are added to the store at the end, all or none.
-    fn ingest(&mut self, args: &Args, db: &Db) -> CliResult {
+    fn ingest(&mut self, args: &Args, db: &Db, out: &mut Output) -> CliResult {
         let mut keyspaces = HashMap::from([(None, store::keyspace(args, db)?)]);
         let mut writer = db.ingest_writer()?;
         let mut records = 0;
@@ -123,6 +126,7 @@ impl Loader<'_> {
             self.signals.check()?;
             let Record { keyspace, key, value, attributes } =
                 item.map_err(|why| to_command_error(&self.options.file, why))?;
+            self.other_keyspaces.check(keyspace.as_deref(), out);
             let refused = |error, advice| match error {
                 Error::InvalidArgument(why) => to_command_error(
                     &self.options.file,
@@ -147,7 +151,7 @@ impl Loader<'_> {
         Ok(Status::Done)
     }
 
-    fn write_batches(&mut self, writer: &mut BatchWriter<'_>, out: &mut Output) -> CliResult {
+    fn write_batches(&mut self, writer: &mut Executor<'_>, out: &mut Output) -> CliResult {
         let (mut batch, mut status) = (writer.new_batch(), Status::Done);
         while let Some(item) = self.reader.next() {
             // Check for a signal before using the item: Ctrl-C also ends the program that feeds
@@ -182,7 +186,7 @@ impl Loader<'_> {
         &mut self,
         record: Record,
         batch: &mut PendingBatch,
-        writer: &mut BatchWriter<'_>,
+        writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<Option<InputError>> {
         if record.keyspace.as_deref() == Some(SERVER_KEYSPACE) && writer.is_served(out)? {
@@ -192,6 +196,7 @@ impl Loader<'_> {
             ));
             return Ok(None);
         }
+        self.other_keyspaces.check(record.keyspace.as_deref(), out);
         // A record that may be rejected for its size gets its own batch, so that `--lenient` skips
         // only that record.
         let is_large = record.key.len() > SAFE_KEY_SIZE || record.value.len() > BATCH_SIZE;
@@ -214,7 +219,7 @@ impl Loader<'_> {
     fn commit(
         &mut self,
         batch: &mut PendingBatch,
-        writer: &mut BatchWriter<'_>,
+        writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<Option<(u64, String)>> {
         let count = batch.count();
@@ -230,7 +235,7 @@ impl Loader<'_> {
     fn commit_or_fail(
         &mut self,
         batch: &mut PendingBatch,
-        writer: &mut BatchWriter<'_>,
+        writer: &mut Executor<'_>,
         out: &mut Output,
     ) -> CliResult<()> {
         match self.commit(batch, writer, out)? {

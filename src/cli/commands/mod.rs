@@ -28,6 +28,7 @@ pub(crate) mod play;
 mod prompt;
 mod repair;
 mod rewind;
+mod scan;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod serve;
 #[cfg(not(target_family = "wasm"))]
@@ -36,9 +37,10 @@ mod tour;
 pub(crate) mod user;
 
 use crate::cli::args::Verb;
-use crate::cli::store;
-use crate::cli::store::kind::{StoreKind, goes_through_server};
-use crate::cli::{Args, CliResult, CommandError, Output};
+use crate::cli::args::ignored::IgnoredOption;
+use crate::cli::store::kind::StoreKind;
+use crate::cli::table::{Command, GlobalOption, Route, Row};
+use crate::cli::{Args, CliResult, CommandError, Output, store};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
@@ -53,65 +55,71 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
             "no command given; beach --help lists the commands".to_owned(),
         ));
     };
-    if args.store.keyspace.is_some() && !takes_keyspace(verb) {
+    let row = Command::of(verb).row();
+    if args.store.keyspace.is_some() && !row.uses(GlobalOption::Keyspace) {
         let what = "--keyspace or --in does not apply to this command";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if !shares_store(verb) {
+    args.ignored.iter().for_each(|ignored| out.warn(ignored));
+    if !row.shares_store() {
         store::release()?;
     }
     if let Some(program) = &args.dump_program {
         return program.run(out);
     }
-    // Standard input can be read only once, so the value of `put` is read before the first attempt.
-    let value = match verb {
-        Verb::Put(options) if cfg!(not(target_family = "wasm")) => kv::read_value(args, options)?,
-        _ => Vec::new(),
+    let kind = StoreKind::of(args, &row)?;
+    out.source.engine = kind.engine();
+    warn_of_options_for_other_stores(args, &row, kind, out);
+    if row.route == Route::Snapshot
+        && let Some(dir) = args.store.dir_if_given()
+    {
+        store::catch_up(dir, args.store.wait, out)?;
+    }
+    dispatch(args, verb, kind, out)
+}
+
+/// Warns about the options that the command would use on another kind of store.
+fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out: &mut Output) {
+    let Some(dir) = args.store.dir_if_given().filter(|_| row.route != Route::NoStore) else {
+        return;
     };
-    let mut attempt = || dispatch(args, verb, &value, StoreKind::of(args, verb, out)?, out);
-    match attempt() {
-        // A server has just started. Its socket exists by now, so retry through the server.
-        Err(CommandError::Served(_)) if goes_through_server(verb) => attempt(),
-        ran => ran,
+    let is_given = |option| row.uses(option) && args.gives(option);
+    for option in [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter] {
+        if is_given(option) && !kind.is_foreign() {
+            out.warn(IgnoredOption::new(option, "on a BeachDB store"));
+        }
+    }
+    if is_given(GlobalOption::OldLogs) && row.writes_through_server() && store::is_served(dir) {
+        let context = "while a server has the store open; give it to `beach serve`";
+        out.warn(IgnoredOption::new(GlobalOption::OldLogs, context));
     }
 }
 
-/// Whether this command, in a script, reuses the store handle that earlier commands opened.
-fn shares_store(verb: &Verb) -> bool {
-    goes_through_server(verb) || matches!(verb, Verb::Scan(_) | Verb::Apply(_) | Verb::Load(_))
-}
-
-fn dispatch(
-    args: &Args,
-    verb: &Verb,
-    value: &[u8],
-    kind: StoreKind,
-    out: &mut Output,
-) -> CliResult {
+fn dispatch(args: &Args, verb: &Verb, kind: StoreKind, out: &mut Output) -> CliResult {
     match verb {
         Verb::Get(options) => kv::get(args, options, kind, out),
         Verb::Exists { keys } => kv::exists(args, keys, kind, out),
-        Verb::Ttl { key } => kv::ttl(args, key, kind, out),
-        Verb::Scan(options) => kv::scan(args, options, &kind, out),
-        Verb::Dump(options) => export::dump(args, options, &kind, out),
-        Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, &kind, out),
-        Verb::Lsm(options) => admin::lsm(args, options, &kind, out),
-        Verb::Stats(options) => admin::stats(args, options, &kind, out),
-        Verb::Check { coverage } => check::check(args, *coverage, &kind, out),
-        Verb::Find(options) => find::find(args, options, &kind, out),
+        Verb::Ttl { key } => kv::ttl(args, key, out),
+        Verb::Scan(options) => scan::scan(args, options, kind, out),
+        Verb::Dump(options) => export::dump(args, options, kind, out),
+        Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, kind, out),
+        Verb::Lsm(options) => admin::lsm(args, options, kind, out),
+        Verb::Stats(options) => admin::stats(args, options, kind, out),
+        Verb::Check { coverage } => check::check(args, *coverage, kind, out),
+        Verb::Find(options) => find::find(args, options, kind, out),
         Verb::Explain(options) => explain::explain(args, options, out),
-        Verb::Du(options) => du::du(args, options, &kind, out),
+        Verb::Du(options) => du::du(args, options, kind, out),
         Verb::Diff(options) => diff::diff(args, options, out),
         Verb::Keys(_) => unreachable!("the parser converts `keys` to `scan`"),
         Verb::Wal(_) | Verb::Sst(_) | Verb::Manifest(_) => {
             unreachable!("`run` handles the dump programs")
         }
         _ if cfg!(target_family = "wasm") => Err(CommandError::needs_the_program()),
-        Verb::Put(options) => kv::put(args, options, value, kind, out),
-        Verb::Incr(options) => kv::incr(args, options, kind, out),
-        Verb::Expire(options) => kv::expire(args, options, kind, out),
-        Verb::Rename(options) => kv::rename(args, options, kind, out),
-        Verb::Del(options) => delete::del(args, options, kind, out),
+        Verb::Put(options) => kv::put(args, options, out),
+        Verb::Incr(options) => kv::incr(args, options, out),
+        Verb::Expire(options) => kv::expire(args, options, out),
+        Verb::Rename(options) => kv::rename(args, options, out),
+        Verb::Del(options) => delete::del(args, options, out),
         Verb::Apply(options) => apply::apply(args, options, out),
         Verb::Load(options) => load::load(args, options, out),
         Verb::Keyspaces { drop: Some(name), .. } => keyspaces::drop(args, name, out),
@@ -146,15 +154,5 @@ fn dispatch(
         Verb::Man { command, .. } => meta::man(command.as_deref(), out),
         #[cfg(target_family = "wasm")]
         Verb::Tour { .. } | Verb::Man { .. } => Err(CommandError::needs_the_program()),
-    }
-}
-
-/// Whether a command works on keys, and so on a single keyspace.
-fn takes_keyspace(verb: &Verb) -> bool {
-    match verb {
-        Verb::Dump(_) | Verb::Compact { .. } | Verb::Lsm(_) | Verb::Find(_) | Verb::Diff(_) => true,
-        Verb::Rewind(_) => true,
-        Verb::Explain(explain) => explain.verb.is_some(),
-        _ => shares_store(verb),
     }
 }

@@ -191,8 +191,9 @@ fn run_line(session: &mut Session, words: Vec<OsString>, out: &mut Output) -> Cl
         }
         Err(error) => {
             let text = error.to_string();
-            let first = text.lines().next().unwrap_or_default();
-            return Err(CommandError::Usage(first.trim_start_matches("error: ").to_owned()));
+            let paragraph = text.lines().take_while(|line| !line.is_empty()).map(str::trim);
+            let why = paragraph.collect::<Vec<_>>().join(" ");
+            return Err(CommandError::Usage(why.trim_start_matches("error: ").to_owned()));
         }
     };
     let mut out = Output::standard(&args.common);
@@ -243,6 +244,8 @@ fn run_interactive(args: &Args, out: &mut Output) -> CliResult {
         let words = session.parse(words.clone()).map_or(words, |parsed| parsed.words);
         let signals = ShutdownGuard::begin();
         let mut command = Command::new(&program);
+        // With the store in its environment too, a command that needs no store does not warn.
+        command.env("BEACH_DB", dir);
         command.args(&words[1..]).status().map_err(CommandError::trying("start a command"))?;
         match signals.check() {
             // Ctrl-C was meant for the command.

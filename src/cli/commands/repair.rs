@@ -2,72 +2,178 @@
 
 mod view;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::keyspaces;
 use crate::cli::args::RepairArgs;
-use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, quoted};
+use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, store};
 use crate::inspect::live_files;
-use crate::inspect::repair::{self, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired};
+use crate::inspect::repair::{
+    self, FillOptions, Filled, Loss, LostKey, RepairAction, RepairPlan, RepairStep, Repaired,
+    UncertainKey,
+};
+use crate::inspect::rewind::CopyRelation;
 use crate::inspect::versions::KeyVersion;
+use crate::inspect::view::StoreView;
 use crate::runtime::threads::ThreadRuntime;
+use crate::shell::{ShellCommand, with_suffix};
 use crate::vfs::os::OsVfs;
-use crate::{Db, SeqNo};
+use crate::{Db, SeqNo, backup};
 use view::RepairView;
 
 pub(super) fn repair(args: &Args, options: &RepairArgs, out: &mut Output) -> CliResult {
     let dir = args.store.dir()?;
     live_files::expect_created(&OsVfs, dir)?;
+    let backups = open_backups(options.with.as_deref().unwrap_or_default(), out)?;
     let mut progress = out.count_bar("read", None);
     let mut files = 0;
-    let plan = repair::plan(&OsVfs, dir, &mut |_| {
+    let mut plan = repair::plan_with_backups(&OsVfs, dir, &backups, &mut |_| {
         files += 1;
         progress.set(files);
     })?;
     drop(progress);
-    let mut view = options.view.is_pretty(out).then(RepairView::default);
-    if view.is_none() {
-        print(&plan, out)?;
-    }
+    let view = options.view.is_pretty(out).then(RepairView::default);
+    let mut keys = KeyReport { view, leaves_out: options.leave_out_older, older: 0, missing: 0 };
     let target = options.out.as_deref().filter(|_| !options.dry_run && plan.is_needed());
+    let fills = options.with.is_some() && target.is_some();
+    if keys.view.is_none() {
+        print(&plan, out)?;
+        if !fills {
+            print_losses(&plan, &[], out)?;
+        }
+    }
     if let Some(target) = target {
-        crate::cli::store::warn_of_missing_parent(target, out);
+        store::warn_of_missing_parent(target, out);
     }
     out.flush_stdout()?;
-    let (runtime, leaves_out) = (ThreadRuntime::default(), options.leave_out_older);
-    let mut older = 0;
-    let mut on_older = |version: &KeyVersion<'_>| {
-        older += 1;
-        report_older(version, leaves_out, view.as_mut(), out)
+    let copy = match target {
+        Some(target) if fills => Some(fill(&mut plan, target, &backups, &mut keys, out)?),
+        Some(target) => Some(save(&plan, target, &mut keys, out)?),
+        None => None,
     };
-    let made =
-        target.map(|target| plan.apply_with(&OsVfs, target, &runtime, leaves_out, &mut on_older));
-    let made = made.transpose()?.map(|made| (made, older));
-    let mut missing = 0;
     target.into_iter().for_each(|target| OsVfs::hand_over_store(target, dir));
-    plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
-        LostKey::Older(_) if made.is_some() => Ok(()),
-        LostKey::Older(version) => report_older(version, leaves_out, view.as_mut(), out),
-        LostKey::Missing { key, seqno, path } => {
-            missing += 1;
-            if let Some(view) = &mut view {
-                view.missing.add(out, key);
-                return Ok(());
-            }
-            out.report(
-                fields!("missing", ..key: out.data.key_fields(key), seqno, path: ByteString::of(path)),
-            )?;
-            let (key, path) = (out.data.key(key), path.display());
-            out.line(format_args!(
-                "missing   {key}#{seqno}: its last value may be lost; {path} knows the key"
-            ))
-        }
-    })?;
-    match view {
-        Some(view) => view.print(out, options, &plan, target.zip(made.as_ref().map(|it| &it.0)))?,
-        None => print_conclusion(args, options, &plan, made.as_ref(), missing, out)?,
+    if !fills {
+        plan.name_lost_keys(&OsVfs, &mut |lost| match lost {
+            LostKey::Older(_) if copy.is_some() => Ok(()),
+            LostKey::Older(version) => keys.add_older(version.key, version.seqno, out),
+            LostKey::Missing { key, seqno, path } => keys.add_missing(key, seqno, path, out),
+        })?;
+    }
+    let copy = target.zip(copy.as_ref());
+    match &keys.view {
+        Some(view) => view.print(out, options, &plan, copy)?,
+        None => print_conclusion(options, &plan, copy, &keys, out)?,
     }
     Ok(if plan.losses.is_empty() { Status::Done } else { Status::Losses })
+}
+
+/// Opens the backups of `--with`. A directory of backups stands for all backups in it.
+fn open_backups(paths: &[PathBuf], out: &mut Output) -> CliResult<Vec<StoreView>> {
+    let mut views = Vec::new();
+    for path in paths {
+        for dir in backup::all(path)? {
+            match store::view(&dir) {
+                Ok(view) if view.state.is_some() => views.push(view),
+                Ok(_) => {
+                    out.warn(format_args!("{} is ignored: its manifest is corrupt", dir.display()))
+                }
+                Err(error) => out.warn(format_args!("{} is ignored: {error}", dir.display())),
+            }
+        }
+    }
+    Ok(views)
+}
+
+/// Writes the data that the store's own live files still have.
+fn save(
+    plan: &RepairPlan,
+    target: &Path,
+    keys: &mut KeyReport,
+    out: &mut Output,
+) -> CliResult<Filled> {
+    let leaves_out = keys.leaves_out;
+    let mut add = |version: &KeyVersion<'_>| keys.add_older(version.key, version.seqno, out);
+    let made = plan.apply_with(&OsVfs, target, &ThreadRuntime::default(), leaves_out, &mut add)?;
+    Ok(Filled { made, ..Filled::default() })
+}
+
+/// Like [`save`], and adds the lost data that backups and retained WALs have.
+fn fill(
+    plan: &mut RepairPlan,
+    target: &Path,
+    backups: &[StoreView],
+    keys: &mut KeyReport,
+    out: &mut Output,
+) -> CliResult<Filled> {
+    let options = FillOptions { backups, leaves_out: keys.leaves_out };
+    let mut add = |UncertainKey { key, seqno, has_value, dir }: UncertainKey<'_>| match has_value {
+        true => keys.add_older(key, seqno, out),
+        false => keys.add_missing(key, seqno, dir, out),
+    };
+    let filled =
+        plan.apply_and_fill(&OsVfs, target, &ThreadRuntime::default(), options, &mut add)?;
+    if keys.view.is_none() {
+        print_losses(plan, &filled.recovered, out)?;
+    }
+    out.flush_stdout()?;
+    for (dir, relation) in &filled.doubts {
+        let what = match relation {
+            CopyRelation::Refuted => "is ignored: it has writes that this store never had",
+            _ => {
+                "cannot be proven to be a past state of this store, so its values are listed as older"
+            }
+        };
+        out.warn(format_args!("{} {what}", dir.display()));
+    }
+    Ok(filled)
+}
+
+/// Reports the keys whose state is uncertain. The terminal view collects them instead.
+struct KeyReport {
+    view: Option<RepairView>,
+    leaves_out: bool,
+    older: u64,
+    missing: u64,
+}
+
+impl KeyReport {
+    /// Reports a key for which only an older version survived.
+    fn add_older(&mut self, key: &[u8], seqno: SeqNo, out: &mut Output) -> CliResult<()> {
+        self.older += 1;
+        if let Some(view) = &mut self.view {
+            view.older.add(out, key);
+            return Ok(());
+        }
+        out.report(fields!("older", ..key: out.data.key_fields(key), seqno))?;
+        let key = out.data.key(key);
+        let end = if self.leaves_out { ", so it is left out" } else { "" };
+        out.line(format_args!(
+            "older     {key}#{seqno}: it may have been changed or deleted later{end}"
+        ))
+    }
+
+    /// Reports a key for which no value survived. `path` is the file or backup that mentions it.
+    fn add_missing(
+        &mut self,
+        key: &[u8],
+        seqno: SeqNo,
+        path: &Path,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        self.missing += 1;
+        if let Some(view) = &mut self.view {
+            view.missing.add(out, key);
+            return Ok(());
+        }
+        out.report(
+            fields!("missing", ..key: out.data.key_fields(key), seqno, path: ByteString::of(path)),
+        )?;
+        let key = out.data.key(key);
+        let path = path.display();
+        out.line(format_args!(
+            "missing   {key}#{seqno}: its last value may be lost; {path} knows the key"
+        ))
+    }
 }
 
 fn print(plan: &RepairPlan, out: &mut Output) -> CliResult<()> {
@@ -81,64 +187,93 @@ fn print(plan: &RepairPlan, out: &mut Output) -> CliResult<()> {
         out.report(fields!("step", ..step))?;
         out.line(step_line(step))?;
     }
-    for loss in &plan.losses {
-        report_loss(loss, out)?;
+    Ok(())
+}
+
+fn print_losses(plan: &RepairPlan, recovered: &[Loss], out: &mut Output) -> CliResult<()> {
+    for loss in recovered {
+        report_loss("recovered", loss, out)?;
+        out.line(describe_loss(out, "recovered", loss))?;
+    }
+    for loss in plan.losses.iter().filter(|_| plan.is_needed()) {
+        report_loss("loss", loss, out)?;
         out.line(loss_line(out, loss))?;
     }
     Ok(())
 }
 
 fn print_conclusion(
-    args: &Args,
     options: &RepairArgs,
     plan: &RepairPlan,
-    made: Option<&(Repaired, u64)>,
-    missing: u64,
+    copy: Option<(&Path, &Filled)>,
+    keys: &KeyReport,
     out: &mut Output,
 ) -> CliResult<()> {
     if out.is_json() {
-        return summary(options, plan, made, out);
+        return summary(options, plan, copy, keys.older, out);
     }
     let dir = plan.dir.display();
     if !plan.is_needed() {
         return out.line(format_args!("{dir} is not damaged; there is nothing to do"));
     }
     let mut lost = losses_text(plan);
-    if missing > 0 {
-        lost += &format!(", with {} known to be missing", plural(missing, "key"));
+    if keys.missing > 0 {
+        lost += &format!(", with {} known to be missing", plural(keys.missing, "key"));
     }
-    match (made, &options.out) {
-        (Some((made, older)), Some(target)) => {
-            let Repaired { store, tables, entries, last_seqno, .. } = made;
-            let tables = plural(*tables, "table");
-            let outdated = match older {
-                0 => String::new(),
-                count if options.leave_out_older => format!("; {} left out", plural(*count, "key")),
-                count => format!("; {} may be outdated", plural(*count, "key")),
-            };
-            out.line(format_args!(
-                "made {}, store {store}: {tables}, {entries} entries, last seqno {last_seqno}; {lost}{outdated}",
-                target.display()
-            ))?;
-            hint_nameless_keyspaces(target, out);
-            if has_recoverable_loss(plan) {
-                let [old, new] = [&plan.dir, target].map(|it| quoted(&it.to_string_lossy()));
-                let seqno = last_original_seqno(made, options, *older);
-                out.flush_stdout()?;
-                out.hint(format_args!(
-                    "retained WALs or backups (add --with DIR) may still have the lost data; before using the new store, run for each keyspace:\n  \
-                     beach --db {old} rewind --in default --to-seq {seqno} | beach --db {new} apply --batch 1000"
-                ));
-            }
-            Ok(())
-        }
-        _ => {
-            out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
-            out.flush_stdout()?;
-            let db = args.store.dir()?.display();
-            out.hint(format_args!("run: beach --db {db} repair -o {db}-repaired"));
-            Ok(())
-        }
+    if let Some((target, filled)) = copy {
+        let Repaired { store, tables, entries, last_seqno, .. } = &filled.made;
+        let tables = plural(*tables, "table");
+        let restored = fill_text(filled).map(|text| format!("; {text}")).unwrap_or_default();
+        let outdated = match keys.older {
+            0 => String::new(),
+            count if options.leave_out_older => format!("; {} left out", plural(count, "key")),
+            count => format!("; {} may be outdated", plural(count, "key")),
+        };
+        out.line(format_args!(
+            "made {}, store {store}: {tables}, {entries} entries, last seqno {last_seqno}{restored}; {lost}{outdated}",
+            target.display()
+        ))?;
+        hint_nameless_keyspaces(target, out);
+    } else {
+        out.line(format_args!("this is a plan; nothing was written; {lost}"))?;
+    }
+    out.flush_stdout()?;
+    if can_fill(options, plan) {
+        out.hint("retained WALs or backups may still have the lost data; if you have backups, add their directory after --with");
+    }
+    if can_fill(options, plan) || copy.is_none() {
+        out.hint(format_args!("run: {}", next_repair(options, plan, copy.is_some())));
+    }
+    Ok(())
+}
+
+/// Whether data is lost that `--with` may restore.
+fn can_fill(options: &RepairArgs, plan: &RepairPlan) -> bool {
+    options.with.is_none() && plan.losses.iter().any(|loss| loss.is_certain)
+}
+
+/// Returns the command that writes a repaired copy, or a better one than this run has made.
+fn next_repair(options: &RepairArgs, plan: &RepairPlan, has_copy: bool) -> ShellCommand {
+    let target = match &options.out {
+        Some(target) if has_copy => with_suffix(target, "-filled"),
+        Some(target) => target.clone(),
+        None => with_suffix(&plan.dir, "-repaired"),
+    };
+    let command = ShellCommand::beach(&plan.dir).words("repair").option("-o", target);
+    let older = options.leave_out_older.then_some("--leave-out-older");
+    older
+        .into_iter()
+        .chain(can_fill(options, plan).then_some("--with"))
+        .fold(command, ShellCommand::words)
+}
+
+/// Describes the changes that came from backups and retained WALs, if there are any.
+fn fill_text(filled: &Filled) -> Option<String> {
+    let restored = format!("{} restored", plural(filled.restored, "key"));
+    match (filled.restored, filled.deleted) {
+        (0, 0) => None,
+        (_, 0) => Some(restored),
+        (_, deleted) => Some(format!("{restored}, {} repeated", plural(deleted, "lost delete"))),
     }
 }
 
@@ -152,23 +287,9 @@ fn losses_text(plan: &RepairPlan) -> String {
     }
 }
 
-/// Whether a range of keys is lost, which `rewind` may restore from retained WALs or backups.
-fn has_recoverable_loss(plan: &RepairPlan) -> bool {
-    plan.losses.iter().any(|loss| loss.is_certain && loss.keys.is_some())
-}
-
-/// Returns the last sequence number that the copy took from the corrupt store.
-///
-/// The copy's own last sequence number is one higher if `--leave-out-older` deleted any keys, and
-/// `rewind` would refuse that number.
-fn last_original_seqno(made: &Repaired, options: &RepairArgs, older_count: u64) -> SeqNo {
-    let has_deletes = options.leave_out_older && older_count > 0;
-    SeqNo(made.last_seqno.0.saturating_sub(u64::from(has_deletes)))
-}
-
 fn hint_nameless_keyspaces(store: &Path, out: &mut Output) {
     let found = Db::open_read_only(store).and_then(|db| db.keyspaces());
-    keyspaces::hint_nameless(&found.unwrap_or_default(), out);
+    keyspaces::hint_nameless(store, &found.unwrap_or_default(), out);
 }
 
 fn step_line(step: &RepairStep) -> String {
@@ -180,8 +301,11 @@ fn step_line(step: &RepairStep) -> String {
 
 /// Formats a loss: `lost db/000007.sst@0x1271+4096: a data block …; keys after "a" up to "b"`.
 fn loss_line(out: &Output, loss: &Loss) -> String {
+    describe_loss(out, if loss.is_certain { "lost" } else { "unknown" }, loss)
+}
+
+fn describe_loss(out: &Output, word: &str, loss: &Loss) -> String {
     let encode = |bytes: &[u8]| out.data.key(bytes);
-    let word = if loss.is_certain { "lost" } else { "unknown" };
     let place = finding::place(&loss.path, loss.offset, loss.size);
     let mut line = format!("{word} {place}: {}", loss.what);
     match &loss.keys {
@@ -198,34 +322,13 @@ fn loss_line(out: &Output, loss: &Loss) -> String {
     line
 }
 
-/// Reports a key for which only an older version survived: `older     ada#1: it may have been
-/// changed or deleted later`. The terminal view collects the key instead.
-fn report_older(
-    version: &KeyVersion<'_>,
-    is_left_out: bool,
-    view: Option<&mut RepairView>,
-    out: &mut Output,
-) -> CliResult<()> {
-    if let Some(view) = view {
-        view.older.add(out, version.key);
-        return Ok(());
-    }
-    let (key, seqno) = (out.data.key_fields(version.key), version.seqno);
-    out.report(fields!("older", ..key, seqno))?;
-    let key = out.data.key(version.key);
-    let end = if is_left_out { ", so it is left out" } else { "" };
-    out.line(format_args!(
-        "older     {key}#{seqno}: it may have been changed or deleted later{end}"
-    ))
-}
-
-fn report_loss(loss: &Loss, out: &mut Output) -> CliResult<()> {
+fn report_loss(kind: &str, loss: &Loss, out: &mut Output) -> CliResult<()> {
     let (first, last) = match &loss.keys {
         Some((first, last)) => (first.as_deref(), Some(last.as_slice())),
         None => (None, None),
     };
     out.report(fields!(
-        "loss",
+        t: kind,
         path: ByteString::of(&loss.path),
         offset: loss.offset,
         size: loss.size,
@@ -242,14 +345,16 @@ fn report_loss(loss: &Loss, out: &mut Output) -> CliResult<()> {
 fn summary(
     options: &RepairArgs,
     plan: &RepairPlan,
-    made: Option<&(Repaired, u64)>,
+    copy: Option<(&Path, &Filled)>,
+    older: u64,
     out: &mut Output,
 ) -> CliResult<()> {
     let count = |action| match plan.is_needed() {
         true => plan.steps.iter().filter(|step| step.action == action).count(),
         false => 0,
     };
-    let target = options.out.as_deref().filter(|_| made.is_some());
+    let (target, filled) = copy.unzip();
+    let fill = filled.filter(|_| options.with.is_some());
     out.summary(fields!(
         damaged: plan.findings.iter().filter(|found| found.is_damage()).count(),
         copied: count(RepairAction::Copy),
@@ -258,8 +363,11 @@ fn summary(
         replayed: count(RepairAction::Replay),
         left_out: count(RepairAction::LeaveOut),
         losses: plan.losses.len(),
-        older: made.map(|(_, older)| older),
+        older: filled.map(|_| older),
+        restored: fill.map(|it| it.restored),
+        deleted: fill.map(|it| it.deleted),
+        recovered: fill.map(|it| it.recovered.len()),
         out: target.map(ByteString::of),
-        ..made: made.map(|(made, _)| made),
+        ..made: filled.map(|it| &it.made),
     ))
 }

@@ -13,11 +13,11 @@ use crate::cli::{
 };
 use crate::inspect::log_history::LogHistory;
 use crate::inspect::rewind::{
-    CopyRelation, RewindItem, RewindQuery, RewindTotals, rewind as search,
+    CopyRelation, RewindItem, RewindQuery, RewindTotals, rewind_selected,
 };
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreView;
-use crate::text::expiry;
+use crate::text::{expiry, glob};
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 
@@ -26,7 +26,10 @@ use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 const LISTED_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
-    let keys = keys(args, options)?;
+    let pattern =
+        options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
+    pattern.iter().for_each(|pattern| range::warn_if_ambiguous(pattern, out));
+    let keys = keys(args, options, pattern.as_deref())?;
     let dir = args.store.dir()?;
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
     // compactions may drop the versions that are needed here.
@@ -55,8 +58,11 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
     let inspection = Inspection::begin("rewind", true, out);
     let mut printer =
         RewindPrinter { options, ahead_ms: catalog.ahead_ms, inspection, unknown_counts: [0; 2] };
+    let is_selected =
+        |key: &[u8]| pattern.as_ref().is_none_or(|it| glob::matches(it, Keyspace::split(key).1));
+    let mut print = |item: RewindItem<'_>| printer.print(item, out);
     let totals =
-        search(&OsVfs, (&view, &history), &copies, &query, &mut |it| printer.print(it, out))?;
+        rewind_selected(&OsVfs, (&view, &history), &copies, &query, &is_selected, &mut print)?;
     let status = printer.inspection.end();
     out.summary(totals)?;
     out.flush_stdout()?;
@@ -68,7 +74,7 @@ pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> Cli
 }
 
 /// Returns the selected range of user keys.
-fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
+fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<KeyRange> {
     if let Some(key) = &options.key {
         return Ok(KeyRange::key(&args.common.decode("KEY", key)?));
     }
@@ -76,9 +82,10 @@ fn keys(args: &Args, options: &RewindArgs) -> CliResult<KeyRange> {
     let start = RangeArgs { from: options.from.clone(), to: None };
     let keys = range::of(args, &start, options.prefix.as_ref())?;
     let keys = range::intersect(keys, KeyRange { from: None, to });
+    let keys = range::intersect(keys, pattern.map(range::of_pattern).unwrap_or_default());
     let what = if range::is_empty(&keys) {
         "no keys selected: the range is empty"
-    } else if keys == KeyRange::default() && args.store.keyspace.is_none() {
+    } else if keys == KeyRange::default() && args.store.keyspace.is_none() && pattern.is_none() {
         "no keys selected; give a KEY, a --prefix, a range with --from and --to-key, or a whole keyspace, like --in default"
     } else {
         return Ok(keys);

@@ -20,6 +20,7 @@ use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::store;
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
 use crate::runtime::streams::{is_ready, unbuffered_stdin};
+use crate::shell::ShellCommand;
 use crate::{Db, Durability, Error, WriteBatch};
 
 /// The Unicode character database, keyed by code point. It is embedded in the program, so the tour
@@ -399,8 +400,9 @@ impl Guide<'_> {
         if !place.keep {
             self.print_note("beach tour --dir DIR builds the same store and keeps it; then try:")?;
         }
-        self.print_note(&format!("beach --db {} scan --prefix 1F3", display_dir(place)))?;
-        self.print_note(&format!("beach --db {} lsm", display_dir(place)))
+        let beach = ShellCommand::beach(Path::new(&display_dir(place)));
+        self.print_note(&format!("{beach} scan --prefix 1F3"))?;
+        self.print_note(&format!("{beach} lsm"))
     }
 
     fn show_dump(&mut self, tool: &DumpTool, place: &TourDir) -> CliResult<()> {

@@ -17,6 +17,7 @@ use crate::lab::sim::artifact::{Artifact, FaultScenario};
 use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
+use crate::shell::ShellCommand;
 
 /// A campaign that runs at least this many histories fails if any kind of event that it should test
 /// never occurred.
@@ -180,14 +181,20 @@ pub(super) fn conclude<T>(
     out.summary(fields!(seed: args.extent.seed, cycles, ..sums, violations))?;
     let missing = uncovered(coverage);
     if ended.is_complete && cycles >= COVERAGE_CYCLES_MIN && !missing.is_empty() {
-        out.flush_stdout()?;
-        let what = format!("the campaign proves nothing: it covered no {}", missing.join(", no "));
-        return Err(CommandError::Vacuous(what));
+        return fail_uncovered(&missing, out);
     }
     let Some((_, artifact)) = &ended.failure else { return finish(None, cycles, held, out) };
     let path = artifacts::write(&args.artifacts, artifact)?;
     let Artifact { cause, broken, .. } = &**artifact;
-    verdict(Some(format!("{cause}: {broken}; run: beach-crash replay {}", path.display())), out)
+    let replay = ShellCommand::new("beach-crash replay").path(&path);
+    verdict(Some(format!("{cause}: {broken}; run: {replay}")), out)
+}
+
+/// Fails a campaign in which these events never occurred.
+pub(super) fn fail_uncovered(missing: &[String], out: &mut Output) -> CliResult {
+    out.flush_stdout()?;
+    let missing = missing.join(", no ").replace('_', " ");
+    Err(CommandError::Vacuous(format!("the campaign proves nothing: it covered no {missing}")))
 }
 
 /// Returns the names of the events that never occurred.

@@ -33,6 +33,7 @@ use crate::cli::{
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::{ClientAction, is_linearizable};
 use crate::runtime::processes::ProcessSignal;
+use crate::shell::ShellCommand;
 use clients::{ClientWorkload, RoundKey};
 use network::ServerNetworks;
 use servers::{DiskFault, compare, set_disk_fault, start_cluster};
@@ -314,7 +315,9 @@ fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), Cluste
         if !is_linearizable(&history) {
             let file = dir.join("history.json");
             let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
-                Ok(()) => format!("beach-crash cluster --history {}", file.display()),
+                Ok(()) => {
+                    ShellCommand::new("beach-crash cluster").option("--history", &file).to_string()
+                }
                 Err(error) => format!("the history could not be saved: {error}"),
             };
             return Err(

@@ -84,11 +84,12 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
         extents::history(seed).unwrap_or_else(|| TestCase::churning(seed))
     };
     let (unknown, sweep) =
-        (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep(setup));
+        (&FaultScenario::Repair { case: 0 }, |setup: &TestCase, _| repair::sweep_with_fills(setup));
     let stages = [("histories", cycles)];
     let ended = campaign::run_histories(args, out, &stages, unknown, setup, sweep)?;
     let cycles = ended.played;
-    let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum;
+    let RepairCounts { rounds, unnoticed, whole, reported, rebuilt, exact } = ended.sum.repairs;
+    let fills = ended.sum.fills;
     out.line(format_args!(
         "corrupted {} on purpose, in {}",
         counted(rounds, "store"),
@@ -105,7 +106,14 @@ pub(super) fn repair(args: &CampaignArgs, out: &mut Output) -> CliResult {
         counted(rebuilt, "store"),
         HumanCount(exact),
     ))?;
+    out.line(format_args!(
+        "backups and retained WALs gave back {}, and completed {}; {} stayed uncertain",
+        counted(fills.restored_keys, "key"),
+        counted(fills.filled, "store"),
+        counted(fills.uncertain_keys, "key"),
+    ))?;
     let coverage = [
+        ("key restored from a backup or a retained WAL", fills.restored_keys),
         ("repair without a loss", whole),
         ("repair with losses", reported),
         ("store rebuilt exactly without a manifest", exact),

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::cli::{Common, args, run_parsed};
+use crate::cli::{Common, run_program};
 use artifacts::ArtifactArgs;
 use campaign::{CampaignArgs, ExtentArgs};
 #[cfg(unix)]
@@ -172,8 +172,8 @@ pub(crate) enum CrashVerb {
 
 /// Runs `beach-crash` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(
-        args::parse::<CrashArgs>(words),
+    run_program::<CrashArgs>(
+        words,
         |args| &args.common,
         |args, out| match &args.verb {
             CrashVerb::Power { campaign, own, .. } if !own.program.is_empty() => {

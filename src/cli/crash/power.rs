@@ -7,7 +7,7 @@ use std::sync::Arc;
 use indicatif::HumanCount;
 
 use super::campaign::{self, CampaignArgs};
-use crate::cli::{CliResult, CommandError, Output, TextTable, counted, fields, waiting};
+use crate::cli::{CliResult, Output, TextTable, counted, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::sim::artifact::FaultScenario;
 use crate::lab::sim::faults::{self, FaultCounts};
@@ -259,14 +259,12 @@ pub(super) fn mixed(args: &CampaignArgs, out: &mut Output) -> CliResult {
     ];
     let held =
         "nothing differed: every operation gave the same result as a simple model of the store";
-    let unused = campaign::uncovered(&shortcuts).join(", no ").replace('_', " ");
+    let unused = campaign::uncovered(&shortcuts);
     let sums = fields!(steps, ..happened, shortcuts: BTreeMap::from_iter(shortcuts));
     // Unlike the events above, the shortcuts must also occur in a campaign that ends by its duration.
     if ended.failure.is_none() && histories >= SHORTCUT_HISTORIES_MIN && !unused.is_empty() {
         out.summary(fields!(seed, cycles: histories, ..sums, violations: 0))?;
-        out.flush_stdout()?;
-        let what = format!("the campaign proves nothing: it covered no {unused}");
-        return Err(CommandError::Vacuous(what));
+        return campaign::fail_uncovered(&unused, out);
     }
     campaign::conclude(args, histories, &ended, sums, &coverage, held, out)
 }

@@ -4,12 +4,13 @@ use std::path::Path;
 
 use super::verdict;
 use crate::Error;
-use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, finding, quoted};
+use crate::cli::{ByteString, CliResult, CommandError, Dump, fields, finding};
 use crate::inspect::foreign::journal::{Dialect, ForeignJournal, ForeignJournals};
 use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::Hole;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding};
+use crate::shell::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Fails if the path is another engine's WAL, manifest or directory. `what` names the feature that
@@ -19,9 +20,8 @@ pub(super) fn reject_foreign(path: &Path, what: &str) -> CliResult<()> {
     let engines = found.files.first().map_or("another engine".to_owned(), engines);
     let mut detail = format!("{engines} wrote it, and {what} works only on BeachDB's own files");
     if what == "salvage" {
-        let path = quoted(&path.to_string_lossy());
-        detail +=
-            &format!("; to print its corrupt records, run: beach-walDump --unverified {path}");
+        let command = ShellCommand::new("beach-walDump --unverified").path(path);
+        detail += &format!("; to print its corrupt records, run: {command}");
     }
     let expected = if crate::inspect::live_files::is_dir(&OsVfs, path) { "store" } else { "file" };
     Err(Error::NotOurs { path: path.to_owned(), expected, detail }.into())
@@ -65,8 +65,11 @@ impl Dump<'_> {
             } else {
                 ("manifest", "beach-manifest")
             };
-            let detail =
-                format!("it is a {what} of {}; run: {tool} {}", engines(other), path.display());
+            let detail = format!(
+                "it is a {what} of {}; run: {}",
+                engines(other),
+                ShellCommand::new(tool).path(path)
+            );
             let error = Error::NotOurs { path: path.to_owned(), expected: kind.name(), detail };
             return self.report_failure(error).map(|()| true);
         }
@@ -86,7 +89,8 @@ impl Dump<'_> {
             self.finding(Some(found))?;
         }
         for journal in selected() {
-            self.out.engine = if let [only] = journal.engines[..] { Some(only.id()) } else { None };
+            self.out.source.engine =
+                if let [only] = journal.engines[..] { Some(only.id()) } else { None };
             match dump_file(self, journal, &all) {
                 Ok(is_intact) => self.count_file(is_intact),
                 Err(CommandError::Engine(error)) => self.report_failure(error)?,

@@ -20,8 +20,8 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::cli::{
-    ByteString, CliResult, CommandError, KeyFields, Output, Status, args, fields, finding,
-    path_advice, plural, run_parsed, waiting,
+    ByteString, CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice,
+    plural, run_program, waiting,
 };
 use crate::inspect::frames::{FileHeader, Hole};
 use crate::inspect::live_files::{self, LiveFiles};
@@ -37,17 +37,17 @@ pub(crate) use wal::WalArgs;
 
 /// Runs `beach-walDump` with these arguments, the program's name first.
 pub fn wal(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(args::parse::<WalArgs>(words), |args| &args.common, wal::dump)
+    run_program::<WalArgs>(words, |args| &args.common, wal::dump)
 }
 
 /// Runs `beach-sstDump` with these arguments, the program's name first.
 pub fn table(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(args::parse::<TableArgs>(words), |args| &args.common, table::dump)
+    run_program::<TableArgs>(words, |args| &args.common, table::dump)
 }
 
 /// Runs `beach-manifest` with these arguments, the program's name first.
 pub fn manifest(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    run_parsed(args::parse::<ManifestArgs>(words), |args| &args.common, manifest::run)
+    run_program::<ManifestArgs>(words, |args| &args.common, manifest::run)
 }
 
 /// A file to dump, and the store's metadata about it.

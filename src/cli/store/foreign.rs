@@ -1,21 +1,23 @@
-//! Access to other engines' stores: decides which commands accept them, and reads their key-value
-//! pairs for `get`, `scan` and `dump`.
+//! Access to other engines' stores: opens them, and reads their key-value pairs for `get`, `scan`
+//! and `dump`.
 
 use std::collections::{HashSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
 
-use crate::cli::args::{StatsArgs, Verb};
+use crate::cli::args::Verb;
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::kind::StoreKind;
+use crate::cli::table::{self, Foreign, Route};
 use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::diff::{LeftOut, VisiblePairs};
 use crate::inspect::foreign::indexeddb::IndexedDb;
 use crate::inspect::foreign::merge::MergeSettings;
-use crate::inspect::foreign::{ForeignStore, ForeignSurvey, dialect_of};
+use crate::inspect::foreign::{ForeignStore, ForeignSurvey};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
+use crate::shell::ShellCommand;
 use crate::vfs::os::OsVfs;
 use crate::{Error, Keyspace};
 
@@ -24,37 +26,13 @@ const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
 /// The bytes that each buffered pair counts towards the memory limit in addition to its own size.
 const PAIR_OVERHEAD: usize = 100;
 
-/// Returns the engine that wrote the command's store, or `None` for BeachDB. Fails if the store is
-/// foreign and the command does not support foreign stores.
-pub(crate) fn engine(args: &Args, verb: &Verb) -> CliResult<Option<&'static str>> {
-    let reads = match verb {
-        Verb::Diff(_) | Verb::Tour { .. } | Verb::Man { .. } => return Ok(None),
-        #[cfg(not(target_family = "wasm"))]
-        Verb::Completions { .. } => return Ok(None),
-        #[cfg(all(feature = "server", unix))]
-        Verb::Play(_) | Verb::Cert(_) | Verb::User(_) => return Ok(None),
-        Verb::Explain(explain) if explain.verb.is_none() => return Ok(None),
-        Verb::Get(_) | Verb::Exists { .. } | Verb::Scan(_) | Verb::Dump(_) => true,
-        Verb::Find(_)
-        | Verb::Du(_)
-        | Verb::Lsm(_)
-        | Verb::Keyspaces { drop: None, set_name: None } => true,
-        Verb::Check { coverage: false } | Verb::Stats(StatsArgs { watch: None, .. }) => true,
-        _ => false,
-    };
-    match args.store.dir().ok().and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
-        Some((dir, dialect)) if !reads => {
-            Err(unsupported_command_error(dir, dialect.name()).into())
-        }
-        found => Ok(found.map(|(_, dialect)| dialect.id())),
-    }
-}
-
-fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
+/// Returns the error for a command that does not support foreign stores.
+pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
+    let commands =
+        table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
     let detail = format!(
-        "it looks like a {engine} database, which BeachDB can only read, with scan, keys, get, exists, find, dump, diff, du, \
-         and plain check, lsm, stats and keyspaces; to migrate it: beach --db {} dump | beach --db NEW load -",
-        dir.display()
+        "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load -",
+        ShellCommand::beach(dir)
     );
     Error::NoStore { path: dir.to_owned(), detail }
 }
@@ -63,7 +41,7 @@ fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
 /// current time.
 pub(crate) fn open(
     args: &Args,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult<Option<(ForeignStore, (Keyspace, u64))>> {
     if !kind.is_foreign() {
@@ -171,7 +149,7 @@ impl PairReader {
     /// A reader for the command's store, if it is a foreign one.
     pub(crate) fn open(
         args: &Args,
-        kind: &StoreKind,
+        kind: StoreKind,
         out: &mut Output,
     ) -> CliResult<Option<PairReader>> {
         Ok(open(args, kind, out)?.map(|(store, chosen)| PairReader::new(store, chosen)))

@@ -1,56 +1,44 @@
-//! Decides once for each command how it reaches its store.
+//! Decides once for each command whether it can use its store.
 
 use super::foreign;
-#[cfg(all(feature = "server", unix))]
-use super::remote::RemoteStore;
-use crate::cli::args::Verb;
-use crate::cli::{Args, CliResult, Output};
+use crate::cli::table::{Foreign, Route, Row};
+use crate::cli::{Args, CliResult};
+use crate::inspect::foreign::dialect_of;
+use crate::vfs::os::OsVfs;
 
-/// How a command reaches the store on its command line.
+/// The engine that wrote the store on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreKind {
-    /// This process opens the store's files, or the command needs no store.
-    Local,
-    /// A server has the store open, and runs the command.
-    #[cfg(all(feature = "server", unix))]
-    Served(RemoteStore),
-    /// LevelDB, RocksDB or Pebble wrote the store, so it can only be read.
-    Foreign,
+    /// BeachDB wrote the store, or the command needs no store.
+    Native,
+    /// LevelDB, RocksDB or Pebble wrote the store, so it can only be read. Holds the engine's id.
+    Foreign(&'static str),
 }
 
 impl StoreKind {
-    /// Determines how the command reaches its store. For a foreign store, also sets `out.engine`,
-    /// which names the engine in the JSON summary.
-    pub(crate) fn of(args: &Args, verb: &Verb, out: &mut Output) -> CliResult<StoreKind> {
-        out.engine = foreign::engine(args, verb)?;
-        if out.engine.is_some() {
-            return Ok(StoreKind::Foreign);
+    /// Fails if the store is foreign, and the command does not support foreign stores.
+    pub(crate) fn of(args: &Args, row: &Row) -> CliResult<StoreKind> {
+        let dir = args.store.dir_if_given().filter(|_| row.route != Route::NoStore);
+        match dir.and_then(|dir| Some((dir, dialect_of(&OsVfs, dir)?))) {
+            None => Ok(StoreKind::Native),
+            Some((_, dialect)) if row.foreign == Foreign::AnyEngine => {
+                Ok(StoreKind::Foreign(dialect.id()))
+            }
+            Some((dir, dialect)) => {
+                Err(foreign::unsupported_command_error(dir, dialect.name()).into())
+            }
         }
-        #[cfg(all(feature = "server", unix))]
-        if goes_through_server(verb)
-            && let Some(server) = RemoteStore::of(args)?
-        {
-            return Ok(StoreKind::Served(server));
-        }
-        Ok(StoreKind::Local)
     }
 
-    pub(crate) fn is_foreign(&self) -> bool {
-        matches!(self, StoreKind::Foreign)
+    /// The id of the foreign engine.
+    pub(crate) fn engine(self) -> Option<&'static str> {
+        match self {
+            StoreKind::Native => None,
+            StoreKind::Foreign(engine) => Some(engine),
+        }
     }
-}
 
-/// Whether the whole command is sent to the server if a server has the store open. `apply` and
-/// `load` decide this for each batch instead.
-pub(crate) fn goes_through_server(verb: &Verb) -> bool {
-    matches!(
-        verb,
-        Verb::Put(_)
-            | Verb::Incr(_)
-            | Verb::Expire(_)
-            | Verb::Rename(_)
-            | Verb::Get(_)
-            | Verb::Exists { .. }
-            | Verb::Ttl { .. }
-            | Verb::Del(_)
-    )
+    pub(crate) fn is_foreign(self) -> bool {
+        self != StoreKind::Native
+    }
 }

@@ -1,10 +1,9 @@
 //! Reaches the store on a command line: in this process, through a server, or as another engine's
 //! files.
 
-pub(crate) mod batches;
 mod creation;
+pub(crate) mod executor;
 pub(crate) mod foreign;
-pub(crate) mod key_writer;
 mod keyspaces;
 pub(crate) mod kind;
 pub(crate) mod pairs;
@@ -20,4 +19,16 @@ pub(crate) use creation::*;
 pub(crate) use keyspaces::*;
 pub(crate) use reading::*;
 pub(crate) use script::*;
+#[cfg(all(feature = "server", unix))]
+pub(crate) use staleness::catch_up;
 pub(crate) use writing::*;
+
+/// Without the server, no store belongs to a running cluster.
+#[cfg(not(all(feature = "server", unix)))]
+pub(crate) fn catch_up(
+    _: &std::path::Path,
+    _: std::time::Duration,
+    _: &mut crate::cli::Output,
+) -> crate::cli::CliResult<()> {
+    Ok(())
+}

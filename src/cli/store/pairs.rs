@@ -17,7 +17,7 @@ pub(crate) enum PairSource {
 }
 
 impl PairSource {
-    pub(crate) fn open(args: &Args, kind: &StoreKind, out: &mut Output) -> CliResult<PairSource> {
+    pub(crate) fn open(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult<PairSource> {
         if let Some(reader) = PairReader::open(args, kind, out)? {
             return Ok(PairSource::Foreign(Box::new(reader)));
         }

@@ -17,13 +17,13 @@ thread_local! {
     pub(super) static KEPT: RefCell<Option<(PathBuf, Rc<Db>)>> = const { RefCell::new(None) };
 }
 
-/// Opens or creates the store for writing, and keeps it open until [`release`] or [`stop_keeping`].
-pub(crate) fn keep_open(args: &Args, out: &mut Output) -> CliResult<Rc<Db>> {
+/// Opens the store for writing, and keeps it open until [`release`] or [`stop_keeping`].
+pub(crate) fn keep_open(args: &Args, create: bool, out: &mut Output) -> CliResult<Rc<Db>> {
     let dir = args.store.dir()?;
     if let Some(db) = kept(dir) {
         return Ok(db);
     }
-    let db = open_writer(args, true, out)?;
+    let db = open_writer(args, create, out)?;
     KEPT.set(Some((dir.to_owned(), Rc::clone(&db))));
     Ok(db)
 }

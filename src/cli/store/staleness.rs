@@ -1,16 +1,22 @@
-//! Detects that a cluster member's store may lack recent writes, for the commands that read the
-//! store directly.
+//! Lets a cluster member catch up with its leader, for the commands that read the store's files.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::Db;
 use crate::cli::local_cluster::query_status;
 use crate::cli::{CliResult, CommandError, Output, waiting};
-use crate::cluster::{CUT_OFF, DetailedStatus, is_of_cluster};
-use crate::server::RespClient;
+use crate::cluster::{
+    AWAITS_SNAPSHOT, CUT_OFF, DetailedStatus, Staleness, awaits_snapshot, is_of_cluster,
+};
+use crate::server::{RespClient, RespValue};
 
 /// How long the member's server may take to reply. A server that hangs must not block a backup.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The bounds of the wait for a member. Even a healthy member needs a round trip to its leader.
+const WAIT_MIN: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The minimum interval between two checks of a [`FeedMonitor`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,19 +25,44 @@ fn member_status(dir: &Path) -> Option<DetailedStatus> {
     query_status(&mut RespClient::connect_local_with_timeout(dir, STATUS_TIMEOUT)?)
 }
 
-/// Returns the reason why the store in `dir` may lack writes of its cluster.
-fn staleness(dir: &Path) -> Option<&'static str> {
-    if !is_of_cluster(dir) {
-        return None;
+/// Waits until the member in `dir` has applied its leader's commit index. Returns the reason if it
+/// has not done so after `wait`.
+pub(super) fn wait_for_member(dir: &Path, wait: Duration) -> Result<(), String> {
+    let wait = wait.clamp(WAIT_MIN, WAIT_MAX);
+    let silent = || "its server does not respond".to_owned();
+    let server = RespClient::connect_local_with_timeout(dir, wait + STATUS_TIMEOUT);
+    let mut server = server.ok_or_else(silent)?;
+    let reply = server.call(&["RAFT", "CATCHUP", &wait.as_millis().to_string()]);
+    let RespValue::Refusal(error) = reply.map_err(|_| silent())? else { return Ok(()) };
+    if let Some(why) = error.strip_prefix("STALE ") {
+        return Err(why.to_owned());
     }
-    member_status(dir).map_or(Some("its server does not respond"), |status| status.staleness())
+    let status = query_status(&mut server).ok_or_else(silent)?;
+    match status.leader {
+        Some(leader) if leader == status.node => Ok(()),
+        Some(_) => {
+            Err("its server is an older version, which cannot wait for the leader".to_owned())
+        }
+        None => Err(Staleness::NoLeader.to_string()),
+    }
 }
 
-/// Prints a warning if the store in `dir` may lack writes of its cluster.
-pub(crate) fn warn_if_stale(dir: &Path, out: &mut Output) {
-    if let Some(why) = staleness(dir) {
-        out.warn(format_args!("{} may lack recent writes of its cluster: {why}", dir.display()));
+/// If `dir` belongs to a cluster member, waits up to `wait` until it has every acknowledged write.
+/// After that, warns and marks the output as stale. Fails only if the member has no data yet.
+pub(crate) fn catch_up(dir: &Path, wait: Duration, out: &mut Output) -> CliResult<()> {
+    if !is_of_cluster(dir) {
+        return Ok(());
     }
+    let Err(why) = wait_for_member(dir, wait) else { return Ok(()) };
+    let db = waiting::retry_while_moved(|| Db::open_read_only(dir));
+    let dir = dir.display();
+    if db.is_ok_and(|db| awaits_snapshot(&db)) {
+        let advice = "use another member, or a larger --wait";
+        return Err(CommandError::Vacuous(format!("{dir}: {AWAITS_SNAPSHOT}; {advice}")));
+    }
+    out.warn(format_args!("{dir} may lack recent writes of its cluster: {why}"));
+    out.source.stale = Some(true);
+    Ok(())
 }
 
 /// Watches the cluster member whose change feed a command reads.

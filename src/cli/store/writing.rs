@@ -108,6 +108,11 @@ pub(crate) fn is_served(dir: &Path) -> bool {
     crate::server::RespClient::connect_local(dir).is_some()
 }
 
+#[cfg(not(all(feature = "server", unix)))]
+pub(crate) fn is_served(_: &Path) -> bool {
+    false
+}
+
 /// Returns a more specific error for a locked store if a server holds the lock.
 #[cfg(all(feature = "server", unix))]
 fn server_lock_error(dir: &Path, locked: &Error) -> Option<CommandError> {

@@ -10,6 +10,7 @@ use super::files::ForeignName;
 use super::{ForeignStore, finding};
 use crate::format::filename;
 use crate::inspect::finding::Code;
+use crate::shell::ShellCommand;
 use crate::vfs::{Access, Vfs};
 
 /// The maximum number of trailing components of a recorded path that are tried near the store.
@@ -48,9 +49,8 @@ impl ForeignStore {
     /// Explains how to supply the directory that `option` names.
     pub(super) fn wal_dir_advice(&self, option: &str) -> Option<String> {
         let name = Path::new(self.options.dir(option)?).file_name()?;
-        let link = self.dir.join(name.to_string_lossy().escape_debug().to_string());
-        let link = link.to_string_lossy().replace('\'', r"'\''");
-        Some(format!("; if that directory is now at /PATH, run: ln -s /PATH '{link}'"))
+        let command = ShellCommand::new("ln -s /PATH").path(&self.dir.join(name));
+        Some(format!("; if that directory is now at /PATH, run: {command}"))
     }
 
     /// Returns the possible locations of a recorded directory. Locations near the store come first,

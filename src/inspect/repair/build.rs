@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::logs::LogPart;
-use super::lost_keys::{self, LostRange};
 use super::survey::SurveyedTable;
 use super::{BuildPlan, MergeUnit, Repaired};
 use crate::error::{Error, Result};
+use crate::format::attributes::Attributes;
 use crate::format::edit::{Edit, LogMeta, Reason, StoreInfo};
 use crate::format::filename;
 use crate::format::frame::{self, ClosePayload, FrameKind, MarkPayload, frame_size};
@@ -35,13 +35,20 @@ const TABLE_SIZE: u64 = 64 << 20;
 
 const LOG_SIZE: u64 = 4096;
 
+/// Gives a key a value, or deletes it, on top of the saved data. Keys must come in order.
+pub(super) type AmendmentWriter<'w> =
+    dyn FnMut(&[u8], Option<(&[u8], Attributes)>) -> Result<()> + 'w;
+
+/// Receives the SSTables with the saved data, and may write amendments.
+pub(super) type Amender<'a, E> =
+    dyn FnMut(Vec<StoreTable>, &mut AmendmentWriter<'_>) -> Result<(), E> + 'a;
+
 pub(super) fn build<E: From<Error>>(
     plan: &BuildPlan,
     vfs: &dyn Vfs,
     out: &Path,
     runtime: &dyn Runtime,
-    leaves_out: bool,
-    visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
+    amend: &mut Amender<'_, E>,
 ) -> Result<Repaired, E> {
     let private = plan.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
     let vfs = private.as_deref().unwrap_or(vfs);
@@ -65,7 +72,7 @@ pub(super) fn build<E: From<Error>>(
     }
     let mut last_seqno = build.replay_logs(plan)?.max(plan.in_tables);
     let next = last_seqno.plus(1);
-    if build.handle_stale_keys(&plan.lost, leaves_out.then_some(next), visit)? {
+    if build.amend(next, amend)? {
         last_seqno = next;
     }
     let edit = build.commit(plan, last_seqno)?;
@@ -188,13 +195,11 @@ impl StoreBuilder<'_> {
         Ok(last)
     }
 
-    /// Visits the keys whose value may be outdated. If `delete_at` is given, also writes a
-    /// tombstone with that sequence number for each key. Returns whether any tombstone was written.
-    fn handle_stale_keys<E: From<Error>>(
+    /// Writes the amendments to L0 with this sequence number. Returns whether there were any.
+    fn amend<E: From<Error>>(
         &mut self,
-        lost: &[LostRange],
-        delete_at: Option<SeqNo>,
-        visit: &mut dyn FnMut(&KeyVersion<'_>) -> Result<(), E>,
+        seqno: SeqNo,
+        amend: &mut Amender<'_, E>,
     ) -> Result<bool, E> {
         let mut tables = Vec::new();
         for (level, meta) in &self.tables {
@@ -203,14 +208,14 @@ impl StoreBuilder<'_> {
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
         let mut writer = None;
-        let open = |range| Versions::of_tables(tables, range);
-        lost_keys::find(open, &|_| true, lost, &mut |key| {
-            let lost_keys::LostKey::Older(version) = key else { return Ok(()) };
-            if let Some(seqno) = delete_at {
-                let table = self.table(&mut writer, (Level(0), &[]), true)?;
-                table.add(version.key, Trailer::new(seqno, ValueKind::Delete), &[])?;
-            }
-            visit(version)
+        amend(tables, &mut |key, value| {
+            let tombstone = (ValueKind::Delete, Default::default());
+            let (kind, stored) = value.map_or(tombstone, |(value, it)| it.stored(value));
+            self.table(&mut writer, (Level(0), &[]), true)?.add(
+                key,
+                Trailer::new(seqno, kind),
+                &stored,
+            )
         })?;
         let Some(writer) = writer else { return Ok(false) };
         self.tables.push((Level(0), writer.finish()?));

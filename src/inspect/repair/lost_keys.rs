@@ -18,7 +18,7 @@ use crate::inspect::log_history::old_logs;
 use crate::inspect::table::filter_of;
 use crate::inspect::versions::{DeadReason, KeyRange, KeyVersion, LastKey, VersionQuery, Versions};
 use crate::inspect::view::{StoreTable, StoreView};
-use crate::types::{Level, SeqNo};
+use crate::types::{FileId, Level, SeqNo};
 use crate::vfs::Vfs;
 
 /// A key whose last change may have been in a lost part of an SSTable.
@@ -41,22 +41,32 @@ pub enum LostKey<'a> {
 /// A key range in which an SSTable may have lost versions.
 #[derive(Debug)]
 pub(super) struct LostRange {
+    /// An index into the plan's losses.
+    pub(super) loss: usize,
+    /// The SSTable's id.
+    pub(super) table: FileId,
     /// The first key of the range.
-    first: Vec<u8>,
+    pub(super) first: Vec<u8>,
     /// The last key of the range, inclusive.
-    last: Vec<u8>,
+    pub(super) last: Vec<u8>,
+    /// A lower bound on the sequence numbers of the lost versions.
+    pub(super) oldest: SeqNo,
     /// An upper bound on the sequence numbers of the lost versions.
-    newest: SeqNo,
+    pub(super) newest: SeqNo,
     /// The SSTable's level. Versions in the levels above it are newer.
-    level: Level,
+    pub(super) level: Level,
     /// The SSTable's Bloom filter, which also covers the lost keys. It rules out most keys of a
     /// wide range.
     filter: Option<Arc<Filter>>,
 }
 
 impl LostRange {
+    pub(super) fn keys(&self) -> KeyRange {
+        KeyRange { from: Some(self.first.clone()), to: Some([&self.last, &[0][..]].concat()) }
+    }
+
     /// Whether the SSTable may have contained `key`, which must be in the range.
-    fn may_hold(&self, key: &[u8]) -> bool {
+    pub(super) fn may_hold(&self, key: &[u8]) -> bool {
         self.filter.as_ref().is_none_or(|it| it.may_contain(bloom_filter::hash(key)))
     }
 
@@ -124,7 +134,7 @@ impl RepairPlan {
         let tables = state.into_iter().flat_map(State::tables).chain(left);
         let tables: BTreeMap<_, _> = tables.map(|(level, it)| (it.number, (level, it))).collect();
         let (mut lost, mut filters) = (Vec::new(), BTreeMap::new());
-        for loss in &self.losses {
+        for (index, loss) in self.losses.iter().enumerate() {
             let table = tables.get(&number_of(&loss.path));
             let (Some((level, meta)), Some((first, last))) = (table, &loss.keys) else { continue };
             let first = match (first, loss.offset) {
@@ -133,7 +143,6 @@ impl RepairPlan {
                 (Some(first), None) => first.clone(),
                 (None, _) => meta.smallest.user.clone(),
             };
-            let (last, newest, level) = (last.clone(), meta.max_seqno, *level);
             let filter = filters.entry(meta.number).or_insert_with(|| {
                 // Trust the Bloom filter only if the SSTable's corruption is limited to data
                 // blocks.
@@ -142,7 +151,16 @@ impl RepairPlan {
                 let filter = filter_of(&*table.file, meta.id)?;
                 (!self.findings.iter().any(is_worse)).then(|| Arc::new(filter))
             });
-            lost.push(LostRange { first, last, newest, level, filter: filter.clone() });
+            lost.push(LostRange {
+                loss: index,
+                table: meta.id,
+                first,
+                last: last.clone(),
+                oldest: meta.min_seqno,
+                newest: meta.max_seqno,
+                level: *level,
+                filter: filter.clone(),
+            });
         }
         lost.sort_by(|a, b| a.first.cmp(&b.first));
         lost

@@ -63,7 +63,11 @@ pub(super) fn nearest<E: From<Error>>(
 
 /// Determines whether a copy is a past state of the store, and records in `copy` which manifest
 /// edit it corresponds to.
-fn locate(view: &StoreView, copy: &mut TableSet, own: OwnFiles<'_>) -> Result<CopyRelation> {
+pub(super) fn locate(
+    view: &StoreView,
+    copy: &mut TableSet,
+    own: OwnFiles<'_>,
+) -> Result<CopyRelation> {
     let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
     if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
         copy.edits = tree.edit;

@@ -93,7 +93,7 @@ impl TableSet {
 pub(super) struct PastValue<'v> {
     pub(super) value: Option<(&'v [u8], Attributes)>,
     pub(super) seqno: SeqNo,
-    until: SeqNo,
+    pub(super) until: SeqNo,
 }
 
 impl<'v> PastValue<'v> {

@@ -9,6 +9,10 @@
 //! - hold exactly the old content if only `CURRENT` and manifests are corrupt, or if the report
 //!   lists no loss;
 //! - otherwise differ only in keys that the report lists as possibly lost.
+//!
+//! Each corrupt store is also repaired with backups of its history; see [`fill`].
+
+mod fill;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -21,6 +25,7 @@ use super::damage::kinds::{self, DamageKind, DamagedFile};
 use super::damage::{self, extents};
 use crate::format::batch::TIME_KEY;
 use crate::inspect::repair::{self, RepairPlan};
+use crate::inspect::view::StoreView;
 use crate::lab::model::counts::counts;
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::{Oracle, Pairs, Violation, content_of, ensure, expect_ok};
@@ -60,12 +65,30 @@ counts! {
     }
 }
 
+/// [`RepairCounts`], and the totals of the repairs with backups.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
+pub(crate) struct SweepCounts {
+    #[serde(flatten)]
+    pub repairs: RepairCounts,
+    #[serde(flatten)]
+    pub fills: fill::FillCounts,
+}
+
+impl std::ops::AddAssign for SweepCounts {
+    fn add_assign(&mut self, other: SweepCounts) {
+        self.repairs += other.repairs;
+        self.fills += other.fills;
+    }
+}
+
 /// The disk and the oracle at one point of a history.
 struct DiskImage {
     disk: SimVfs,
     oracle: Oracle,
     /// The files after each earlier step.
     older: Vec<StoreFiles>,
+    /// The backups that were made after some of the earlier steps.
+    backups: Vec<StoreView>,
 }
 
 /// Corrupts the disk images of a history in many ways, and checks the repair of each.
@@ -73,7 +96,12 @@ struct DiskImage {
 /// # Errors
 /// The first repair that violated a guarantee.
 pub fn sweep(setup: &TestCase) -> Result<RepairCounts, Box<Artifact>> {
-    let mut counts = RepairCounts::default();
+    sweep_with_fills(setup).map(|counts| counts.repairs)
+}
+
+/// Like [`sweep`], with more counts.
+pub(crate) fn sweep_with_fills(setup: &TestCase) -> Result<SweepCounts, Box<Artifact>> {
+    let mut counts = SweepCounts::default();
     let failed = |case, broken| FaultScenario::Repair { case }.failed(setup, broken);
     for (number, image) in (0u64..).zip(disk_images(setup).map_err(|broken| failed(0, broken))?) {
         for case in number * CASES_PER_IMAGE..(number + 1) * CASES_PER_IMAGE {
@@ -90,7 +118,7 @@ pub fn sweep(setup: &TestCase) -> Result<RepairCounts, Box<Artifact>> {
 pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
     let scenes = disk_images(setup)?;
     let Some(image) = scenes.get((case / CASES_PER_IMAGE) as usize) else { return Ok(()) };
-    run_case(setup, image, case, &mut RepairCounts::default())
+    run_case(setup, image, case, &mut SweepCounts::default())
 }
 
 /// Runs a history, and returns its disk images: at sampled crash points, after a final kill, and
@@ -98,22 +126,39 @@ pub fn run(setup: &TestCase, case: u64) -> Result<(), Violation> {
 fn disk_images(setup: &TestCase) -> Result<Vec<DiskImage>, Violation> {
     let mut runner = HistoryRunner::opened(setup)?;
     let (oracle, rng) = (Arc::clone(&runner.oracle), SeededRng::new(setup.seed, 0x4e9a));
-    let sampler = ImageSampler { oracle, rng, passed: 0, older: Vec::new(), images: Vec::new() };
+    let sampler = ImageSampler {
+        oracle,
+        rng,
+        passed: 0,
+        older: Vec::new(),
+        backups: Vec::new(),
+        images: Vec::new(),
+    };
     let sampler = Arc::new(Mutex::new(sampler));
     let passing = Arc::clone(&sampler);
     runner.watch(move |disk, _| {
         let sampler = Arc::clone(&passing);
         disk.set_observer(Box::new(move |_, disk| sampler.lock().sample(disk)));
     });
-    for step in &setup.steps {
+    let mut schedule = SeededRng::new(setup.seed, 0xbac4);
+    for (number, step) in (1..).zip(&setup.steps) {
         runner.step(step)?;
         let files = store_files(&runner.vfs);
         sampler.lock().older.push(files);
+        if schedule.below(if number == setup.steps.len() { 2 } else { 6 }) == 0 {
+            let backup = fill::back_up(setup, &runner)?;
+            sampler.lock().backups.push(backup);
+        }
     }
     runner.vfs.clear_observer();
     let ends = [runner.killed(), runner.closed()?];
-    let ImageSampler { older, images, .. } = &mut *sampler.lock();
-    images.extend(ends.map(|(disk, oracle)| DiskImage { disk, oracle, older: older.clone() }));
+    let ImageSampler { older, backups, images, .. } = &mut *sampler.lock();
+    images.extend(ends.map(|(disk, oracle)| DiskImage {
+        disk,
+        oracle,
+        older: older.clone(),
+        backups: backups.clone(),
+    }));
     Ok(std::mem::take(images))
 }
 
@@ -123,6 +168,7 @@ struct ImageSampler {
     rng: SeededRng,
     passed: u64,
     older: Vec<StoreFiles>,
+    backups: Vec<StoreView>,
     images: Vec<DiskImage>,
 }
 
@@ -144,7 +190,8 @@ impl ImageSampler {
             }
             _ => disk.kill(),
         };
-        let image = DiskImage { disk, oracle, older: self.older.clone() };
+        let image =
+            DiskImage { disk, oracle, older: self.older.clone(), backups: self.backups.clone() };
         match self.images.get_mut(place) {
             Some(old) => *old = image,
             None => self.images.push(image),
@@ -185,7 +232,7 @@ fn run_case(
     setup: &TestCase,
     image: &DiskImage,
     case: u64,
-    counts: &mut RepairCounts,
+    counts: &mut SweepCounts,
 ) -> Result<(), Violation> {
     let files = store_files(&image.disk);
     if !files.contains_key(&Path::new(DIR).join("CURRENT")) {
@@ -208,15 +255,19 @@ fn run_case(
     if store_files(&disk) == files {
         return Ok(());
     }
-    counts.rounds += 1;
+    counts.repairs.rounds += 1;
     let floors =
         cases.iter().map(|case| damage::min_batches(case, FRAME_SIZE_MAX, &files, &image.oracle));
     let floor = floors.min().unwrap_or_default();
     let only_metadata = cases.iter().all(|case| is_metadata(&case.path));
-    check_repair(setup, &disk, &image.oracle, (floor, only_metadata), counts).map_err(|broken| {
-        let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
-        Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
-    })
+    let repaired =
+        check_repair(setup, &disk, &image.oracle, (floor, only_metadata), &mut counts.repairs);
+    repaired.and_then(|()| fill::check(setup, &disk, image, floor, &mut counts.fills)).map_err(
+        |broken| {
+            let cases: Vec<String> = cases.iter().map(DamagedFile::to_string).collect();
+            Violation::new(format!("({}) {}", cases.join(", "), broken.expected), broken.found)
+        },
+    )
 }
 
 fn check_repair(
@@ -314,15 +365,20 @@ mod tests {
     /// result occurs.
     #[test]
     fn repairs_hide_nothing_and_bring_nothing_back() {
-        let mut all = RepairCounts::default();
+        let mut all = SweepCounts::default();
         for seed in 0..by_tier(1, 60) {
             let setup = TestCase::churning(seed);
-            match sweep(&setup) {
+            match sweep_with_fills(&setup) {
                 Ok(counts) => all += counts,
                 Err(violation) => panic!("{violation:#?}\n{}", violation.to_json()),
             }
         }
         println!("{all:?}");
+        let SweepCounts { repairs: all, fills } = all;
+        assert!(
+            fills.filled > by_tier(0, 50) && fills.uncertain_keys >= by_tier(0, 10),
+            "{fills:?}"
+        );
         assert!(
             all.whole > by_tier(0, 100)
                 && all.reported > by_tier(0, 100)

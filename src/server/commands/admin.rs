@@ -320,8 +320,9 @@ fn back_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if !dir.is_absolute() {
         return refuse("ERR the directory must be an absolute path");
     }
-    if let Some(why) = server.node.get().and_then(|node| node.detailed_status()?.staleness()) {
-        tracing::warn!(why, "the backup may lack recent writes of the cluster");
+    let staleness = server.node.get().map_or(Ok(None), Replica::prepare_full_read);
+    if let Some(why) = staleness.or_else(|why| refuse(format!("LOADING {why}")))? {
+        tracing::warn!(%why, "the backup may lack recent writes of the cluster");
     }
     let made = BackupDir::open(dir, &server.dir)
         .and_then(|backups| backups.make(&server.db, Some(&CheckOptions::default())))?;

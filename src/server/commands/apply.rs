@@ -1,15 +1,17 @@
-//! `APPLY`: the operations of `beach apply`, `beach load` and `POST /v1/batch`, one per command.
+//! `APPLY`: the operations of the command line and of `POST /v1/batch`, one per command.
 
+use super::ranges::check_reply_size;
 use super::*;
 use crate::Error;
-use crate::operation::{BatchTransaction, Executed, execute};
+use crate::operation::{self, BatchTransaction, Executed, Keys, ReadView, execute};
+use crate::server::failure::{Failure, FailureKind};
 
 const OPERATION: Family = Family { group: "generic", flags: 0, keys: (2, 2, 1) };
 
 /// The commands of this group.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::group_of("generic", "apply", "The operations of beach apply", &[
+    Command::group_of("generic", "apply", "The operations of the command line", &[
         OPERATION.command(WRITE | GROWS, ("apply|put", "key value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]"), apply, "Runs the operation put"),
         OPERATION.command(WRITE | GROWS, ("apply|append", "prefix value [TAG tag] [PX milliseconds | PXAT unix-time-milliseconds]"), apply, "Runs the operation append"),
         OPERATION.command(WRITE | GROWS, ("apply|incr", "key increment"), apply, "Runs the operation incr"),
@@ -17,12 +19,24 @@ pub(crate) const COMMANDS: &[Command] = &[
         OPERATION.command(WRITE, ("apply|del", "key"), apply, "Runs the operation del"),
         OPERATION.with_keys((2, 3, 1)).command(WRITE, (DEL_RANGE, "from [to]"), apply, "Runs the operation del_range"),
         OPERATION.command(WRITE | GROWS, ("apply|reserve", "prefix number"), apply, "Makes an append log continue after this number, or a higher one"),
+        OPERATION.command(WRITE, ("apply|expire", "key [milliseconds]"), apply, "Sets or removes the TTL of a key, as beach expire does"),
+        OPERATION.with_keys((2, 3, 1)).command(WRITE, ("apply|rename", "key newkey [NX]"), apply, "Renames a key, as beach rename does"),
+        OPERATION.command(WRITE, (DEL_MATCH, "pattern"), apply, "Deletes the keys that match a pattern, and returns their number"),
+        OPERATION.with_keys((2, 3, 1)).command(READ | ORDERED, (ANY, "from [to]"), apply, "Returns whether a range has a key"),
+        OPERATION.with_keys((3, -1, 1)).command(READ | VALUES | NO_MULTI | NO_SCRIPT, ("apply|get", "keyspace key [key ...]"), get, "Returns values of any tag from one snapshot, with their expiry times and tags"),
+        OPERATION.with_keys(NO_KEY).command(0, (BEGIN, ""), |call| call.reply.ok().finish(), "Inside MULTI, works like ATOMIC, but makes EXEC describe a failure in JSON"),
         OPERATION.with_keys(NO_KEY).command(LOADING | STALE, ("apply|help", ""), help, "Lists these commands"),
     ]),
 ];
 
-/// The command whose arguments are a range of keys.
+/// The command that deletes a range of keys.
 pub(crate) const DEL_RANGE: &str = "apply|del_range";
+/// The command that checks a range of keys.
+pub(crate) const ANY: &str = "apply|any";
+/// The command whose argument is a pattern.
+pub(crate) const DEL_MATCH: &str = "apply|del_match";
+/// The command that makes a transaction atomic, and its error typed.
+pub(super) const BEGIN: &str = "apply|begin";
 
 fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let name = call.command.name.trim_start_matches("apply|");
@@ -31,9 +45,70 @@ fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
         Ok(Executed::Done) => call.reply.ok().finish(),
         Ok(Executed::Unmet) => refuse(UNMET),
         Ok(Executed::Key(key)) => call.reply.bulk(key).finish(),
-        Ok(Executed::Sum(sum)) => call.reply.integer(sum).finish(),
+        Ok(Executed::Number(number)) => call.reply.integer(number).finish(),
         Err(RequestError::Store(Error::InvalidArgument(why))) => Err(RequestError::plain(why)),
         Err(other) => Err(other),
+    }
+}
+
+/// `APPLY GET`. The reply is the time, whether the keyspace exists, and an element for each key:
+/// null, or the value, its expiry time and its tag.
+///
+/// The keyspace is an argument, because `KEYSPACE` would wait for the running transaction.
+fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let not_served = || Failure { command: None, kind: FailureKind::NotServed };
+    let database = call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
+    let has_keyspace = database.is_some_and(|it| call.data.keyspace(it).is_some());
+    let keys: Vec<&[u8]> = call.args.from(3).collect();
+    let mut view = ServedView { data: call.data, database, is_too_large: false };
+    let found = operation::look_up(&mut view, &keys);
+    if view.is_too_large {
+        return Err(not_served().into());
+    }
+    let found = found.map_err(|error| Failure::reply_for(error, None, call.session))?;
+    call.reply.array(2 + keys.len()).bulk(found.now_ms.to_string()).flag(has_keyspace);
+    for found in found.values {
+        call.data.count_read(found.is_some());
+        let Some((value, Attributes { expires_ms, tag })) = found else {
+            call.reply.null();
+            continue;
+        };
+        let expires_ms = expires_ms.map(|ms| ms.to_string());
+        call.reply.array(3).bulk(value).bulk_or_null(expires_ms).integer(tag.into());
+    }
+    Ok(())
+}
+
+/// One keyspace, as the running command sees it.
+struct ServedView<'a, 'd> {
+    data: &'a mut Dataset<'d>,
+    /// The keyspace's database, or `None` if the server has never seen its name.
+    database: Option<usize>,
+    /// Whether the values have exceeded the size limit of a reply.
+    is_too_large: bool,
+}
+
+impl ReadView for ServedView<'_, '_> {
+    type Error = RequestError;
+
+    fn get_all(&mut self, keys: &[&[u8]]) -> Result<Vec<Option<Value>>, RequestError> {
+        let Some(database) = self.database else { return Ok(vec![None; keys.len()]) };
+        let mut size = 0;
+        let get = |key: &&[u8]| {
+            let value = self.data.get(database, key)?;
+            size += value.as_ref().map_or(0, |value| value.len());
+            check_reply_size(size).inspect_err(|_| self.is_too_large = true)?;
+            Ok(value)
+        };
+        keys.iter().map(get).collect()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.data.now_ms()
+    }
+
+    fn ahead_ms(&self) -> u64 {
+        self.data.ahead_ms()
     }
 }
 
@@ -61,6 +136,21 @@ impl BatchTransaction for CommandContext<'_, '_> {
 
     fn delete_range(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<(), RequestError> {
         self.data.delete_range(self.session.database, from, to.unwrap_or_default())
+    }
+
+    fn keys(&mut self, from: &[u8], to: Option<&[u8]>) -> Result<Keys, RequestError> {
+        // A scan has no bound, so it must not run on the thread that answers the readers.
+        if self.data.is_inline {
+            return Err(RequestError::TooExpensive);
+        }
+        let pairs = self.data.range(self.session.database, from, to.unwrap_or_default());
+        // The scan reads from disk inside the transaction, so a dry run would only repeat its work.
+        let count_max = if self.data.is_dry_run { 0 } else { usize::MAX };
+        Ok(Box::new(pairs.take(count_max).map(|pair| Ok(pair?.0))))
+    }
+
+    fn check_room(&self) -> Result<(), RequestError> {
+        self.data.check_room_for_deletes()
     }
 
     fn append(

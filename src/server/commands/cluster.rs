@@ -1,5 +1,7 @@
 //! The `RAFT` commands, which inspect and change the server's cluster.
 
+use std::time::Duration;
+
 use super::*;
 use crate::cluster::{MemberChange, Replica};
 
@@ -13,6 +15,7 @@ const RAFT: Family = Family { group: "cluster", flags: LOADING | STALE, keys: NO
 pub(crate) const COMMANDS: &[Command] = &[
     Command::group_of("cluster", "raft", "The cluster that the server belongs to", &[
         RAFT.command(NO_SCRIPT | DANGEROUS, ("raft|status", ""), status, "Returns this server's view of the cluster, as JSON"),
+        RAFT.command(NO_SCRIPT | NO_MULTI | SLOW, ("raft|catchup", "milliseconds"), catch_up, "Waits up to this long, and at most a minute, until this server has applied every acknowledged write"),
         RAFT.command(CHANGE, ("raft|promote", "node"), |call| change(call, MemberChange::Promote), "Makes a server a voting member without waiting for its automatic promotion"),
         RAFT.command(CHANGE, ("raft|remove", "node"), |call| change(call, MemberChange::Remove), "Removes a server from the cluster permanently"),
         RAFT.command(CHANGE, ("raft|transfer", "node"), |call| change(call, MemberChange::Transfer), "Makes another server the leader"),
@@ -32,6 +35,12 @@ fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let status =
         node(call)?.detailed_status().and_then(|status| serde_json::to_string(&status).ok());
     call.reply.bulk_or_null(status).finish()
+}
+
+fn catch_up(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let limit = Duration::from_millis(call.integer(2)?.clamp(0, 60_000).unsigned_abs());
+    node(call)?.catch_up(limit).or_else(|why| refuse(format!("STALE {why}")))?;
+    call.reply.ok().finish()
 }
 
 fn isolate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {

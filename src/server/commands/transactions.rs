@@ -2,6 +2,7 @@
 
 use super::ranges::check_reply_size;
 use super::*;
+use crate::server::failure::Failure;
 
 const TRANSACTION: Family =
     Family { group: "transactions", flags: NO_SCRIPT | LOADING | STALE, keys: NO_KEY };
@@ -66,9 +67,13 @@ fn run_queued(
     }
     call.reply.array(queue.count);
     let begin = call.reply.size();
-    let (mut number, mut is_atomic) = (0, false);
+    let mut number = 0;
+    let mut is_atomic = false;
+    let mut is_typed = false;
     queue.each(|command, args| {
-        (number, is_atomic) = (number + 1, is_atomic || command.name == ATOMIC);
+        number += 1;
+        is_typed |= command.name == apply::BEGIN;
+        is_atomic |= is_typed || command.name == ATOMIC;
         let reply = Reply::new(call.reply.output(), call.session.is_resp3);
         let mut call =
             CommandContext { args, data: call.data, session: call.session, reply, command };
@@ -84,6 +89,8 @@ fn run_queued(
             }
         };
         match is_atomic || command.name == EXPECT {
+            true if is_typed => attempt(&mut call)
+                .map_err(|why| Failure::reply_for(why, Some(number), call.session)),
             true => attempt(&mut call)
                 .or_else(|why| refuse(format!("{UNDONE}{number}: {}", why.into_text()?))),
             false => call.run_and_reply(attempt),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http_body_util::channel::{SendError, Sender};
 use hyper::body::{Bytes, Incoming};
+use hyper::header::HeaderValue;
 use hyper::{Request, StatusCode};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
@@ -56,6 +57,7 @@ impl HttpClient<'_> {
         // Use a new connection: the previous one may have been forwarded to the cluster's leader.
         let mut conn = self.log_in(request.headers().get(hyper::header::AUTHORIZATION)).await?;
         check_reply(conn.call(&["CHANGES"]).await?)?;
+        let is_stale = block_in_place(|| catch_up(self.state))?;
         let feed = block_in_place(|| {
             self.state.server.with(|it| ChangeLines::since(&it.db, since.as_deref()))
         });
@@ -64,7 +66,10 @@ impl HttpClient<'_> {
         let mut consumer = ChangeConsumer { state, peer, conn, feed, follows };
         // Read before sending the status, because the position may no longer be available.
         let first = consumer.read().await?;
-        let (mut out, response) = streamed("application/x-ndjson");
+        let (mut out, mut response) = streamed("application/x-ndjson");
+        if is_stale {
+            response.headers_mut().insert("beach-stale", HeaderValue::from_static("true"));
+        }
         tokio::spawn(async move {
             match consumer.run(first, &mut out).await {
                 Some(Ok(())) => finish(Vec::new(), out).await,
@@ -184,6 +189,21 @@ async fn send_lines(
 async fn probe_due(peer: &ClientHandle) {
     peer.read_closed().await;
     sleep(PROBE_INTERVAL).await;
+}
+
+/// Lets a cluster member catch up with its leader, and returns whether it may still lack recent
+/// writes. Fails if the member has no data yet.
+fn catch_up(state: &ListenerState) -> Result<bool, HttpError> {
+    let caught_up = state.server.with(|server| {
+        let Some(node) = server.node.get() else { return Ok(false) };
+        let unavailable =
+            |why: &str| HttpError::Status(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
+        let is_stale = node.prepare_full_read().map_err(unavailable)?.is_some();
+        // The change feed has only durable writes.
+        server.db.sync()?;
+        Ok(is_stale)
+    });
+    caught_up.unwrap_or(Err(Error::Closed.into()))
 }
 
 /// Whether this server is a cluster member that has had no leader for some time.

@@ -18,7 +18,7 @@ use super::{
 use crate::operation::{
     BatchEnd, Conditions, Operation, OperationResult, PendingBatch, parse_operation,
 };
-use crate::server::batch::QueuedBatch;
+use crate::server::batch::{Dialect, QueuedBatch};
 use crate::server::body_memory::{MemoryPermit, SHARES};
 use crate::server::client_socket::{PAUSE_MAX, RECHECK_INTERVAL};
 use crate::server::dataset::STRING_SIZE_MAX;
@@ -133,7 +133,8 @@ async fn commit(
     conn: &mut AsyncRespClient,
     batch: &PendingBatch,
 ) -> Result<BatchEnd, HttpError> {
-    let mut queued = match QueuedBatch::new(batch) {
+    // During a rolling upgrade, the leader may be older than this server.
+    let mut queued = match QueuedBatch::new(batch, Dialect::Compatible) {
         Ok(queued) => queued,
         Err(refused) => return Ok(refused),
     };

@@ -121,6 +121,7 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
     run(&["put", "\\xff", "\\xff", "--enc", "escape"], "");
     run(&["put", "a", "1", "--if-absent"], "");
     run(&["incr", "n"], "");
+    run(&["del", "--dry-run", "a", "\\xff", "--enc", "escape"], "");
     run(&["flush"], "");
     run(&["apply", "--ack"], &operation("b", "2"));
     let expiring = r#"{"op":"put","key":"t","value":"1","tag":7,"expires_ms":9999999999999}"#;
@@ -225,6 +226,8 @@ fn every_field_is_documented_and_every_documented_field_is_printed() {
         ("scan", "proposed") | ("tour", "output") => false,
         // The tests of browser storage print this field.
         ("scan", _) if name == "undecoded" => false,
+        // The tests of clusters print this field.
+        _ if name == "stale" => false,
         (verb, _) => name != "engine" && !INSPECTING.contains(&verb),
     };
     let documented = documented();

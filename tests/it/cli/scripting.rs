@@ -168,7 +168,7 @@ fn del_deletes_and_counts_the_keys_that_match() {
         place.run(["del", "--match", "a:*:old"]).expect(0).prints("").stderr_has("deleted 2 keys");
         place.run(["del", "--match", "*old"]).expect(0).stderr_has("deleted 0 keys");
         place.run(["--in", "nobody", "del", "--match", "*"]).expect(0).stderr_has("deleted 0 keys");
-        place.run(["--in", "users", "del", "--match", "*"]).expect(0).stderr_has("deleted 1 key\n");
+        place.run(["--in", "users", "del", "--match", "*"]).expect(0).stderr_has("deleted 1 key;");
         place.run(["scan", "--keys-only"]).expect(0).prints("a:2:new\n");
     });
 }

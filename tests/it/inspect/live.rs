@@ -171,7 +171,12 @@ fn there_is_no_false_alarm_beside_a_busy_writer() {
     let (flushes, compactions, rounds) = thread::scope(|scope| {
         let writer = scope.spawn(|| write_until(&over, &dir));
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            for n in 0..openings {
+            // An optimised build finishes its openings before the writer has changed many files.
+            let needs_more_files = || {
+                let jobs = Db::open_read_only(&dir).map(|db| db.stats().lifetime);
+                !writer.is_finished() && !jobs.is_ok_and(|it| it.flushes > 20 && it.compactions > 5)
+            };
+            for n in (0..).take_while(|n| *n < openings || needs_more_files()) {
                 let read = match n % 4 {
                     0 => check_whole(&OsVfs, &dir),
                     1 => read_view(&OsVfs, &dir),

@@ -80,33 +80,15 @@ fn keys_that_may_be_outdated_are_listed() {
     );
 }
 
-/// The store has 13 operations. `--leave-out-older` adds another one, but only to the copy.
-#[test]
-fn the_suggested_rewind_has_the_last_seqno_of_the_corrupt_store() {
-    let beach = damaged();
-    for line in [
-        "repair sand -o a",
-        "repair sand -o b --pretty",
-        "repair sand -o c --leave-out-older",
-        "repair sand -o d --leave-out-older --pretty",
-    ] {
-        let ran = beach.run(BEACH, &line.split(' ').collect::<Vec<_>>());
-        let text = ran.out + &ran.err;
-        assert!(text.contains("rewind --in default --to-seq 13 |"), "{line}: {text}");
-    }
-}
-
 /// Runs the command that `repair` suggests. The retained WAL has everything that the SSTable lost,
 /// including deletes.
 #[test]
 fn lost_writes_are_recovered_from_retained_wals() {
     let beach = damaged();
     let ran = beach.run(BEACH, &["--db", "sand", "repair", "-o", "new"]);
-    let hint = ran.err.lines().last().expect("a hint");
-    // Write times have a resolution of one second.
-    std::thread::sleep(std::time::Duration::from_millis(2100));
+    let (_, hint) = ran.err.split_once("\nrun: ").expect("a hint");
     Command::new("sh").args(["-c", hint]).current_dir(beach.home()).assert().success();
-    let differences = beach.run(BEACH, &["diff", "sound", "new"]);
+    let differences = beach.run(BEACH, &["diff", "sound", "new-filled"]);
     assert_eq!((differences.code, differences.out.as_str()), (0, ""), "{hint}");
 }
 

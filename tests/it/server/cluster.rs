@@ -2,6 +2,7 @@
 //! them.
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
+mod commands;
 mod health;
 mod scripts;
 
@@ -22,6 +23,9 @@ use crate::server::http::http_call;
 use crate::server::{Connection, ServerProcess, free_port, until};
 use crate::support::process::Command;
 
+/// An election timeout that a busy machine does not reach.
+const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
+
 /// A cluster whose stores are `n1`, `n2` and so on, in one temporary directory.
 struct TestCluster {
     home: tempfile::TempDir,
@@ -31,11 +35,23 @@ struct TestCluster {
 
 impl TestCluster {
     fn new(count: usize) -> TestCluster {
-        let home = tempfile::tempdir().expect("a directory");
-        let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
+        let mut servers = TestCluster::empty();
         (0..count).for_each(|_| servers.join());
         servers.wait_for_voters(count);
         servers
+    }
+
+    /// Like [`TestCluster::new`], but the leader does not change by itself, even on a busy machine.
+    fn stable(count: usize) -> TestCluster {
+        let mut servers = TestCluster::empty();
+        (0..count).for_each(|_| servers.join_with(&PATIENT));
+        servers.wait_for_voters(count);
+        servers
+    }
+
+    fn empty() -> TestCluster {
+        let home = tempfile::tempdir().expect("a directory");
+        TestCluster { home, peer_ports: Vec::new(), running: Vec::new() }
     }
 
     fn dir(&self, number: usize) -> PathBuf {
@@ -45,12 +61,16 @@ impl TestCluster {
     /// Starts a new server with the next node number. The first server bootstraps the cluster, and
     /// the others join it.
     fn join(&mut self) {
+        self.join_with(&[]);
+    }
+
+    fn join_with(&mut self, options: &[&str]) {
         self.peer_ports.push(free_port());
         self.running.push(None);
         let number = self.running.len();
         let first = format!("127.0.0.1:{}", self.peer_ports[0]);
         let how = if number == 1 { vec!["--bootstrap"] } else { vec!["--join", &first] };
-        self.start(number, &[&["--node", &number.to_string()], &how[..]].concat());
+        self.start(number, &[&["--node", &number.to_string()], &how[..], options].concat());
     }
 
     fn start(&mut self, number: usize, words: &[&str]) {
@@ -141,7 +161,9 @@ fn three_servers_serve_the_same_data() {
     assert_eq!(client.call(&["MULTI"]), "+OK\r\n");
     assert_eq!(client.call(&["INCR", "n"]), "+QUEUED\r\n");
     assert_eq!(client.call(&["EXEC"]), "*1\r\n:1\r\n");
-    assert_eq!(servers.beach(2, &["get", "n"]), (0, "1\n".to_owned(), String::new()));
+    // A command fails with status 5 if the leader changes meanwhile.
+    let got = until("a reply", || Some(servers.beach(2, &["get", "n"])).filter(|ran| ran.0 != 5));
+    assert_eq!(got, (0, "1\n".to_owned(), String::new()));
     let leader = servers.leader();
     let figures = servers.call(leader, &["METRICS"]);
     assert!(figures.contains("beachdb_raft_leads 1\n"), "{figures}");
@@ -157,8 +179,7 @@ fn three_servers_serve_the_same_data() {
 /// A single server's store becomes the first of a cluster, and servers that join get all of its data.
 #[test]
 fn existing_data_is_replicated_to_servers_that_join() {
-    let home = tempfile::tempdir().expect("a directory");
-    let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
+    let mut servers = TestCluster::empty();
     for words in [&["put", "old", "1"][..], &["--in", "users", "put", "ada", "2"]] {
         assert_eq!(servers.beach(1, words).0, 0);
     }
@@ -219,8 +240,7 @@ fn an_expired_key_stays_expired_after_a_failover() {
 /// current leader's system clock.
 #[test]
 fn expiry_times_use_the_clock_of_the_current_leader() {
-    let home = tempfile::tempdir().expect("a directory");
-    let mut servers = TestCluster { home, peer_ports: Vec::new(), running: Vec::new() };
+    let mut servers = TestCluster::empty();
     let db = Db::open(servers.dir(1)).expect("a store");
     let now_ms = db.now_ms();
     let ahead = WriteBatch::new().set_time(now_ms + 86_400_000).clone();
@@ -292,7 +312,7 @@ fn servers_authenticate_each_other_with_certificates() {
     fs::write(file("secret"), "tide\n").expect("written");
     let [cert, key, secret] = ["peers.pem", "peers.key", "secret"].map(file);
     let known = ["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert];
-    let guarded = [&known[..], &["--password-file", &secret]].concat();
+    let guarded = [&known[..], &["--password-file", &secret], &PATIENT].concat();
     let peer_ports = vec![free_port(), free_port()];
     let first = format!("127.0.0.1:{}", peer_ports[0]);
     let mut servers = TestCluster { home, peer_ports, running: vec![None, None] };

@@ -30,7 +30,7 @@ struct RangeTables {
 pub(in crate::cli::commands) fn lsm(
     args: &Args,
     options: &RangeArgs,
-    kind: &StoreKind,
+    kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
     let range = range::of(args, options, None)?;
@@ -291,7 +291,7 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
         let (bytes, density) = (size(meta.size), density(meta.size, meta.raw_bytes));
         let keys = keys(out, &meta.smallest.user, &meta.largest.user);
         // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
-        let ending = if out.engine.is_some() { "" } else { ".sst" };
+        let ending = if out.source.engine.is_some() { "" } else { ".sst" };
         table.row(format_args!(
             "{number}{ending}\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t\
              {min_seqno}..{max_seqno}\t{keys}"

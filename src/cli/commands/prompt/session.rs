@@ -1,10 +1,12 @@
 //! The state of a prompt or script, and the commands that exist only there: `use` and `help`.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 
 use crate::Keyspace;
+use crate::cli::args::ignored::IgnoredOption;
 use crate::cli::args::{self, definition, help};
-use crate::cli::commands::takes_keyspace;
+use crate::cli::table::{Command, GlobalOption};
 use crate::cli::{Args, CliResult, CommandError, Output};
 
 /// The spellings of the option that selects a keyspace.
@@ -20,6 +22,8 @@ pub(super) struct Session {
     /// The program's name and its options, except the keyspace.
     words: Vec<OsString>,
     pub(super) keyspace: Option<String>,
+    /// The warnings that earlier lines have got.
+    ignored: HashSet<IgnoredOption>,
 }
 
 impl Session {
@@ -34,7 +38,7 @@ impl Session {
                 given.next();
             }
         }
-        Session { words, keyspace: args.store.keyspace.clone() }
+        Session { words, keyspace: args.store.keyspace.clone(), ignored: HashSet::new() }
     }
 
     /// Returns the complete command line for a line of input. Returns `None` if the line is empty,
@@ -71,15 +75,20 @@ impl Session {
 
     /// Parses a complete command line. A command that works on keys gets the session's keyspace,
     /// unless the line names another.
-    pub(super) fn parse(&self, words: Vec<OsString>) -> Result<Args, clap::Error> {
+    pub(super) fn parse(&mut self, words: Vec<OsString>) -> Result<Args, clap::Error> {
         let mut args = args::parse_beach(words)?;
         if let Some(name) = &self.keyspace
             && args.store.keyspace.is_none()
-            && args.verb.as_ref().is_none_or(takes_keyspace)
+            && args
+                .verb
+                .as_ref()
+                .is_none_or(|it| Command::of(it).row().uses(GlobalOption::Keyspace))
         {
             args.words.insert(1, format!("--keyspace={name}").into());
             args.store.keyspace = Some(name.clone());
         }
+        // The session itself needs `--db`, even if this command does not.
+        args.ignored.retain(|it| it.option != GlobalOption::Db && self.ignored.insert(it.clone()));
         Ok(args)
     }
 

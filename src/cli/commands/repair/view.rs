@@ -6,15 +6,15 @@ use std::path::Path;
 use textwrap::core::display_width;
 
 use super::{
-    has_recoverable_loss, hint_nameless_keyspaces, last_original_seqno, loss_line, losses_text,
-    step_line,
+    can_fill, describe_loss, fill_text, hint_nameless_keyspaces, loss_line, losses_text,
+    next_repair, step_line,
 };
-use crate::SeqNo;
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{ellipsis, print_labelled, print_wrapped, shorten};
-use crate::cli::{CliResult, Output, finding, plural, quoted, size};
-use crate::inspect::repair::{RepairAction, RepairPlan, Repaired};
+use crate::cli::{CliResult, Output, finding, plural, size};
+use crate::inspect::repair::{Filled, Loss, RepairAction, RepairPlan, Repaired};
+use crate::shell::ShellCommand;
 use crate::text::encode::printable;
 
 /// The most keys in a list. A longer list would push the summary off the screen.
@@ -75,7 +75,7 @@ impl RepairView {
         out: &mut Output,
         options: &RepairArgs,
         plan: &RepairPlan,
-        made: Option<(&Path, &Repaired)>,
+        made: Option<(&Path, &Filled)>,
     ) -> CliResult<()> {
         let dir = plan.dir.display();
         let title = match made {
@@ -87,17 +87,19 @@ impl RepairView {
         if plan.is_needed() {
             out.line("")?;
             self.print_summary(out, options, plan, made)?;
-            let seqno = |made: &Repaired| last_original_seqno(made, options, self.older.count);
-            print_next_step(out, options, plan, made.map(|(new, made)| (new, seqno(made))))?;
+            print_next_step(out, options, plan, made.map(|(new, _)| new))?;
         }
         let is_whole = [
-            print_plan(out, plan)?,
+            print_plan(out, plan, made.map_or(&[], |(_, filled)| &filled.recovered))?,
             self.missing.print(out, "Missing keys")?,
             self.older.print(out, "Keys with an older value")?,
         ];
         out.flush_stdout()?;
         if is_whole.contains(&false) {
-            out.hint("some lists are shortened; for all of them, run repair --physical without -o");
+            let how = if options.with.is_some() { "into a new directory" } else { "without -o" };
+            out.hint(format_args!(
+                "some lists are shortened; for all of them, run repair --physical {how}"
+            ));
         }
         if let Some((new, _)) = made {
             hint_nameless_keyspaces(new, out);
@@ -110,7 +112,7 @@ impl RepairView {
         out: &mut Output,
         options: &RepairArgs,
         plan: &RepairPlan,
-        made: Option<(&Path, &Repaired)>,
+        made: Option<(&Path, &Filled)>,
     ) -> CliResult<()> {
         let mut print =
             |label: &str, text: String| print_labelled(out, (label, LABEL_WIDTH), &text);
@@ -122,6 +124,9 @@ impl RepairView {
         };
         print("corrupt", format!("{} in {files}", plural(corrupt().count() as u64, "place")))?;
         print("data", losses_text(plan))?;
+        if let Some(text) = made.and_then(|(_, filled)| fill_text(filled)) {
+            print("filled", text)?;
+        }
         if self.missing.count > 0 {
             let keys = plural(self.missing.count, "key");
             print("missing", format!("{keys} whose last value may be lost"))?;
@@ -131,7 +136,7 @@ impl RepairView {
             let end = if options.leave_out_older { " (left out of the copy)" } else { "" };
             print("older", format!("{keys} that may have been changed or deleted later{end}"))?;
         }
-        if let Some((_, Repaired { tables, table_bytes, entries, .. })) = made {
+        if let Some(Repaired { tables, table_bytes, entries, .. }) = made.map(|(_, it)| &it.made) {
             let (tables, entries) = (plural(*tables, "SSTable"), plural(*entries, "entry"));
             print("copy", format!("{tables}, {entries}, {}", size(*table_bytes)))?;
         }
@@ -140,38 +145,27 @@ impl RepairView {
 }
 
 /// Prints the command to run next. A command is never wrapped, so that it can be pasted.
-/// `made` is the repaired copy and the sequence number to recover the lost keys at.
 fn print_next_step(
     out: &mut Output,
     options: &RepairArgs,
     plan: &RepairPlan,
-    made: Option<(&Path, SeqNo)>,
+    copy: Option<&Path>,
 ) -> CliResult<()> {
-    let quote = |path: &Path| quoted(&path.to_string_lossy());
-    let old = quote(&plan.dir);
-    let (text, commands) = match made {
-        None => {
-            let beside = || format!("{}-repaired", plan.dir.components().as_path().display());
-            let new = options.out.as_deref().map_or_else(|| quoted(&beside()), quote);
-            let older = if options.leave_out_older { " --leave-out-older" } else { "" };
-            ("Write a repaired copy:", vec![format!("beach --db {old} repair -o {new}{older}")])
-        }
-        Some((new, seqno)) if has_recoverable_loss(plan) => (
-            "Retained WALs or backups (add --with DIR) may still have the lost data. Before you \
-             use the copy, run this for each keyspace:",
-            vec![
-                format!("beach --db {old} rewind --in default --to-seq {seqno} |"),
-                format!("  beach --db {} apply --batch 1000", quote(new)),
-            ],
+    let (text, command) = match copy {
+        _ if can_fill(options, plan) => (
+            "Retained WALs or backups may still have the lost data. Write a copy that includes it. \
+             If you have backups, add their directory after --with:",
+            next_repair(options, plan, copy.is_some()),
         ),
-        Some((new, _)) => ("Verify the copy:", vec![format!("beach --db {} check", quote(new))]),
+        None => ("Write a repaired copy:", next_repair(options, plan, false)),
+        Some(copy) => ("Verify the copy:", ShellCommand::beach(copy).words("check")),
     };
     print_labelled(out, ("next", LABEL_WIDTH), text)?;
-    commands.iter().try_for_each(|command| out.line(format_args!("{:LABEL_WIDTH$}  {command}", "")))
+    out.line(format_args!("{:LABEL_WIDTH$}  {command}", ""))
 }
 
 /// Prints the findings, the losses and the steps. Returns whether it showed all of them.
-fn print_plan(out: &mut Output, plan: &RepairPlan) -> CliResult<bool> {
+fn print_plan(out: &mut Output, plan: &RepairPlan, recovered: &[Loss]) -> CliResult<bool> {
     let mut findings: Vec<_> = plan.findings.iter().collect();
     findings.sort_by_key(|found| !found.is_damage());
     let color = |is_certain: bool| if is_certain { RED } else { YELLOW };
@@ -182,6 +176,8 @@ fn print_plan(out: &mut Output, plan: &RepairPlan) -> CliResult<bool> {
     }
     let lines = plan.losses.iter().map(|loss| (PLAIN, loss_line(out, loss))).collect();
     is_whole &= print_section(out, "Losses", lines)?;
+    let lines = recovered.iter().map(|it| (PLAIN, describe_loss(out, "recovered", it))).collect();
+    is_whole &= print_section(out, "Recovered", lines)?;
     // Files that are copied unchanged are the least interesting, so they come last.
     let mut steps: Vec<_> = plan.steps.iter().collect();
     steps.sort_by_key(|step| step.action == RepairAction::Copy);

@@ -9,7 +9,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use crate::cli::quoted;
+use crate::shell;
 
 /// The names of interpreters, without a version number.
 const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
@@ -59,7 +59,8 @@ impl ScriptFinder<'_> {
                 break;
             }
             let script = self.next_word(OsStr::new(word), &mut role);
-            result += &script.as_deref().and_then(Path::to_str).map_or(word.to_owned(), quoted);
+            result +=
+                &script.as_deref().and_then(Path::to_str).map_or(word.to_owned(), shell::quote);
             result += separator;
             if !matches!(separator, " " | "\t") {
                 role = Role::Command;

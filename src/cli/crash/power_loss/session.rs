@@ -13,8 +13,9 @@ use super::scripts::ScriptFinder;
 use super::workspace::Workspace;
 use super::{PowerLossArgs, cannot_trace, no_verdict};
 use crate::cli::crash::program::checks::{self, CommandRunner, ContentSource};
-use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard, quoted, waiting};
+use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard, waiting};
 use crate::lab::power_loss::{Cause, Checker, DiskModel, DiskState, NoVerdict, ROOT, search};
+use crate::shell;
 use crate::text::glob;
 
 /// Runs the test. `duration` limits the time for checking states.
@@ -148,7 +149,7 @@ fn shell_method(args: &PowerLossArgs, scripts: &ScriptFinder<'_>) -> Method {
     let Some(dump) = &args.dump else {
         return Method::Check(scripts.in_shell(args.check.as_deref().unwrap_or_default()));
     };
-    let start_dir = quoted(&scripts.start_dir.to_string_lossy());
+    let start_dir = shell::quote(scripts.start_dir.as_os_str());
     let command = format!("export {START_DIR_VARIABLE}={start_dir}; {}", scripts.in_shell(dump));
     Method::Compare(ContentSource::Command(command))
 }

@@ -10,7 +10,8 @@ use super::transcript::WrongKey;
 use super::{DEFAULT_WAIT, Judge, ProgramArgs, ProgramCounts, ProgramTest};
 use crate::cli::crash::campaign;
 use crate::cli::crash::run::NOTHING_LOST;
-use crate::cli::{CliResult, CommandError, Output, Status, fields, plural, quoted};
+use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
+use crate::shell::ShellCommand;
 
 /// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;
@@ -106,23 +107,26 @@ impl ProgramTest<'_> {
     /// Returns the command line that repeats the unchecked executions.
     fn repeat_command(&self, seed: u64) -> String {
         let ProgramArgs { no_trace, wait, program, .. } = self.args;
-        let source = match &self.judge {
-            Judge::Command(judge) => format!("--check {}", quoted(&judge.command)),
+        let run = ShellCommand::new("beach-crash run");
+        let mut command = match &self.judge {
+            Judge::Command(judge) => run.option("--check", &judge.command),
             Judge::Keys(judge) => match &judge.source {
-                ContentSource::Store(dir) => format!("--db {}", quoted(&dir.to_string_lossy())),
-                ContentSource::Command(command) => format!("--dump {}", quoted(command)),
+                ContentSource::Store(dir) => run.option("--db", dir),
+                ContentSource::Command(command) => run.option("--dump", command),
             },
         };
         let point = |it: &ProgramExecution| {
             it.site.as_ref().map_or(it.plan.point, |site| site.repeat_point).to_string()
         };
         let points = self.unchecked.iter().map(point).collect::<Vec<_>>().join(",");
-        let mut line = format!("beach-crash run {source} --seed {seed} --kill-at {points}");
-        line.extend(no_trace.then_some(" --no-trace"));
-        line.extend((*wait != DEFAULT_WAIT).then(|| format!(" --wait {}", wait.as_secs_f64())));
-        program
-            .iter()
-            .fold(line + " --", |line, word| line + " " + &quoted(&word.to_string_lossy()))
+        command = command.words(format_args!("--seed {seed} --kill-at {points}"));
+        if *no_trace {
+            command = command.words("--no-trace");
+        }
+        if *wait != DEFAULT_WAIT {
+            command = command.words(format_args!("--wait {}", wait.as_secs_f64()));
+        }
+        program.iter().fold(command.words("--"), ShellCommand::arg).to_string()
     }
 
     fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {

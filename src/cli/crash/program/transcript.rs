@@ -314,7 +314,7 @@ impl Transcript {
                 open.committed = open.indexes.len();
                 return Ok(());
             }
-            Operation::Append(..) | Operation::Increment(..) | Operation::Expect(..) => {
+            _ => {
                 return Err("only put, del, del_range and commit are supported, because they state exactly which data is written".to_owned());
             }
         };

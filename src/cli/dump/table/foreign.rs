@@ -14,6 +14,7 @@ use crate::inspect::foreign::parts::{
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
 use crate::inspect::{Finding, live_files};
+use crate::shell::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Level, SeqNo};
 
@@ -48,8 +49,8 @@ pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
 pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> CliResult<()> {
     let Some(file) = open(dump, file) else { return Ok(()) };
     let detail = format!(
-        "LevelDB, RocksDB or Pebble wrote it, and {what} supports only BeachDB's SSTables; run: beach-sstDump --entries {}",
-        file.path().display()
+        "LevelDB, RocksDB or Pebble wrote it, and {what} supports only BeachDB's SSTables; run: {}",
+        ShellCommand::new("beach-sstDump --entries").path(file.path())
     );
     Err(Error::NotOurs { path: file.path().to_owned(), expected: "table", detail }.into())
 }
@@ -82,7 +83,7 @@ pub(super) fn get(dump: &mut Dump<'_>, file: &Arc<dyn File>, key: &[u8]) -> CliR
     };
     let totals = read_foreign_table(file, (Some(key), true), &mut |item| match item {
         ForeignItem::Head(head, findings) => {
-            dump.out.engine = head.engine().map(|it| it.id());
+            dump.out.source.engine = head.engine().map(|it| it.id());
             print_findings(dump, findings)
         }
         ForeignItem::Block(ForeignBlock { position, handle, entries, findings, .. }) => {
@@ -143,7 +144,7 @@ fn head(
 ) -> CliResult<()> {
     let (path, size, checksum) = (file.path(), file.size()?, head.format.checksum.kind);
     let (engine, version) = (head.engine(), head.footer.map(|it| it.format.version));
-    dump.out.engine = engine.map(|it| it.id());
+    dump.out.source.engine = engine.map(|it| it.id());
     dump.out.report(fields!(
         "header",
         path: ByteString::of(path),
@@ -151,7 +152,7 @@ fn head(
         size,
         footer_offset: head.footer.map(|it| it.offset),
         format_version: version,
-        engine: dump.out.engine,
+        engine: dump.out.source.engine,
         checksum,
     ))?;
     let engine = engine.map_or("LevelDB, RocksDB or Pebble", |it| it.name());

@@ -7,6 +7,7 @@ use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, Dump, Status, fields, plural};
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
+use crate::shell::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
 
@@ -14,8 +15,8 @@ use crate::{Error, Keyspace};
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
     if dump.is_foreign_store(path) {
         let detail = format!(
-            "another engine wrote it, so `get` accepts only a single SSTable from it; run: beach --db {} find KEY",
-            path.display()
+            "another engine wrote it, so `get` accepts only a single SSTable from it; run: {} find KEY",
+            ShellCommand::beach(path)
         );
         return Err(Error::NotOurs { path: path.to_owned(), expected: "store", detail }.into());
     }

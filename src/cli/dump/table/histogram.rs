@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::foreign;
 use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural};
 use crate::inspect::table::{Histogram, Sizes};
+use crate::shell::ShellCommand;
 
 /// The width of the longest bar, in terminal columns.
 const BAR_WIDTH: u64 = 40;
@@ -27,7 +28,8 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         damaged += totals.damaged;
         if totals.damaged > 0 {
             let (path, places) = (file.path().display(), plural(totals.damaged, "damaged place"));
-            dump.out.error(format!("{path} has {places}; run: beach-sstDump {path}"));
+            let command = ShellCommand::new("beach-sstDump").path(file.path());
+            dump.out.error(format!("{path} has {places}; run: {command}"));
         }
         Ok(totals.damaged == 0)
     })?;

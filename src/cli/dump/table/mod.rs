@@ -11,13 +11,14 @@ mod size_bar;
 mod summary;
 
 use crate::cli::dump::parse_offset;
+use crate::shell::ShellCommand;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use super::Dump;
 use super::store_option::StoreOption;
 use crate::cli::view::ViewArgs;
-use crate::cli::{CliResult, CommandError, Common, Output, fields, plural, quoted};
+use crate::cli::{CliResult, CommandError, Common, Output, fields, plural};
 use crate::inspect::table::{PartName, TableItem, read_table};
 
 use crate::vfs::File;
@@ -177,7 +178,7 @@ impl Dump<'_> {
         if self.is_foreign_store(dir) {
             return format!("{name} has no SSTables");
         }
-        let command = format!("beach flush --db {}", quoted(&name));
+        let command = ShellCommand::new("beach flush").option("--db", dir);
         format!("{name} has no SSTables yet; to write one from the WAL, run: {command}")
     }
 }

@@ -12,8 +12,9 @@ use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
     Rows, Width, ellipsis, keyspace_names, print_labelled, print_wrapped, shorten,
 };
-use crate::cli::{CliResult, Dump, Output, finding, plural, quoted, size};
+use crate::cli::{CliResult, Dump, Output, finding, plural, size};
 use crate::inspect::{Finding, live_files};
+use crate::shell::ShellCommand;
 use crate::text::encode::printable;
 
 /// The width of the labels in a file's summary.
@@ -59,10 +60,8 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     }
     dump.out.flush_stdout()?;
     if let Some(path) = &view.first_row {
-        let path = quoted(&path.to_string_lossy());
-        dump.out.hint(format_args!(
-            "--entries shows everything; for one SSTable, run: beach-sstDump {path}"
-        ));
+        let command = ShellCommand::new("beach-sstDump").path(path);
+        dump.out.hint(format_args!("--entries shows everything; for one SSTable, run: {command}"));
     } else if view.is_abridged {
         dump.out.hint("--entries shows every entry and every finding in full");
     }

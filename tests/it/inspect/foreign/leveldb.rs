@@ -339,5 +339,5 @@ fn keys_reads_a_leveldb_store_and_is_named_among_the_commands_that_do() {
     let store = StoreCopy::of("small");
     let (status, printed, said) = store.beach("keys k0000* --count");
     assert_eq!((status, &*printed), (0, "8\n"), "{said}");
-    assert!(store.beach("ttl x").2.contains("with scan, keys, get"));
+    assert!(store.beach("ttl x").2.contains("with get, scan, keys"));
 }

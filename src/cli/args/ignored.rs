@@ -1,0 +1,122 @@
+//! Finds the global options that have no effect on a command, so that it can warn about them.
+
+use std::env;
+
+use clap::ArgMatches;
+use strum::VariantArray as _;
+
+use super::{Args, Common, DEFAULT_WAIT, Verb, groups};
+use crate::cli::table::{Access, Command, GlobalOption, Route};
+use crate::cli::{Decoder, ValueDecoder};
+use crate::text::parse_size;
+
+/// An option that was given, but has no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct IgnoredOption {
+    pub option: GlobalOption,
+    /// The command or the circumstance, like `on flush`.
+    context: String,
+}
+
+impl IgnoredOption {
+    pub(crate) fn new(option: GlobalOption, context: impl Into<String>) -> IgnoredOption {
+        IgnoredOption { option, context: context.into() }
+    }
+}
+
+impl std::fmt::Display for IgnoredOption {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let name = <&str>::from(self.option).replace('_', "-");
+        write!(f, "--{name} has no effect {}", self.context)
+    }
+}
+
+impl Common {
+    fn gives(&self, option: GlobalOption) -> bool {
+        match option {
+            GlobalOption::Enc => self.enc.is_some(),
+            GlobalOption::Decode => self.decode.is_some(),
+            GlobalOption::DecodeKeys => self.decode_keys.is_some(),
+            _ => false,
+        }
+    }
+
+    /// Returns the option through which `option` takes effect on keys. Without a kind, `--decode`
+    /// applies to keys too.
+    fn for_keys(&self, option: GlobalOption) -> GlobalOption {
+        let decodes_keys = self.decode == Some(Decoder::Value(ValueDecoder::Chromium));
+        if option == GlobalOption::Decode && decodes_keys {
+            GlobalOption::DecodeKeys
+        } else {
+            option
+        }
+    }
+}
+
+impl Args {
+    /// Whether the command line gives an option a value that differs from the default, and from the
+    /// value in the environment.
+    pub(crate) fn gives(&self, option: GlobalOption) -> bool {
+        let store = &self.store;
+        match option {
+            GlobalOption::Db => store
+                .db
+                .as_ref()
+                .is_some_and(|dir| env::var_os("BEACH_DB").is_none_or(|it| it != *dir)),
+            GlobalOption::OldLogs => store.old_logs.is_some_and(|size| {
+                env::var("BEACH_OLD_LOGS").ok().is_none_or(|it| parse_size(&it) != Ok(size))
+            }),
+            GlobalOption::Keyspace => store.keyspace.is_some(),
+            GlobalOption::NoCreate => store.no_create,
+            GlobalOption::Wait => store.wait != DEFAULT_WAIT,
+            GlobalOption::MergeOperator => store.merge_operator.is_some(),
+            GlobalOption::MergeDelimiter => store.merge_delimiter.is_some(),
+            GlobalOption::Enc | GlobalOption::Decode | GlobalOption::DecodeKeys => {
+                self.common.gives(option)
+            }
+        }
+    }
+}
+
+/// Returns the options that a command of `beach` ignores, whatever its store.
+pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
+    let Some(verb) = &args.verb else { return Vec::new() };
+    let row = Command::of(verb).row();
+    let name = row.name;
+    let has_store = row.route != Route::NoStore;
+    let context = |option: GlobalOption| match (option, verb) {
+        (GlobalOption::Enc, Verb::Load(_) | Verb::Apply(_)) => {
+            Some(format!("on the input of `{name}`, whose format defines how bytes are written"))
+        }
+        (GlobalOption::Enc, Verb::Dump(dump)) => {
+            let has_range = [&dump.prefix, &dump.range.from, &dump.range.to].map(Option::is_some);
+            let context = "on the output of `dump`, whose format defines how bytes are written";
+            (!has_range.contains(&true)).then(|| context.to_owned())
+        }
+        (GlobalOption::DecodeKeys, Verb::Get(_)) if !args.common.json => {
+            Some("on `get` without --json; to give a binary key, use --enc hex".to_owned())
+        }
+        _ if row.uses(option) || row.uses(args.common.for_keys(option)) => None,
+        // A command refuses to run with a keyspace that it cannot use.
+        (GlobalOption::Keyspace, _) => None,
+        // These two options are limits. A command that never waits or creates a store keeps them.
+        (GlobalOption::Wait, _) if has_store => None,
+        (GlobalOption::NoCreate, _) if has_store && row.access != Access::Creates => None,
+        _ => Some(format!("on `{name}`")),
+    };
+    let given = GlobalOption::VARIANTS.iter().copied().filter(|option| args.gives(*option));
+    given.filter_map(|option| Some(IgnoredOption::new(option, context(option)?))).collect()
+}
+
+/// Returns the options that the command at `path` of another program ignores.
+pub(crate) fn of_program(path: &str, common: &Common) -> Vec<IgnoredOption> {
+    let is_used = |option: GlobalOption| groups::is_relevant(option.into(), path);
+    let given = GlobalOption::VARIANTS.iter().copied().filter(|option| common.gives(*option));
+    let ignored = given.filter(|option| !is_used(*option) && !is_used(common.for_keys(*option)));
+    ignored.map(|option| IgnoredOption::new(option, format!("on `{path}`"))).collect()
+}
+
+/// Returns the program's name followed by its command, like `beach-walDump salvage`.
+pub(super) fn path_of(program: &str, matches: &ArgMatches) -> String {
+    matches.subcommand_name().map_or_else(|| program.to_owned(), |it| format!("{program} {it}"))
+}

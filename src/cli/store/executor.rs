@@ -1,0 +1,219 @@
+//! Runs the operations of every data command, in this process or through the server that has the
+//! store open.
+//!
+//! The store is opened when the first batch is complete. It stays open while input keeps coming,
+//! and is released whenever the input pauses (see `input`). A server may start during such a pause,
+//! so each batch checks for one.
+
+use std::rc::Rc;
+
+#[cfg(all(feature = "server", unix))]
+use super::remote::RemoteStore;
+use crate::cli::{Args, CliResult, Output, store};
+use crate::operation::{self, BatchEnd, LocalView, Lookup, Operation, PendingBatch};
+use crate::{Db, Durability, Error, Options, SeqNo};
+
+/// With at most this many keys, loading the Bloom filters costs more time than it saves.
+const FEW_KEYS: usize = 20;
+
+/// Reads keys from one snapshot of the keyspace of `--in`.
+pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliResult<Lookup> {
+    let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+    #[cfg(all(feature = "server", unix))]
+    if let Some(found) = RemoteStore::look_up(args, &keys, out)? {
+        return Ok(found);
+    }
+    store::catch_up(args.store.dir()?, args.store.wait, out)?;
+    let options = Options::new().filters(keys.len() > FEW_KEYS);
+    store::read_with(args, out, &options, |db| {
+        let mut view = LocalView { db: &db, keyspace: store::existing_keyspace(args, &db)? };
+        operation::look_up(&mut view, &keys).map(Lookup::into_owned)
+    })
+}
+
+/// Whether a command creates its store if there is none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    Create,
+    Fail,
+}
+
+/// The result of a command's single transaction.
+pub(crate) enum Outcome {
+    /// The operations were written. Holds the first result that is a number.
+    Written(Option<i64>),
+    /// Nothing was written, because a condition does not hold.
+    Unmet,
+}
+
+/// Runs `work` with an executor, and closes the store afterwards, even after an error.
+pub(crate) fn with_executor<T>(
+    args: &Args,
+    if_missing: IfMissing,
+    no_sync: bool,
+    out: &mut Output,
+    work: impl FnOnce(&mut Executor<'_>, &mut Output) -> CliResult<T>,
+) -> CliResult<T> {
+    let mut executor = Executor { if_missing, ..Executor::new(args, store::durability(no_sync))? };
+    let done = work(&mut executor, out);
+    let closed = executor.close(done.is_err(), no_sync, out);
+    done.and_then(|done| closed.map(|()| done))
+}
+
+/// Writes batches to the store named on the command line.
+pub(crate) struct Executor<'a> {
+    if_missing: IfMissing,
+    args: &'a Args,
+    durability: Durability,
+    #[cfg(all(feature = "server", unix))]
+    server: Option<RemoteStore>,
+    /// The store's last sequence number. `None` until this process has opened the store.
+    seqno: Option<SeqNo>,
+    had_directory: bool,
+    has_written: bool,
+}
+
+impl<'a> Executor<'a> {
+    pub(crate) fn new(args: &'a Args, durability: Durability) -> CliResult<Executor<'a>> {
+        Ok(Executor {
+            if_missing: IfMissing::Create,
+            args,
+            durability,
+            #[cfg(all(feature = "server", unix))]
+            server: None,
+            seqno: None,
+            had_directory: args.store.dir()?.exists(),
+            has_written: false,
+        })
+    }
+
+    /// An empty batch for the keyspace of `--in`.
+    pub(crate) fn new_batch(&self) -> PendingBatch {
+        PendingBatch::new(self.args.store.keyspace.as_deref().unwrap_or("default"))
+    }
+
+    /// Writes a batch atomically, unless one of its conditions or operations fails.
+    pub(crate) fn commit(&mut self, batch: PendingBatch, out: &mut Output) -> CliResult<BatchEnd> {
+        if batch.is_empty() {
+            return Ok(BatchEnd::Written(Vec::new()));
+        }
+        let durability = self.durability;
+        #[cfg(all(feature = "server", unix))]
+        if let Some(server) = self.server(out)? {
+            return server.commit(&batch);
+        }
+        let (end, seqno) = operation::commit(&*self.open(out)?, batch, durability)?;
+        self.seqno = Some(seqno);
+        self.has_written |= matches!(end, BatchEnd::Written(_));
+        Ok(end)
+    }
+
+    /// Runs operations as one transaction in the keyspace of `--in`.
+    pub(crate) fn transact(
+        &mut self,
+        operations: impl IntoIterator<Item = Operation>,
+        out: &mut Output,
+    ) -> CliResult<Outcome> {
+        let mut batch = self.new_batch();
+        for (line, operation) in (1..).zip(operations) {
+            batch.push(line, operation).map_err(Error::InvalidArgument)?;
+        }
+        match self.commit(batch, out)? {
+            BatchEnd::Written(results) => {
+                Ok(Outcome::Written(results.iter().find_map(|it| it.number)))
+            }
+            BatchEnd::Unmet(_) => Ok(Outcome::Unmet),
+            BatchEnd::Refused(_, why) => Err(Error::InvalidArgument(why).into()),
+        }
+    }
+
+    /// Returns the sequence number for a JSON summary. Without `--json`, it saves the request.
+    pub(crate) fn seqno_for_summary(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
+        out.is_json().then(|| self.seqno(out)).transpose()
+    }
+
+    /// Returns a sequence number of this directory's own files that covers every write that has been
+    /// acknowledged. Returns `None` for a cluster member that cannot catch up with its leader.
+    pub(crate) fn undo_point(&mut self, out: &mut Output) -> CliResult<Option<SeqNo>> {
+        // Each member has its own sequence numbers, and the connection for writes leads to the leader.
+        #[cfg(all(feature = "server", unix))]
+        if let dir = self.args.store.dir()?
+            && crate::cluster::is_of_cluster(dir)
+        {
+            let is_current = super::staleness::wait_for_member(dir, self.args.store.wait).is_ok();
+            let member = RemoteStore::connect(dir).filter(|_| is_current);
+            return member.map(|mut member| member.last_seqno().map(SeqNo)).transpose();
+        }
+        self.seqno(out).map(Some)
+    }
+
+    /// Prints a hint if the keyspace of `--in` does not exist.
+    pub(crate) fn hint_if_unknown_keyspace(&mut self, out: &mut Output) -> CliResult<()> {
+        #[cfg(all(feature = "server", unix))]
+        if let Some(server) = &mut self.server {
+            server.hint_if_unknown_keyspace(self.args, out);
+            return Ok(());
+        }
+        store::hint_if_unknown_keyspace(self.args, &*self.open(out)?, out);
+        Ok(())
+    }
+
+    /// Returns a sequence number that covers all batches written so far. Creates the store if it
+    /// does not exist yet.
+    pub(crate) fn seqno(&mut self, out: &mut Output) -> CliResult<SeqNo> {
+        #[cfg(all(feature = "server", unix))]
+        if (self.server.is_some() || self.seqno.is_none())
+            && let Some(server) = self.server(out)?
+        {
+            return server.last_seqno().map(SeqNo);
+        }
+        let seqno = match self.seqno {
+            Some(seqno) => seqno,
+            None => self.open(out)?.snapshot().seqno(),
+        };
+        Ok(*self.seqno.insert(seqno))
+    }
+
+    /// Whether the next batch goes through a server.
+    pub(crate) fn is_served(&mut self, _out: &mut Output) -> CliResult<bool> {
+        #[cfg(all(feature = "server", unix))]
+        return Ok(self.server(_out)?.is_some());
+        #[cfg(not(all(feature = "server", unix)))]
+        Ok(false)
+    }
+
+    /// Closes the store. If the command failed after creating the store and never wrote to it,
+    /// removes the store.
+    pub(crate) fn close(self, has_failed: bool, no_sync: bool, out: &mut Output) -> CliResult<()> {
+        match store::stop_keeping(self.args)? {
+            Some(db) if has_failed && !self.has_written && db.recovery().created => {
+                store::remove_new_store(self.args, db, self.had_directory, out)
+            }
+            Some(db) => store::close(db, no_sync),
+            None => Ok(()),
+        }
+    }
+
+    fn open(&self, out: &mut Output) -> CliResult<Rc<Db>> {
+        store::keep_open(self.args, self.if_missing == IfMissing::Create, out)
+    }
+
+    /// Returns the server that has the store open. If there is no server, opens the store in this
+    /// process and returns `None`.
+    #[cfg(all(feature = "server", unix))]
+    fn server(&mut self, out: &mut Output) -> CliResult<Option<&mut RemoteStore>> {
+        if self.server.is_none() && store::kept(self.args.store.dir()?).is_none() {
+            self.server = RemoteStore::of(self.args)?;
+            if self.server.is_none() {
+                match self.open(out) {
+                    // A server has started while this process waited for the lock.
+                    Err(error @ crate::cli::CommandError::Served(_)) => {
+                        self.server = Some(RemoteStore::of(self.args)?.ok_or(error)?);
+                    }
+                    opened => drop(opened?),
+                }
+            }
+        }
+        Ok(self.server.as_mut())
+    }
+}

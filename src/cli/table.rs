@@ -1,0 +1,305 @@
+//! The table of the commands of `beach`. Help, routing, warnings and suggestions derive from it.
+
+use strum::VariantArray as _;
+
+use crate::cli::args::Verb;
+#[cfg(all(feature = "server", unix))]
+use crate::cli::commands::cluster::ClusterVerb;
+
+/// A command, or a mode of a command that differs in its properties. The help lists the commands of
+/// each group in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::VariantArray)]
+#[rustfmt::skip]
+pub(crate) enum Command {
+    Put, Get, Del, DelDryRun, Scan, Keys, Exists, Ttl, Expire, Rename, Incr,
+    Keyspaces, KeyspacesDrop, KeyspacesSetName,
+    Load, LoadSorted, Dump, Apply, Changes,
+    Stats, StatsWatch, Lsm, Du, Find, Diff, Explain, ExplainGet, Wal, Sst, Manifest,
+    Backup, Restore, Checkpoint, Rewind, Check, CheckCoverage, Repair, Flush, Compact,
+    Serve, ClusterStatus, ClusterAdd, ClusterPromote, ClusterTransfer, ClusterRemove, ClusterRecover,
+    ClusterDemo, User, Cert,
+    Tour, Play, Bench, Help, Man, Completions,
+}
+
+/// The properties of a [`Command`].
+#[derive(Debug)]
+pub(crate) struct Row {
+    /// The words after `beach`. The name of a mode ends with its option.
+    pub name: &'static str,
+    pub group: Group,
+    pub access: Access,
+    pub route: Route,
+    pub foreign: Foreign,
+    pub platform: Platform,
+    /// The global options that have an effect, besides `--db` and those that every command has.
+    pub options: &'static [GlobalOption],
+}
+
+/// The heading under which the help lists a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray, strum::IntoStaticStr)]
+pub(crate) enum Group {
+    Data,
+    #[strum(serialize = "Import and export")]
+    Transfer,
+    Inspect,
+    #[strum(serialize = "Back up and repair")]
+    Maintain,
+    Server,
+    Learn,
+}
+
+/// What a command does to its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Reads,
+    /// It changes the store, but loses no data.
+    Writes,
+    /// It creates the store, even with `--no-create`.
+    Creates,
+    /// It deletes or overwrites data. It is never suggested for a misspelt command, because the
+    /// arguments were meant for another command.
+    Destroys,
+}
+
+/// How a command reaches its store, in particular if a server has the store open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// Its operations run in the server if there is one, and in this process otherwise.
+    Executor,
+    /// It sends a request of its own to the server if there is one.
+    Request,
+    /// It reads keys from the store's files. A cluster member first catches up with its leader.
+    Snapshot,
+    /// It reads the store's files as they are.
+    Files,
+    /// It runs a dump program, which recognises other engines' files by itself.
+    Program,
+    /// It needs the store's lock, so it fails beside a server.
+    Lock,
+    /// It does not use `--db`.
+    NoStore,
+}
+
+/// Whether a command works on a store of LevelDB, RocksDB or Pebble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Foreign {
+    AnyEngine,
+    OwnEngine,
+}
+
+/// The platforms that have a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Platform {
+    Portable,
+    UnixOnly,
+}
+
+/// A global option that only some commands use. Its name is the option's id in clap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::VariantArray, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum GlobalOption {
+    Db,
+    Keyspace,
+    NoCreate,
+    Wait,
+    OldLogs,
+    MergeOperator,
+    MergeDelimiter,
+    Enc,
+    Decode,
+    DecodeKeys,
+}
+
+impl Command {
+    #[rustfmt::skip]
+    pub(crate) const fn row(self) -> Row {
+        use self::{Access::*, Foreign::*, GlobalOption::*, Group::*, Platform::*, Route::*};
+
+        const CREATES_KEYS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs, Enc];
+        const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
+        const IMPORTS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs];
+        const LOCKS: &[GlobalOption] = &[Wait, OldLogs];
+        const LISTS: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, Enc, Decode, DecodeKeys];
+        const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
+        const SHOWS_PAIRS: &[GlobalOption] = &[Enc, Decode, DecodeKeys];
+
+        let (name, group, access, route, foreign, platform, options): (_, _, _, _, _, _, &[_]) = match self {
+            Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, NoCreate, MergeOperator, MergeDelimiter, Enc, Decode, DecodeKeys]),
+            Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
+            Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, &[Keyspace, Wait, Enc, DecodeKeys]),
+            Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
+            Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, MergeOperator, MergeDelimiter, Enc]),
+            Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, &[Keyspace, Enc]),
+            Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
+            Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
+            Self::Incr             => ("incr",                 Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
+            Self::Keyspaces        => ("keyspaces",            Data,     Reads,    Snapshot, AnyEngine, Portable, &[Wait]),
+            Self::KeyspacesDrop    => ("keyspaces --drop",     Data,     Destroys, Executor, OwnEngine, Portable, LOCKS),
+            Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, LOCKS),
+            Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
+            Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, IMPORTS),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, &[Keyspace, Wait, MergeOperator, MergeDelimiter, Enc]),
+            Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
+            Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
+            Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, &[]),
+            Self::StatsWatch       => ("stats --watch",        Inspect,  Reads,    Request,  OwnEngine, Portable, &[]),
+            Self::Lsm              => ("lsm",                  Inspect,  Reads,    Files,    AnyEngine, Portable, &[Keyspace, Enc, DecodeKeys]),
+            Self::Du               => ("du",                   Inspect,  Reads,    Files,    AnyEngine, Portable, SHOWS_KEYS),
+            Self::Find             => ("find",                 Inspect,  Reads,    Snapshot, AnyEngine, Portable, LISTS),
+            Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Portable, LISTS),
+            Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Portable, &[]),
+            Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Portable, &[Keyspace, Enc]),
+            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
+            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
+            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
+            Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
+            Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Portable, &[]),
+            Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
+            Self::Rewind           => ("rewind",               Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Keyspace, Wait, Enc]),
+            Self::Check            => ("check",                Maintain, Reads,    Files,    AnyEngine, Portable, SHOWS_KEYS),
+            Self::CheckCoverage    => ("check --coverage",     Maintain, Reads,    Files,    OwnEngine, Portable, SHOWS_KEYS),
+            Self::Repair           => ("repair",               Maintain, Reads,    Files,    OwnEngine, Portable, SHOWS_KEYS),
+            Self::Flush            => ("flush",                Maintain, Writes,   Request,  OwnEngine, Portable, LOCKS),
+            Self::Compact          => ("compact",              Maintain, Destroys, Request,  OwnEngine, Portable, CHANGES_KEYS),
+            Self::Serve            => ("serve",                Server,   Writes,   Lock,     OwnEngine, UnixOnly, &[NoCreate, Wait, OldLogs]),
+            Self::ClusterStatus    => ("cluster status",       Server,   Reads,    Request,  OwnEngine, UnixOnly, &[]),
+            Self::ClusterAdd       => ("cluster add",          Server,   Reads,    Request,  OwnEngine, UnixOnly, &[]),
+            Self::ClusterPromote   => ("cluster promote",      Server,   Writes,   Request,  OwnEngine, UnixOnly, &[]),
+            Self::ClusterTransfer  => ("cluster transfer",     Server,   Writes,   Request,  OwnEngine, UnixOnly, &[]),
+            Self::ClusterRemove    => ("cluster remove",       Server,   Destroys, Request,  OwnEngine, UnixOnly, &[]),
+            Self::ClusterRecover   => ("cluster recover",      Server,   Destroys, Lock,     OwnEngine, UnixOnly, LOCKS),
+            Self::ClusterDemo      => ("cluster demo",         Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
+            Self::User             => ("user",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[Enc]),
+            Self::Cert             => ("cert",                 Server,   Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
+            Self::Tour             => ("tour",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
+            Self::Play             => ("play",                 Learn,    Reads,    NoStore,  OwnEngine, UnixOnly, &[]),
+            Self::Bench            => ("bench",                Learn,    Creates,  Lock,     OwnEngine, Portable, &[Wait]),
+            Self::Help             => ("help",                 Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
+            Self::Man              => ("man",                  Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
+            Self::Completions      => ("completions",          Learn,    Reads,    NoStore,  OwnEngine, Portable, &[]),
+        };
+        Row { name, group, access, route, foreign, platform, options }
+    }
+
+    /// Returns the command that a parsed command line runs.
+    pub(crate) fn of(verb: &Verb) -> Command {
+        match verb {
+            Verb::Put(_) => Command::Put,
+            Verb::Incr(_) => Command::Incr,
+            Verb::Get(_) => Command::Get,
+            Verb::Exists { .. } => Command::Exists,
+            Verb::Ttl { .. } => Command::Ttl,
+            Verb::Expire(_) => Command::Expire,
+            Verb::Rename(_) => Command::Rename,
+            Verb::Del(del) if del.dry_run => Command::DelDryRun,
+            Verb::Del(_) => Command::Del,
+            Verb::Scan(_) => Command::Scan,
+            Verb::Keys(_) => Command::Keys,
+            Verb::Apply(_) => Command::Apply,
+            Verb::Load(load) if load.sorted => Command::LoadSorted,
+            Verb::Load(_) => Command::Load,
+            Verb::Dump(_) => Command::Dump,
+            Verb::Changes { .. } => Command::Changes,
+            Verb::Keyspaces { drop: Some(_), .. } => Command::KeyspacesDrop,
+            Verb::Keyspaces { set_name: Some(_), .. } => Command::KeyspacesSetName,
+            Verb::Keyspaces { .. } => Command::Keyspaces,
+            Verb::Flush => Command::Flush,
+            Verb::Checkpoint(_) => Command::Checkpoint,
+            Verb::Backup(_) => Command::Backup,
+            Verb::Restore { .. } => Command::Restore,
+            Verb::Compact { .. } => Command::Compact,
+            Verb::Lsm(_) => Command::Lsm,
+            Verb::Stats(stats) if stats.watch.is_some() => Command::StatsWatch,
+            Verb::Stats(_) => Command::Stats,
+            Verb::Check { coverage: true } => Command::CheckCoverage,
+            Verb::Check { .. } => Command::Check,
+            Verb::Find(_) => Command::Find,
+            Verb::Rewind(_) => Command::Rewind,
+            Verb::Explain(explain) if explain.verb.is_some() => Command::ExplainGet,
+            Verb::Explain(_) => Command::Explain,
+            Verb::Du(_) => Command::Du,
+            Verb::Diff(_) => Command::Diff,
+            Verb::Repair(_) => Command::Repair,
+            Verb::Wal(_) => Command::Wal,
+            Verb::Sst(_) => Command::Sst,
+            Verb::Manifest(_) => Command::Manifest,
+            #[cfg(not(target_family = "wasm"))]
+            Verb::Bench(_) => Command::Bench,
+            #[cfg(all(feature = "server", unix))]
+            Verb::Serve(_) => Command::Serve,
+            #[cfg(all(feature = "server", unix))]
+            Verb::Cluster(cluster) => match cluster.verb {
+                ClusterVerb::Demo(_) => Command::ClusterDemo,
+                ClusterVerb::Status { .. } => Command::ClusterStatus,
+                ClusterVerb::Add => Command::ClusterAdd,
+                ClusterVerb::Promote { .. } => Command::ClusterPromote,
+                ClusterVerb::Remove { .. } => Command::ClusterRemove,
+                ClusterVerb::Transfer { .. } => Command::ClusterTransfer,
+                ClusterVerb::Recover => Command::ClusterRecover,
+            },
+            #[cfg(all(feature = "server", unix))]
+            Verb::Play(_) => Command::Play,
+            #[cfg(all(feature = "server", unix))]
+            Verb::User(_) => Command::User,
+            #[cfg(all(feature = "server", unix))]
+            Verb::Cert(_) => Command::Cert,
+            Verb::Tour { .. } => Command::Tour,
+            #[cfg(not(target_family = "wasm"))]
+            Verb::Completions { .. } => Command::Completions,
+            Verb::Man { .. } => Command::Man,
+        }
+    }
+}
+
+impl Row {
+    /// The first word of the name.
+    pub(crate) fn verb(&self) -> &'static str {
+        self.name.split(' ').next().unwrap_or_default()
+    }
+
+    /// The name without the option of a mode.
+    pub(crate) fn path(&self) -> &'static str {
+        self.name.split(" --").next().unwrap_or_default()
+    }
+
+    /// Whether a global option has an effect on the command.
+    pub(crate) fn uses(&self, option: GlobalOption) -> bool {
+        match option {
+            GlobalOption::Db => self.route != Route::NoStore,
+            _ => self.options.contains(&option),
+        }
+    }
+
+    /// Whether the command, in a script, reuses the handle that earlier commands opened.
+    pub(crate) fn shares_store(&self) -> bool {
+        self.route == Route::Executor || self.group == Group::Data
+    }
+
+    /// Whether the command changes a store that a server has open.
+    pub(crate) fn writes_through_server(&self) -> bool {
+        let is_served = matches!(self.route, Route::Executor | Route::Request);
+        is_served && self.access != Access::Reads && self.group != Group::Server
+    }
+}
+
+/// All rows, in the order of the help.
+pub(crate) fn rows() -> impl Iterator<Item = Row> {
+    Command::VARIANTS.iter().map(|command| command.row())
+}
+
+/// Lists the selected commands for a message, as in `put, del and load without --sorted`.
+pub(crate) fn names(is_selected: impl Fn(&Row) -> bool) -> String {
+    let describe = |row: Row| {
+        let mut modes = rows().filter(|it| it.path() == row.name && !is_selected(it));
+        // A mode that only reads is no exception among commands that write.
+        match modes.find(|it| it.access == row.access) {
+            Some(mode) => mode.name.replace(" --", " without --"),
+            None => row.name.to_owned(),
+        }
+    };
+    let mut names: Vec<String> = rows().filter(&is_selected).map(describe).collect();
+    let last = names.pop().unwrap_or_default();
+    format!("{} and {last}", names.join(", "))
+}

@@ -1,0 +1,139 @@
+//! Builds the commands that messages suggest, so that they can be pasted into a shell.
+#![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "the programs suggest most commands"))]
+
+use std::ffi::OsStr;
+use std::fmt;
+use std::path::Path;
+
+/// A command line with the quoting of this platform.
+#[derive(Clone, Debug)]
+pub(crate) struct ShellCommand(String);
+
+impl ShellCommand {
+    /// Starts a command with words that need no quoting.
+    pub(crate) fn new(words: &str) -> ShellCommand {
+        ShellCommand(words.to_owned())
+    }
+
+    /// Starts a `beach` command on the store in `dir`.
+    pub(crate) fn beach(dir: &Path) -> ShellCommand {
+        ShellCommand::new("beach").option("--db", dir)
+    }
+
+    /// Adds words that need no quoting.
+    pub(crate) fn words(self, words: impl fmt::Display) -> ShellCommand {
+        ShellCommand(format!("{self} {words}"))
+    }
+
+    /// Adds one argument.
+    pub(crate) fn arg(self, argument: impl AsRef<OsStr>) -> ShellCommand {
+        self.words(quote(argument))
+    }
+
+    /// Adds a path, in a form that is not mistaken for an option.
+    pub(crate) fn path(self, path: &Path) -> ShellCommand {
+        if is_like_option(path) { self.arg(Path::new(".").join(path)) } else { self.arg(path) }
+    }
+
+    /// Adds an option and its value.
+    pub(crate) fn option(self, name: &str, value: impl AsRef<OsStr>) -> ShellCommand {
+        // After `=`, a value is never mistaken for an option.
+        let separator = if is_like_option(&value) { '=' } else { ' ' };
+        self.words(format_args!("{name}{separator}{}", quote(value)))
+    }
+
+    /// Feeds this command's output to another command.
+    pub(crate) fn pipe(self, next: ShellCommand) -> ShellCommand {
+        self.words(format_args!("| {next}"))
+    }
+}
+
+impl fmt::Display for ShellCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Returns the path of a sibling, like `shop-repaired` for `shop/`.
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> std::path::PathBuf {
+    let absolute = || path.canonicalize().ok().filter(|_| path.file_name().is_none());
+    let mut name = absolute().unwrap_or_else(|| path.components().collect()).into_os_string();
+    name.push(suffix);
+    name.into()
+}
+
+/// Whether a character is safe to print. Control characters are not. Neither are invisible
+/// characters that affect how a line is read: line and paragraph separators, directional marks, the
+/// zero-width space and the byte order mark. Joiners are allowed, since some scripts and emoji need
+/// them.
+pub(crate) fn is_printable(c: char) -> bool {
+    !c.is_control()
+        && !matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
+            | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
+}
+
+/// Quotes a word for this platform's shells, if necessary.
+pub(crate) fn quote(word: impl AsRef<OsStr>) -> String {
+    let word = word.as_ref();
+    if cfg!(windows) { quote_for_windows(&word.to_string_lossy()) } else { quote_for_unix(word) }
+}
+
+fn is_like_option(word: impl AsRef<OsStr>) -> bool {
+    word.as_ref().as_encoded_bytes().starts_with(b"-")
+}
+
+fn is_plain(word: &str, punctuation: &str) -> bool {
+    !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+fn quote_for_unix(word: &OsStr) -> String {
+    match word.to_str().filter(|text| text.chars().all(is_printable)) {
+        Some(text) if is_plain(text, "+-./:@_") => text.to_owned(),
+        Some(text) => format!("'{}'", text.replace('\'', r"'\''")),
+        // The shell has to decode the bytes that a message cannot contain.
+        None => format!("$'{}'", word.as_encoded_bytes().escape_ascii()),
+    }
+}
+
+/// Uses double quotes, which both `cmd.exe` and PowerShell have.
+fn quote_for_windows(word: &str) -> String {
+    if is_plain(word, r"+-./:\_") {
+        return word.to_owned();
+    }
+    // A program takes backslashes literally, unless they come before a quote.
+    let protect = |part: &str| {
+        let backslashes = &part[part.trim_end_matches('\\').len()..];
+        format!("\"{part}{backslashes}\"")
+    };
+    word.split('"').map(protect).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_quoted_for_each_platform() {
+        for (word, unix, windows) in [
+            ("db/000007.sst", "db/000007.sst", "db/000007.sst"),
+            ("", "''", r#""""#),
+            ("it's here", r"'it'\''s here'", r#""it's here""#),
+            (r"C:\new", r"'C:\new'", r"C:\new"),
+            (r"C:\my shop\", r"'C:\my shop\'", r#""C:\my shop\\""#),
+            (r#"a"b"#, r#"'a"b'"#, r#""a""b""#),
+            ("#2", "'#2'", r##""#2""##),
+        ] {
+            assert_eq!(quote_for_unix(OsStr::new(word)), unix);
+            assert_eq!(quote_for_windows(word), windows);
+        }
+        assert_eq!(quote_for_unix(OsStr::new("a'\n\u{1b}")), r"$'a\'\n\x1b'");
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_leading_hyphen_does_not_make_an_option() {
+        let path = Path::new("-x");
+        let command = ShellCommand::beach(path).words("restore").path(path);
+        assert_eq!(command.to_string(), "beach --db=-x restore ./-x");
+    }
+}

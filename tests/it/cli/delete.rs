@@ -1,0 +1,56 @@
+//! `del` deletes only the keys that its author means, and can list them first.
+
+use super::TestDir;
+use crate::inspect::schema::assert_valid;
+
+const PAIRS: [(&str, &str); 5] =
+    [("city:大阪", "v"), ("job:1", "v"), ("log:2025", "a"), ("log:2026", "b"), ("tmp_1", "v")];
+
+#[test]
+fn del_refuses_an_ambiguous_set_and_scan_warns() {
+    let place = TestDir::with(&PAIRS);
+    for (pattern, advice) in [
+        ("log:202[!6]", "'log:202[^6]'"),
+        ("job:[[:digit:]]", "'job:[0-9]'"),
+        ("city:[東大]*", "'city:東*'"),
+        ("tmp[_-]*", r"'tmp[_\-]*'"),
+    ] {
+        place.run(["-q", "del", "--match", pattern]).expect(2).stderr_has(advice);
+        place.run(["-q", "scan", "--match", pattern]).expect(0).stderr_has(advice);
+    }
+    place.run(["scan", "--count"]).prints("5\n");
+    place.run(["del", "--match", "log:202[^6]"]).expect(0).stderr_has("deleted 1 key;");
+    place.run(["scan", "log:"]).prints("log:2026\tb\n");
+}
+
+/// For each selector, the dry run changes no file, and lists the keys that the real run removes.
+#[test]
+fn a_dry_run_lists_exactly_the_keys_that_del_deletes() {
+    for (words, status) in [
+        (&["tmp_1", "absent", "job:1", "job:1"][..], 0),
+        (&["--prefix", "log:", "log:2025", "tmp_1"], 0),
+        (&["--from", "job", "--to", "log:2026"], 0),
+        (&["--match", "*1"], 0),
+        (&["--if-equals", "a", "log:2025"], 0),
+        (&["--if-equals", "b", "log:2025"], 1),
+    ] {
+        let place = TestDir::with(&PAIRS);
+        let files = place.file_states();
+        let listed = place.run([&["del", "--dry-run"], words].concat()).expect(status);
+        assert_valid("del", place.run([&["del", "--dry-run", "--json"], words].concat()).text());
+        assert!(place.file_states() == files, "{words:?}");
+        place.run([&["del"], words].concat()).expect(status);
+        let left = place.run(["scan", "--keys-only"]);
+        let mut keys: Vec<&str> = listed.text().lines().chain(left.text().lines()).collect();
+        keys.sort_unstable();
+        assert_eq!(keys, PAIRS.map(|(key, _)| key), "{words:?}");
+        assert_eq!(listed.text().is_empty(), status == 1);
+    }
+}
+
+#[test]
+fn a_range_without_keys_is_not_reported_as_deleted() {
+    let place = TestDir::with(&PAIRS);
+    let ran = place.run(["del", "--prefix", "log:*"]).expect(0);
+    assert_eq!(ran.err, "found no keys with the prefix \"log:*\"; for a pattern, use --match\n");
+}

@@ -1,0 +1,171 @@
+//! The data commands of `beach`, beside a server.
+
+use std::io::{Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io, thread};
+
+use beachdb::{Db, Durability, WriteBatch};
+
+use super::permissions::{log_in, user};
+use super::service::beach;
+use super::{ServerProcess, served};
+use crate::support::by_tier;
+
+fn create_store(dir: &Path, count: u32) {
+    let db = Db::open(dir).expect("a store");
+    let mut batch = WriteBatch::new();
+    (0..count).for_each(|it| _ = batch.put(format!("cache:page:{it:09}"), "v"));
+    db.write(batch, Durability::Sync).and_then(|_| db.flush()).expect("a write");
+    db.close().expect("a close");
+}
+
+#[test]
+fn a_get_of_several_keys_never_sees_half_of_a_write() {
+    let (home, server) = served(&["--durability", "second"]);
+    let mut client = server.connect();
+    client.call(&["MSET", "a", "0", "b", "0"]);
+    let is_over = AtomicBool::new(false);
+    let seen: Vec<String> = thread::scope(|scope| {
+        scope.spawn(|| {
+            for count in (1..).take_while(|_| !is_over.load(Ordering::Acquire)) {
+                client.call(&["MSET", "a", &count.to_string(), "b", &count.to_string()]);
+            }
+        });
+        let seen =
+            (0..20).map(|_| beach(&home.path().join("sand"), &["get", "a", "b"]).1).collect();
+        is_over.store(true, Ordering::Release);
+        seen
+    });
+    assert!(seen.iter().all(|it| it.lines().next() == it.lines().nth(1)), "{seen:?}");
+    assert_ne!(seen.first(), seen.last());
+}
+
+#[test]
+fn corruption_has_the_same_error_as_without_a_server() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("sand");
+    create_store(&dir, 2000);
+    let files = fs::read_dir(&dir).expect("a store").map(|it| it.expect("a file").path());
+    let table = files
+        .filter(|path| path.extension().is_some_and(|it| it == "sst"))
+        .max()
+        .expect("an SSTable");
+    let mut bytes = fs::read(&table).expect("a file");
+    bytes[8..12].copy_from_slice(b"sand");
+    fs::write(&table, bytes).expect("a file");
+    let key = "cache:page:000000000";
+    let commands =
+        [&["get", key][..], &["incr", key], &["rename", key, "b"], &["del", "--match", "*0"]];
+    let alone = commands.map(|words| beach(&dir, words));
+    assert!(alone.iter().all(|(status, ..)| *status == 3), "{alone:?}");
+    let _server = ServerProcess::start(&dir, &[]);
+    assert_eq!(commands.map(|words| beach(&dir, words)), alone);
+    assert_eq!(beach(&dir, &["del", "--prefix", "cache:"]).0, 0);
+}
+
+/// A client reads throughout the delete. If the delete blocked the server, one read would take
+/// nearly as long as the whole command.
+#[test]
+fn del_match_deletes_many_keys_while_other_clients_read() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("sand");
+    let count = by_tier(50_000, 1_000_000);
+    create_store(&dir, count);
+    let server = ServerProcess::start(&dir, &[]);
+    let mut client = server.connect();
+    let mut waits = Vec::new();
+    let (status, _, hint) = thread::scope(|scope| {
+        let delete = scope.spawn(|| beach(&dir, &["del", "--match", "cache:*"]));
+        while !delete.is_finished() {
+            let began = std::time::Instant::now();
+            let reply = client.call(&["APPLY", "GET", "default", "cache:page:000000000", "absent"]);
+            assert!(reply.starts_with("*4"), "{reply}");
+            waits.push(began.elapsed());
+        }
+        delete.join().expect("the command")
+    });
+    assert!(status == 0 && hint.starts_with(&format!("deleted {count} keys")), "{hint}");
+    let longest = *waits.iter().max().expect("a read");
+    assert!(2 * longest < waits.iter().sum::<std::time::Duration>(), "a read took {longest:?}");
+    assert_eq!(beach(&dir, &["scan", "--count"]).1, "0\n");
+}
+
+#[test]
+fn the_operations_respect_the_prefixes_of_a_user() {
+    let home = tempfile::tempdir().expect("a directory");
+    let users = home.path().join("users.txt");
+    let password = user(&users, &["ada", "--prefix", "shop:"]);
+    let options = ["--users", users.to_str().expect("a name")];
+    let server = ServerProcess::start(&home.path().join("sand"), &options);
+    let mut client = log_in(&server, "ada", &password);
+    for (allowed, refused) in [
+        ("GET default shop:1", "GET shop: shop:1 other"),
+        ("EXPIRE shop:1", "EXPIRE other"),
+        ("DEL_MATCH shop:*", "DEL_MATCH shop*"),
+        ("ANY shop:1 shop:2", "ANY shop:1"),
+        ("PUT shop:1 v", "RENAME shop:1 other"),
+    ] {
+        let mut call = |line: &str| {
+            client.call(&["APPLY"].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+        };
+        assert!(!call(allowed).starts_with('-'), "{allowed}");
+        assert!(call(refused).starts_with("-NOPERM"), "{refused}");
+    }
+}
+
+/// Relays one client to the server in `dir`, but garbles the subcommands of `APPLY` that an older
+/// server lacks.
+fn relay_as_old_server(mut client: UnixStream, dir: &Path) -> io::Result<()> {
+    let mut server = UnixStream::connect(dir.join("SOCKET"))?;
+    let mut replies = server.try_clone()?;
+    let mut to_client = client.try_clone()?;
+    thread::spawn(move || io::copy(&mut replies, &mut to_client));
+    let mut buffer = [0; 4096];
+    while let size @ 1.. = client.read(&mut buffer)? {
+        let mut text = String::from_utf8_lossy(&buffer[..size]).into_owned();
+        for name in ["BEGIN", "GET", "expire", "rename", "del_match", "any"] {
+            text = text.replace(
+                &format!("APPLY\r\n${}\r\n{name}\r\n", name.len()),
+                "APPLY\r\n$1\r\n?\r\n",
+            );
+        }
+        server.write_all(text.as_bytes())?;
+    }
+    server.shutdown(std::net::Shutdown::Both)
+}
+
+#[test]
+fn a_server_without_the_newer_operations_still_runs_every_command() {
+    let (home, _server) = served(&[]);
+    let old = home.path().join("old");
+    fs::create_dir(&old).expect("a directory");
+    let listener = UnixListener::bind(old.join("SOCKET")).expect("a socket");
+    let real = home.path().join("sand");
+    thread::spawn(move || {
+        listener.incoming().flatten().for_each(|it| drop(relay_as_old_server(it, &real)))
+    });
+    for (line, status, out) in [
+        ("put a 1 --ttl 1h", 0, ""),
+        ("put a 2 --if-absent", 1, ""),
+        ("incr a", 0, "2\n"),
+        ("expire a never", 0, ""),
+        ("expire a never", 0, ""),
+        ("expire absent never", 1, ""),
+        ("ttl a", 0, "never\n"),
+        ("expire a 1e17", 0, ""),
+        ("rename absent b", 1, ""),
+        ("rename a b", 0, ""),
+        ("put c text", 0, ""),
+        ("incr c", 2, ""),
+        ("rename b c --if-absent", 1, ""),
+        ("get a b c", 1, "2\ntext\n"),
+        ("del --match [b]", 0, ""),
+        ("del --prefix c", 0, ""),
+        ("get b c", 1, ""),
+    ] {
+        let ran = beach(&old, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!((ran.0, &*ran.1), (status, out), "{line}: {}", ran.2);
+    }
+}
