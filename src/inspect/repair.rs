@@ -33,6 +33,7 @@
 
 mod arrange;
 mod build;
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach repair` uses all of it"))]
 mod fill;
 mod history;
 mod inventory;
@@ -57,7 +58,10 @@ use crate::format::table::TableMeta;
 use crate::runtime::Runtime;
 use crate::types::{FileNumber, Level, SeqNo, StoreId};
 use crate::vfs::Vfs;
-pub(crate) use fill::{FillOptions, Filled, UncertainKey};
+#[cfg(feature = "cli")]
+pub(crate) use fill::Filled;
+#[cfg(feature = "lab")]
+pub(crate) use fill::{FillOptions, UncertainKey};
 pub use lost_keys::LostKey;
 use survey::SurveyedTable;
 

@@ -96,6 +96,11 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
         (GlobalOption::DecodeKeys, Verb::Get(_)) if !args.common.json => {
             Some("on `get` without --json; to give a binary key, use --enc hex".to_owned())
         }
+        (GlobalOption::Decode, Verb::Scan(scan))
+            if scan.keys_only && args.common.for_keys(option) == option =>
+        {
+            Some("on a listing without values; for keys, use --decode-keys".to_owned())
+        }
         _ if row.uses(option) || row.uses(args.common.for_keys(option)) => None,
         // A command refuses to run with a keyspace that it cannot use.
         (GlobalOption::Keyspace, _) => None,

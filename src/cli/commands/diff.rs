@@ -5,13 +5,16 @@ use std::path::Path;
 
 use crate::Keyspace;
 use crate::cli::args::DiffArgs;
+use crate::cli::args::ignored::IgnoredOption;
 use crate::cli::inspection::Inspection;
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::foreign;
+use crate::cli::table::GlobalOption;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
+use crate::inspect::foreign::dialect_of;
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
@@ -23,6 +26,13 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     for dir in [&options.a, &options.b] {
         crate::cli::store::catch_up(dir, args.store.wait, out)?;
+    }
+    if [&options.a, &options.b].iter().all(|it| it.is_dir() && dialect_of(&OsVfs, it).is_none()) {
+        for option in [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter] {
+            if args.gives(option) {
+                out.warn(IgnoredOption::new(option, "on a BeachDB store"));
+            }
+        }
     }
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);

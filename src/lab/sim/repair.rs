@@ -10,7 +10,7 @@
 //!   lists no loss;
 //! - otherwise differ only in keys that the report lists as possibly lost.
 //!
-//! Each corrupt store is also repaired with backups of its history; see [`fill`].
+//! Each corrupt store is also repaired with backups of its history; see `fill`.
 
 mod fill;
 

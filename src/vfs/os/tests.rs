@@ -44,7 +44,12 @@ fn a_removed_file_is_freed_piece_by_piece() -> Result<()> {
     assert!(file.shrink_removed(4000).is_err(), "it is being read");
     assert_eq!(read_all(&*reader, 20_000)?, [7; 10_000]);
     drop(reader);
-    assert_eq!(file.shrink_removed(4000)?, 6000);
+    // A child that another test is starting may hold a copy of the reader's descriptor for a moment.
+    let left = (0..1000).find_map(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        file.shrink_removed(4000).ok()
+    });
+    assert_eq!(left, Some(6000));
     assert_eq!(file.size()?, 6000);
     assert_eq!(file.shrink_removed(8000)?, 0);
     Ok(())

@@ -11,7 +11,7 @@ const COMMANDS: &[&str] = &[
     "del 6b6b",
     "del --dry-run --prefix 6b",
     "scan",
-    "keys 2a",
+    "keys *",
     "exists 6b6b",
     "ttl 6b6b",
     "expire 6b6b 0",
@@ -34,7 +34,7 @@ const COMMANDS: &[&str] = &[
     "checkpoint copy",
     "rewind 6b6b --to-seq 0",
     "flush",
-    "compact --from 6x",
+    "compact --from 6a",
     "wal --ops",
     "sst --entries",
     "manifest",
@@ -60,7 +60,9 @@ fn run(template: &TestDir, line: &str) -> (RunResult, String) {
     let mut command = bare();
     command.current_dir(place.path("")).env("BEACH_DB", "db").arg("-q").args(line.split(' '));
     let ran = RunResult::of(&mut command);
-    let effects = format!("{} {} {}", ran.code, ran.text(), place.run(["dump"]).text());
+    let files = place.file_states();
+    let names: Vec<_> = files.keys().filter_map(|path| path.file_name()).collect();
+    let effects = format!("{} {} {} {names:?}", ran.code, ran.text(), place.run(["dump"]).text());
     (ran, effects)
 }
 

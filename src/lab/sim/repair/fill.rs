@@ -93,8 +93,9 @@ pub(super) fn check(
         let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
         let is_still_lost = is_reported(&plan, key, false)
             && (content.get(key) == plain.get(key) || !content.contains_key(key));
-        if !(is_due || is_still_lost || listed.contains(key) || is_time_lost && oracle.expires(key))
-        {
+        // The store's own records are never listed, so a backup's older time counts as still lost.
+        let depends_on_time = oracle.expires(key) || key[..] == TIME_KEY;
+        if !(is_due || is_still_lost || listed.contains(key) || is_time_lost && depends_on_time) {
             let mismatch = value_mismatch(key, &content, &allowed, plan.losses.is_empty());
             return Err(Violation::new(
                 format!("with backups, {}", mismatch.expected),
