@@ -94,7 +94,9 @@ pub(super) fn check(
         let is_still_lost = is_reported(&plan, key, false)
             && (content.get(key) == plain.get(key) || !content.contains_key(key));
         // The store's own records are never listed, so a backup's older time counts as still lost.
-        let depends_on_time = oracle.expires(key) || key[..] == TIME_KEY;
+        let was_stored = |count| oracle.content(count).get(key) == content.get(key);
+        let depends_on_time =
+            oracle.expires(key) || key[..] == TIME_KEY && (0..floor).any(was_stored);
         if !(is_due || is_still_lost || listed.contains(key) || is_time_lost && depends_on_time) {
             let mismatch = value_mismatch(key, &content, &allowed, plan.losses.is_empty());
             return Err(Violation::new(
