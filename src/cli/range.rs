@@ -31,6 +31,16 @@ pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
     if head.is_empty() { KeyRange::default() } else { KeyRange::prefix(&head) }
 }
 
+/// Decodes the argument of `--match`, and warns if the pattern is ambiguous.
+pub(crate) fn pattern(
+    args: &Args,
+    argument: Option<&OsString>,
+    out: &mut Output,
+) -> CliResult<Option<Vec<u8>>> {
+    let pattern = argument.map(|it| args.common.decode("--match", it)).transpose()?;
+    Ok(pattern.inspect(|pattern| warn_if_ambiguous(pattern, out)))
+}
+
 /// Warns if a pattern has a set that a shell would read differently.
 pub(crate) fn warn_if_ambiguous(pattern: &[u8], out: &mut Output) {
     if let Some(why) = glob::ambiguity(pattern) {

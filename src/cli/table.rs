@@ -48,7 +48,7 @@ pub(crate) enum Group {
     Learn,
 }
 
-/// What a command does to its store.
+/// Whether a command reads, changes, creates or destroys the data of its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Reads,

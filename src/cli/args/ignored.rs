@@ -113,6 +113,13 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
     given.filter_map(|option| Some(IgnoredOption::new(option, context(option)?))).collect()
 }
 
+/// Returns the merge options that were given, for a command that reads only BeachDB stores.
+pub(crate) fn of_native_store(args: &Args) -> impl Iterator<Item = IgnoredOption> {
+    let options = [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter];
+    let given = options.into_iter().filter(|option| args.gives(*option));
+    given.map(|option| IgnoredOption::new(option, "on a BeachDB store"))
+}
+
 /// Returns the options that the command at `path` of another program ignores.
 pub(crate) fn of_program(path: &str, common: &Common) -> Vec<IgnoredOption> {
     let is_used = |option: GlobalOption| groups::is_relevant(option.into(), path);

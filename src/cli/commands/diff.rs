@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::Keyspace;
-use crate::cli::args::DiffArgs;
-use crate::cli::args::ignored::IgnoredOption;
+use crate::cli::args::{DiffArgs, ignored};
 use crate::cli::inspection::Inspection;
 use crate::cli::output::{GREEN, RED, YELLOW};
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::foreign;
-use crate::cli::table::GlobalOption;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::foreign::dialect_of;
@@ -28,11 +26,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
         crate::cli::store::catch_up(dir, args.store.wait, out)?;
     }
     if [&options.a, &options.b].iter().all(|it| it.is_dir() && dialect_of(&OsVfs, it).is_none()) {
-        for option in [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter] {
-            if args.gives(option) {
-                out.warn(IgnoredOption::new(option, "on a BeachDB store"));
-            }
-        }
+        ignored::of_native_store(args).for_each(|ignored| out.warn(ignored));
     }
     let catalogs = [Catalog::load(&options.a)?, Catalog::load(&options.b)?];
     catalogs[0].hint_if_unknown_keyspace(args, options.a.display(), out);

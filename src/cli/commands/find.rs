@@ -32,10 +32,10 @@ pub(super) fn find(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    if options.is_pattern {
-        crate::cli::range::warn_if_ambiguous(&args.common.decode("KEY", &options.key)?, out);
-    }
     let given = args.common.decode("KEY", &options.key)?;
+    if options.is_pattern {
+        crate::cli::range::warn_if_ambiguous(&given, out);
+    }
     if let Some(view) = RecordView::open(args, kind, (options.records, options.view.physical), out)?
     {
         return view.find(&given, options, out);

@@ -37,7 +37,7 @@ mod tour;
 pub(crate) mod user;
 
 use crate::cli::args::Verb;
-use crate::cli::args::ignored::IgnoredOption;
+use crate::cli::args::ignored::{self, IgnoredOption};
 use crate::cli::store::kind::StoreKind;
 use crate::cli::table::{Command, GlobalOption, Route, Row};
 use crate::cli::{Args, CliResult, CommandError, Output, store};
@@ -84,10 +84,8 @@ fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out
         return;
     };
     let is_given = |option| row.uses(option) && args.gives(option);
-    for option in [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter] {
-        if is_given(option) && !kind.is_foreign() {
-            out.warn(IgnoredOption::new(option, "on a BeachDB store"));
-        }
+    if !kind.is_foreign() {
+        ignored::of_native_store(args).filter(|it| row.uses(it.option)).for_each(|it| out.warn(it));
     }
     if is_given(GlobalOption::OldLogs) && row.writes_through_server() && store::is_served(dir) {
         let context = "while a server has the store open; give it to `beach serve`";

@@ -26,9 +26,7 @@ use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 const LISTED_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
-    let pattern =
-        options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
-    pattern.iter().for_each(|pattern| range::warn_if_ambiguous(pattern, out));
+    let pattern = range::pattern(args, options.pattern.as_ref(), out)?;
     let keys = keys(args, options, pattern.as_deref())?;
     let dir = args.store.dir()?;
     // Open the files first: an `apply` later in the pipeline is opening the store, and its

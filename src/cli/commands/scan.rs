@@ -20,9 +20,7 @@ pub(super) fn scan(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let pattern =
-        options.pattern.as_ref().map(|it| args.common.decode("--match", it)).transpose()?;
-    pattern.iter().for_each(|pattern| range::warn_if_ambiguous(pattern, out));
+    let pattern = range::pattern(args, options.pattern.as_ref(), out)?;
     let needs_rows = options.ttl || options.range.from.is_some() || options.range.to.is_some();
     if let Some(view) = RecordView::open(args, kind, (options.records, needs_rows), out)? {
         return view.scan(args, options, out);
