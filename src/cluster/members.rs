@@ -93,7 +93,6 @@ impl NodeShared {
         if self.term() == 0 {
             return Err(self.redirect_to_leader());
         }
-        let raft = self.raft().map_err(|_| PeerRejection::Elsewhere(None))?;
         let members = self.members();
         let former = self.applied_members().map_err(|_| PeerRejection::Elsewhere(None))?.former;
         let is_other = members.get(&number).is_some_and(|known| known.life != peer.life);
@@ -116,8 +115,24 @@ impl NodeShared {
             Some(_) => ChangeMembers::SetNodes(nodes),
             None => ChangeMembers::AddNodes(nodes),
         };
-        let changed = raft.change_membership(change, true).await;
-        changed.map(drop).map_err(|_| self.redirect_to_leader())
+        self.change_membership(change, true).await.map_err(|_| self.redirect_to_leader())
+    }
+
+    /// Commits one membership change at a time. A change of voters takes two log entries, and Raft
+    /// rejects the second if another change comes between them. With `retain`, a removed voter stays
+    /// a learner.
+    async fn change_membership(
+        &self,
+        change: ChangeMembers<u64, ClusterNode>,
+        retain: bool,
+    ) -> Result<(), String> {
+        let raft = self.raft().map_err(error_text)?;
+        let changed = timeout(self.transport.timing.scaled(CHANGE_MAX), async {
+            let _only_change = self.membership_lock.lock().await;
+            raft.change_membership(change, retain).await
+        });
+        let late = "the membership change timed out and may still take effect: a majority of the servers does not respond";
+        changed.await.map_err(|_| late)?.map(drop).map_err(error_text)
     }
 
     /// Changes the membership, if this server is the leader.
@@ -139,7 +154,7 @@ impl NodeShared {
             **it == metrics.id
                 || since_last_contact(&metrics, **it).is_some_and(|it| it < timing.reachable())
         };
-        let changes = match change {
+        let (change, retain) = match change {
             MemberChange::Promote(_) if !is_reachable(&&node) => {
                 return Err(format!("node {node} cannot be reached"));
             }
@@ -171,10 +186,7 @@ impl NodeShared {
                 return transfer_leadership_to(raft, node, timing).await;
             }
         };
-        let changed =
-            timeout(timing.scaled(CHANGE_MAX), raft.change_membership(changes.0, changes.1)).await;
-        let late = "the membership change timed out and may still take effect: a majority of the servers does not respond";
-        changed.map_err(|_| late)?.map(drop).map_err(error_text)
+        self.change_membership(change, retain).await
     }
 
     /// Whether a member is this server, or accepts a new connection promptly.
@@ -201,7 +213,6 @@ impl NodeShared {
     /// announces this server's address if it has changed.
     pub(super) async fn maintain_membership(self: Arc<Self>, log_size: u64) {
         let Ok(raft) = self.raft() else { return };
-        let change_max = self.transport.timing.scaled(CHANGE_MAX);
         loop {
             sleep(MAINTENANCE_INTERVAL).await;
             let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) else {
@@ -215,8 +226,7 @@ impl NodeShared {
             if self.term() > 0 {
                 if let Some(own_node) = own_node {
                     let nodes = BTreeMap::from([(self.me.node, own_node)]);
-                    let change = raft.change_membership(ChangeMembers::SetNodes(nodes), true);
-                    let _ = timeout(change_max, change).await;
+                    let _ = self.change_membership(ChangeMembers::SetNodes(nodes), true).await;
                 }
                 let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
                 let mut others = metrics.replication.iter().flatten();
@@ -229,7 +239,7 @@ impl NodeShared {
                     // An earlier change left a joint configuration, which needs a majority of both
                     // voter sets. An empty change completes it.
                     let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
-                    let _ = timeout(change_max, raft.change_membership(nothing, false)).await;
+                    let _ = self.change_membership(nothing, false).await;
                 } else if let Some((node, _)) = ready {
                     let _ = self.change(MemberChange::Promote(*node)).await;
                 }

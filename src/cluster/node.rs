@@ -171,6 +171,7 @@ impl Replica {
             term: AtomicU64::new(0),
             leader: watch::Sender::default(),
             log_pins: Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
             observations: Mutex::new(Observations::new(timing)),
             proposals_failed: AtomicU64::new(0),
             on_event,

@@ -60,6 +60,8 @@ pub(super) struct NodeShared {
     /// The indexes from which the Raft log must be kept for other servers: see
     /// [`NodeShared::pin_log_from`].
     pub(super) log_pins: Mutex<Vec<u64>>,
+    /// Held during a membership change: see [`NodeShared::change_membership`].
+    pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) observations: Mutex<Observations>,
     /// How many proposals have failed or timed out.
     pub(super) proposals_failed: AtomicU64,

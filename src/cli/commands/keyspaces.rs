@@ -44,12 +44,12 @@ pub(super) fn drop(args: &Args, name: &str, out: &mut Output) -> CliResult {
     let mut selected = args.clone();
     selected.store.keyspace = Some(name.to_owned());
     let dropped = with_executor(&selected, IfMissing::Fail, false, out, |executor, out| {
-        let any = executor.transact([Operation::AnyKey(KeyRange::default())], out)?;
-        if matches!(any, Outcome::Written(Some(0))) {
-            return Ok(None);
+        let all = KeyRange::default();
+        let operations = [Operation::AnyKey(all.clone()), Operation::DeleteRange(None, all)];
+        match executor.transact(operations, out)? {
+            Outcome::Written(Some(0)) => Ok(None),
+            _ => executor.seqno(out).map(Some),
         }
-        executor.transact([Operation::DeleteRange(None, KeyRange::default())], out)?;
-        executor.seqno(out).map(Some)
     })?;
     let Some(seq) = dropped else {
         let names = store::read(args, out, |db| db.keyspaces())?.into_iter().map(|(name, _)| name);
