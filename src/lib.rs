@@ -119,6 +119,8 @@ pub use engine::{
     Trace, TraceBlock, TraceOutcome, TracePlace, TraceStep, Transaction, UndoMark, Value,
     WriteFuture,
 };
+#[cfg(feature = "lab")]
+pub(crate) use engine::{Listing, ReadPlan};
 #[doc(inline)]
 pub use error::{Corruption, Error, Result};
 #[doc(inline)]

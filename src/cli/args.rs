@@ -192,6 +192,11 @@ impl StoreArgs {
         self.old_logs.into_iter().fold(crate::Options::new(), crate::Options::old_logs_size)
     }
 
+    /// The name of the keyspace of `--in`, or of the default keyspace.
+    pub(crate) fn keyspace_name(&self) -> &str {
+        self.keyspace.as_deref().unwrap_or("default")
+    }
+
     /// The store's directory, if one was given.
     pub(crate) fn dir_if_given(&self) -> Option<&Path> {
         self.db.as_deref().filter(|dir| !dir.as_os_str().is_empty())

@@ -24,14 +24,14 @@ pub(crate) fn open(path: &Path) -> CliResult<(Box<dyn BufRead>, Option<u64>)> {
     }
     let file = File::open(path).map_err(CommandError::file("open", path))?;
     let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
-    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(file))), size))
+    Ok((Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(file))), size))
 }
 
 /// Standard input.
 pub(crate) fn standard_input() -> Box<dyn BufRead> {
     // Reads of `BUFFER_SIZE` bypass the internal buffer of `Stdin`. That matters because `poll`
     // cannot see input that is waiting in that buffer.
-    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader(io::stdin())))
+    Box::new(BufReader::with_capacity(BUFFER_SIZE, LockReleasingReader::new(io::stdin())))
 }
 
 /// Reads an input file whole, up to `size_max` + 1 bytes, so that the caller can detect too large a file.
@@ -62,9 +62,23 @@ pub(crate) fn to_command_error(file: &Path, problem: InputError) -> CommandError
     }
 }
 
-/// A reader that releases the store's lock before it waits, because the program that feeds it may need that lock. Its
-/// errors may wrap a [`CommandError`].
-struct LockReleasingReader<R>(R);
+/// A reader that releases the store's lock when it has to wait; see [`store::pause`]. Its errors may
+/// wrap a [`CommandError`].
+struct LockReleasingReader<R> {
+    input: R,
+    #[cfg(not(target_family = "wasm"))]
+    pauses: store::pause::Pauses,
+}
+
+impl<R> LockReleasingReader<R> {
+    fn new(input: R) -> LockReleasingReader<R> {
+        LockReleasingReader {
+            input,
+            #[cfg(not(target_family = "wasm"))]
+            pauses: store::pause::Pauses::new(),
+        }
+    }
+}
 
 #[cfg(not(target_family = "wasm"))]
 impl<R: Read + crate::runtime::streams::AsStream> Read for LockReleasingReader<R> {
@@ -74,27 +88,19 @@ impl<R: Read + crate::runtime::streams::AsStream> Read for LockReleasingReader<R
         use crate::cli::signals;
         use crate::runtime::streams::is_ready_within;
 
-        /// How long to wait for input before releasing the store. The delay avoids reopening the
-        /// store for each batch when the feeding program sends more input right after each
-        /// acknowledgement.
-        const PAUSE_MAX: Duration = Duration::from_millis(5);
-
-        let mut is_ready = is_ready_within(&self.0, PAUSE_MAX);
-        if !is_ready {
-            store::release().map_err(io::Error::other)?;
-        }
+        let mut is_ready = self.pauses.wait_or_release(&self.input).map_err(io::Error::other)?;
         // The command defers signals and checks for them itself. A blocking `read` would prevent
         // that check, so poll instead.
         while signals::check().map_err(io::Error::other).map(|()| !is_ready)? {
-            is_ready = is_ready_within(&self.0, Duration::from_secs(1));
+            is_ready = is_ready_within(&self.input, Duration::from_secs(1));
         }
-        self.0.read(bytes)
+        self.input.read(bytes)
     }
 }
 
 #[cfg(target_family = "wasm")]
 impl<R: Read> Read for LockReleasingReader<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        self.0.read(bytes)
+        self.input.read(bytes)
     }
 }

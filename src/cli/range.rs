@@ -8,7 +8,7 @@ use crate::cli::{Args, CliResult, Output};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
-use crate::{Keyspace, StoredKey};
+use crate::{Keyspace, Listing, StoredKey};
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
 pub(crate) fn of(
@@ -78,6 +78,12 @@ pub(crate) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
         range.from.as_ref().map_or(Bound::Unbounded, |from| Bound::Included(stored(from))),
         range.to.as_ref().map_or(Bound::Unbounded, |to| Bound::Excluded(stored(to))),
     )
+}
+
+/// The first `count` pairs of a range of user keys, from either end.
+pub(crate) fn listing(range: &KeyRange, count: usize, is_reverse: bool) -> Listing<'_> {
+    let (from, to) = (range.from.as_deref().unwrap_or_default(), range.to.as_deref());
+    Listing { from, to, count, is_reverse }
 }
 
 /// Whether the range can contain no key.

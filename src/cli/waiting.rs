@@ -13,6 +13,10 @@ use crate::{Error, Result};
 /// How many times a read is tried before it fails with [`Error::Moved`].
 const READS_MAX: u32 = 10;
 
+/// The bounds of the random pause between two attempts.
+const JITTER_MIN: Duration = Duration::from_millis(10);
+const JITTER_MAX: Duration = Duration::from_millis(50);
+
 /// Calls `open`, and retries while the store is locked. After `wait` has passed, returns the last
 /// [`Error::Locked`], which names the lock's holder.
 ///
@@ -27,7 +31,9 @@ pub(crate) fn retry_while_locked<T>(
             Err(Error::Locked { .. })
                 if began.elapsed() < wait && super::signals::check().is_ok() =>
             {
-                pause(jitter().min(wait.saturating_sub(began.elapsed())));
+                // The first pauses are short, because a holder that waits for input yields at once.
+                let waited = began.elapsed();
+                pause(jitter().min(waited + JITTER_MIN / 2).min(wait.saturating_sub(waited)));
             }
             other => return other,
         }
@@ -46,11 +52,16 @@ pub(crate) fn retry_while_moved<T>(mut read: impl FnMut() -> Result<T>) -> Resul
     read()
 }
 
-/// Returns a random duration of 10 to 50 milliseconds. It comes from the random keys of
-/// `RandomState`, which is good enough for retry jitter.
+/// Pauses until every process that waits for a lock has made another attempt.
+pub(crate) fn let_others_retry() {
+    pause(JITTER_MAX);
+}
+
+/// Returns a random pause. It comes from the random keys of `RandomState`, which is good enough for
+/// retry jitter.
 fn jitter() -> Duration {
-    let random = RandomState::new().hash_one(0u8);
-    Duration::from_micros(10_000 + random % 40_000)
+    let random = RandomState::new().hash_one(0u8) % 1000;
+    JITTER_MIN + (JITTER_MAX - JITTER_MIN) / 1000 * random as u32
 }
 
 pub(crate) fn now() -> Instant {

@@ -31,7 +31,7 @@ use crate::{Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction
 
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
-const NODE: &str = "node";
+pub(crate) const NODE: &str = "node";
 const BIRTH: &str = "birth";
 
 /// Bytes of recent entries that are kept in memory, for servers that are slightly behind.

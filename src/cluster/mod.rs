@@ -35,6 +35,7 @@ pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub(crate) use catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
+pub(crate) use log::NODE as RAFT_LOG_KEY;
 pub use log::{RaftLog, is_raft_log};
 pub use members::MemberChange;
 pub use node::{CommitFailure, Replica};

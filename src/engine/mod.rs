@@ -31,6 +31,8 @@ pub(crate) use db::checkpoint::{TableSource, check_vacant};
 pub use db::readable::Readable;
 pub use events::{Event, Listener};
 pub(crate) use open::create_dir;
+#[cfg(feature = "lab")]
+pub(crate) use open::load::{Listing, ReadPlan};
 pub use options::{Clock, Options};
 pub use read::cursor::Cursor;
 pub use read::iter::Iter;

@@ -52,7 +52,13 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        let memory_size = Options::default_memory_size();
+        Options::with_memory(Options::default_memory_size())
+    }
+}
+
+impl Options {
+    /// The defaults for this memory budget, in bytes. This does not look up a container's limit.
+    pub(crate) fn with_memory(memory_size: u64) -> Options {
         Options {
             create: true,
             memtable_size: memory_size / 4,
@@ -74,9 +80,7 @@ impl Default for Options {
             runtime: Arc::new(ThreadRuntime::default()),
         }
     }
-}
 
-impl Options {
     /// The smallest default memory budget, in bytes. With less, a store would flush constantly.
     pub(crate) const MEMORY_SIZE_MIN: u64 = 4 << 20;
 

@@ -37,6 +37,10 @@ pub(crate) enum Probe {
     ReadCommitGroup,
     /// A FIFO compaction kept the store's own records.
     KeptOwnRecords,
+    /// A replay for a short listing left out the keys after the first few.
+    CutOffReplay,
+    /// Such a replay had kept too few live keys, so the whole WAL was replayed after all.
+    RepeatedReplay,
 }
 
 thread_local! {

@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 use super::commands::{
-    ADMIN, ANY, Command, DEL_MATCH, DEL_RANGE, NO_AUTH, READ, SCRIPTED, WRITE, range_bounds,
+    ADMIN, ANY, Command, DEL_MATCH, DEL_RANGE, NO_AUTH, READ, SCAN, SCRIPTED, WRITE, range_bounds,
 };
 use super::resp::parser::Arguments;
 use crate::format::range_tombstone;
@@ -174,6 +174,7 @@ impl User {
             "range" | "delrange" => self.allows_range(range_bounds(args)),
             DEL_MATCH => self.allows_pattern(arg(2)),
             DEL_RANGE | ANY => self.allows_range((arg(2), arg(3).to_vec())),
+            SCAN => self.allows_range((arg(3), arg(4).to_vec())),
             "keys" => self.allows_pattern(arg(1)),
             "scan" => {
                 // `SCAN` uses only its last `MATCH` pattern, but this check requires every pattern

@@ -123,10 +123,13 @@ fn escape(bytes: &[u8]) -> String {
 /// characters contain no ASCII bytes, so none is split.
 fn escape_into(out: &mut Vec<u8>, mut bytes: &[u8]) {
     let is_plain = |byte: &u8| matches!(byte, b' '..=b'[' | b']'..=b'~');
+    // Check sixteen bytes at a time, without a branch for each byte.
+    let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
     while !bytes.is_empty() {
-        // Check sixteen bytes at a time, without a branch for each byte.
-        let are_plain = |group: &&[u8; 16]| group.iter().fold(true, |all, it| all & is_plain(it));
         let size = 16 * bytes.as_chunks().0.iter().take_while(are_plain).count();
+        if bytes.len() - size < 16 && bytes.last_chunk().as_ref().is_some_and(are_plain) {
+            return out.extend_from_slice(bytes);
+        }
         let size = size + bytes[size..].iter().take_while(|it| is_plain(it)).count();
         let (plain, rest) = bytes.split_at(size);
         out.extend_from_slice(plain);

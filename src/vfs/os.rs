@@ -18,6 +18,8 @@ mod map;
 mod network;
 mod permissions;
 mod pipes;
+#[cfg(all(target_os = "linux", feature = "cli"))]
+pub(crate) mod read_watch;
 #[cfg(target_os = "linux")]
 mod shrink;
 

@@ -4,6 +4,7 @@ mod api;
 mod busy;
 mod changes;
 mod checkpoint;
+mod closing;
 mod compaction;
 mod concurrent;
 mod corners;

@@ -1,17 +1,28 @@
 //! `scan` and `keys`: list pairs in key order.
 
 use super::kv::hint_at_other_families;
-use crate::Attributes;
 use crate::cli::args::ScanArgs;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::records::RecordView;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;
-use crate::cli::{Args, ByteString, CliResult, CommandError, Encoding, Output, fields, range};
+#[cfg(all(feature = "server", unix))]
+use crate::cli::store::remote::RemoteStore;
+use crate::cli::{
+    Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, range,
+};
 use crate::inspect::diff::LeftOut;
 use crate::inspect::utc;
+use crate::inspect::versions::KeyRange;
 use crate::text::glob;
+use crate::{Attributes, ReadPlan};
+
+/// The keys that show whether a store is a Raft log.
+const RAFT_LOG_KEYS: &[&[u8]] = &[
+    #[cfg(all(feature = "server", unix))]
+    crate::cluster::RAFT_LOG_KEY.as_bytes(),
+];
 
 /// Lists pairs in key order.
 pub(super) fn scan(
@@ -28,48 +39,40 @@ pub(super) fn scan(
     let range = range::of(args, &options.range, options.prefix.as_ref())?;
     let raw_pattern = pattern.as_deref().filter(|_| out.data.key_decoder().is_none());
     let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
-    let limit = options.limit.unwrap_or(u64::MAX);
-    let is_match = |key: &[u8], out: &Output| {
-        pattern
-            .as_ref()
-            .is_none_or(|pattern| glob::matches_key(pattern, key, out.data.key_decoder()))
-    };
-    let mut source = PairSource::open(args, kind, out)?;
+    let mut printer = Printer::new(args, options, pattern, out);
+    // With a pattern, any number of pairs may come before the last match.
+    let count =
+        options.limit.filter(|_| printer.pattern.is_none()).and_then(|it| it.try_into().ok());
+    let listing = range::listing(&range, count.unwrap_or(usize::MAX), options.reverse);
+    let is_export =
+        count.is_none() && range == KeyRange::default() && args.store.keyspace.is_none();
+    let listing =
+        Some(listing).filter(|_| !is_export && !kind.is_foreign() && !range::is_empty(&range));
+    #[cfg(all(feature = "server", unix))]
+    if let dir = args.store.dir()?
+        && let Some(pairs) = listing.and_then(|listing| RemoteStore::list(args, dir, listing, out))
+    {
+        for pair in pairs {
+            printer.print(&pair.key, &pair.value, pair.attributes, out)?;
+        }
+        return printer.end(Status::Done, LeftOut::default(), out);
+    }
+    let plan = listing.map(|listing| ReadPlan { keys: RAFT_LOG_KEYS, listing: Some(listing) });
+    let mut source = PairSource::open_for(args, kind, plan.as_ref(), out)?;
     if kind.is_foreign() {
         hint_at_other_families(args, out);
     }
     #[cfg(all(feature = "server", unix))]
-    // Decode the entries of a Raft log, unless an option requests only a count, the keys, the values
-    // or the raw bytes.
-    let shows_entries = matches!(&source, PairSource::Native(db, _) if crate::cluster::is_raft_log(db))
-        && !(options.count
-            || options.keys_only
-            || options.values_only
-            || options.null
-            || args.common.enc.is_some());
-    let mut count = 0;
-    // A program that reads only values from a pipe probably expects them unchanged.
-    let mut hints_at_escapes = options.values_only
-        && !(options.null || out.is_terminal() || out.is_json())
-        && args.common.enc.is_none()
-        && args.common.decode.is_none();
+    if let PairSource::Native(db, _) = &source {
+        // Decode the entries of a Raft log, unless an option requests only a count, the keys, the
+        // values or the raw bytes.
+        let is_partial = options.count || options.keys_only || options.values_only;
+        let is_raw = options.null || args.common.enc.is_some();
+        printer.shows_entries = !is_partial && !is_raw && crate::cluster::is_raft_log(db);
+    }
     let range = (source.selected_keyspace(args)?, range);
     source.for_each(range, options.reverse, out, |key, value, attributes, out| {
-        if count < limit && is_match(key, out) {
-            count += 1;
-            #[cfg(all(feature = "server", unix))]
-            if shows_entries && raft_log::print(key, value, out)? {
-                return Ok(count < limit);
-            }
-            if !options.count {
-                print_pair(args, options, key, (value, attributes), out)?;
-            }
-            if hints_at_escapes && out.line_buffer != value {
-                hints_at_escapes = false;
-                out.hint("backslashes and special bytes in values are escaped; to print JSON unchanged, add --decode json, and for the exact bytes, add -0");
-            }
-        }
-        Ok(count < limit)
+        printer.print(key, value, attributes, out)
     })?;
     let mut left_out = LeftOut::default();
     if let PairSource::Foreign(reader) = &mut source {
@@ -78,11 +81,81 @@ pub(super) fn scan(
         reader.left_out.wide = 0;
         left_out = reader.left_out;
     }
-    let status = source.end(out)?;
-    if options.count {
-        out.line(count)?;
+    printer.end(source.end(out)?, left_out, out)
+}
+
+/// Selects, counts and prints the pairs of a scan.
+struct Printer<'a> {
+    args: &'a Args,
+    options: &'a ScanArgs,
+    pattern: Option<Vec<u8>>,
+    count: u64,
+    /// Whether the pairs are printed as the entries of a Raft log.
+    #[cfg(all(feature = "server", unix))]
+    shows_entries: bool,
+    /// Whether the next escaped value gets a hint.
+    hints_at_escapes: bool,
+}
+
+impl<'a> Printer<'a> {
+    fn new(
+        args: &'a Args,
+        options: &'a ScanArgs,
+        pattern: Option<Vec<u8>>,
+        out: &Output,
+    ) -> Printer<'a> {
+        // A program that reads only values from a pipe probably expects them unchanged.
+        let hints_at_escapes = options.values_only
+            && !(options.null || out.is_terminal() || out.is_json())
+            && args.common.enc.is_none()
+            && args.common.decode.is_none();
+        Printer {
+            args,
+            options,
+            pattern,
+            count: 0,
+            #[cfg(all(feature = "server", unix))]
+            shows_entries: false,
+            hints_at_escapes,
+        }
     }
-    out.end(status, fields!(records: count, ..left_out, undecoded: out.data.undecoded_count()))
+
+    /// Prints a pair if it is selected. Returns whether more pairs are wanted.
+    fn print(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        attributes: Attributes,
+        out: &mut Output,
+    ) -> CliResult<bool> {
+        let limit = self.options.limit.unwrap_or(u64::MAX);
+        let is_match = |pattern: &Vec<u8>| glob::matches_key(pattern, key, out.data.key_decoder());
+        if self.count < limit && self.pattern.as_ref().is_none_or(is_match) {
+            self.count += 1;
+            #[cfg(all(feature = "server", unix))]
+            if self.shows_entries && raft_log::print(key, value, out)? {
+                return Ok(self.count < limit);
+            }
+            if !self.options.count {
+                print_pair(self.args, self.options, key, (value, attributes), out)?;
+            }
+            if self.hints_at_escapes && out.line_buffer != value {
+                self.hints_at_escapes = false;
+                out.hint("backslashes and special bytes in values are escaped; to print JSON unchanged, add --decode json, and for the exact bytes, add -0");
+            }
+        }
+        Ok(self.count < limit)
+    }
+
+    fn end(self, status: Status, left_out: LeftOut, out: &mut Output) -> CliResult {
+        if self.options.count {
+            out.line(self.count)?;
+        }
+        out.end(
+            status,
+            fields!(records: self.count, ..left_out, undecoded: out.data.undecoded_count()),
+        )
+    }
 }
 
 fn print_pair(
@@ -119,13 +192,16 @@ fn print_pair(
             Encoding::Escape.encode(key)
         )));
     }
-    out.bytes(&line)?;
-    out.line_buffer = line;
+    let size = line.len();
     if options.ttl {
-        let until = attributes.expires_ms.map_or("-".to_owned(), utc);
-        out.bytes(format!("\t{until}").as_bytes())?;
+        line.push(b'\t');
+        line.extend(attributes.expires_ms.map_or("-".to_owned(), utc).as_bytes());
     }
-    out.bytes(if options.null { b"\0" } else { b"\n" })
+    line.push(if options.null { 0 } else { b'\n' });
+    out.bytes(&line)?;
+    line.truncate(size);
+    out.line_buffer = line;
+    Ok(())
 }
 
 /// Whether a reader can recover the pair from this line by splitting the output at NUL bytes, and

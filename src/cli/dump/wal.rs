@@ -198,7 +198,6 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     if is_live_only
         && all.ops == 0
         && !dump.is_incomplete
-        && args.has_default_view(dump.out)
         && paths.iter().any(|dir| has_retained_logs(dir).unwrap_or(false))
     {
         dump.out.flush_stdout()?;

@@ -2,16 +2,17 @@
 //! store open.
 //!
 //! The store is opened when the first batch is complete. It stays open while input keeps coming,
-//! and is released whenever the input pauses (see `input`). A server may start during such a pause,
+//! and may be released when the input pauses (see `input`). A server may start during such a pause,
 //! so each batch checks for one.
 
 use std::rc::Rc;
 
+use super::reading::{read_with, single_pass_options};
 #[cfg(all(feature = "server", unix))]
 use super::remote::RemoteStore;
 use crate::cli::{Args, CliResult, Output, store};
 use crate::operation::{self, BatchEnd, LocalView, Lookup, Operation, PendingBatch};
-use crate::{Db, Durability, Error, Options, SeqNo};
+use crate::{Db, Durability, Error, Options, ReadPlan, SeqNo};
 
 /// With at most this many keys, loading the Bloom filters costs more time than it saves.
 const FEW_KEYS: usize = 20;
@@ -24,8 +25,10 @@ pub(crate) fn look_up(args: &Args, keys: &[Vec<u8>], out: &mut Output) -> CliRes
         return Ok(found);
     }
     store::catch_up(args.store.dir()?, args.store.wait, out)?;
-    let options = Options::new().filters(keys.len() > FEW_KEYS);
-    store::read_with(args, out, &options, |db| {
+    let options = if keys.len() > FEW_KEYS { Options::new() } else { single_pass_options() };
+    let mut sorted = keys.clone();
+    sorted.sort_unstable();
+    read_with(args, out, &options, Some(&ReadPlan { keys: &sorted, listing: None }), |db, _| {
         let mut view = LocalView { db: &db, keyspace: store::existing_keyspace(args, &db)? };
         operation::look_up(&mut view, &keys).map(Lookup::into_owned)
     })
@@ -89,7 +92,7 @@ impl<'a> Executor<'a> {
 
     /// An empty batch for the keyspace of `--in`.
     pub(crate) fn new_batch(&self) -> PendingBatch {
-        PendingBatch::new(self.args.store.keyspace.as_deref().unwrap_or("default"))
+        PendingBatch::new(self.args.store.keyspace_name())
     }
 
     /// Writes a batch atomically, unless one of its conditions or operations fails.

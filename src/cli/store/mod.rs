@@ -7,6 +7,8 @@ pub(crate) mod foreign;
 mod keyspaces;
 pub(crate) mod kind;
 pub(crate) mod pairs;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod pause;
 mod reading;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod remote;

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use super::foreign::PairReader;
+use super::reading::{read_with, single_pass_options};
 use crate::cli::store::kind::StoreKind;
-use crate::cli::{Args, CliResult, Output, Status};
-use crate::cli::{range, store};
+use crate::cli::{Args, CliResult, Output, Status, range};
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
-use crate::{Attributes, Db, Keyspace, Snapshot};
+use crate::{Attributes, Db, Keyspace, ReadPlan, Snapshot};
 
 /// A consistent view of the store on the command line.
 pub(crate) enum PairSource {
@@ -18,12 +18,21 @@ pub(crate) enum PairSource {
 
 impl PairSource {
     pub(crate) fn open(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult<PairSource> {
+        PairSource::open_for(args, kind, None, out)
+    }
+
+    /// With a `plan`, the source is correct only for the planned reads in the keyspace of `--in`.
+    pub(crate) fn open_for(
+        args: &Args,
+        kind: StoreKind,
+        plan: Option<&ReadPlan<'_>>,
+        out: &mut Output,
+    ) -> CliResult<PairSource> {
         if let Some(reader) = PairReader::open(args, kind, out)? {
             return Ok(PairSource::Foreign(Box::new(reader)));
         }
-        let db = store::open_reader(args, out)?;
-        let snapshot = db.snapshot();
-        Ok(PairSource::Native(db, snapshot))
+        let source = |db, snapshot| Ok(PairSource::Native(db, snapshot));
+        read_with(args, out, &single_pass_options(), plan, source)
     }
 
     /// The keyspace of `--in`, or the default keyspace.
@@ -61,20 +70,11 @@ impl PairSource {
             }
             PairSource::Native(..) if range::is_empty(&range) => Ok(()),
             PairSource::Native(db, snapshot) => {
-                let mut pairs = if range == KeyRange::default() {
-                    snapshot.prefix(keyspace)
-                } else {
-                    snapshot.range(range::bounds(&range::in_keyspace(keyspace, range)))
-                };
                 let ahead_ms = db.ahead_ms();
-                while let Some(pair) = if is_reverse { pairs.next_back() } else { pairs.next() } {
-                    let (key, value) = pair?;
-                    let attributes = expiry::to_system_clock(value.attributes(), ahead_ms);
-                    if !visit(&key, &value, attributes, out)? {
-                        break;
-                    }
-                }
-                Ok(())
+                snapshot.list(keyspace, range::listing(&range, usize::MAX, is_reverse), |pair| {
+                    let attributes = expiry::to_system_clock(pair.attributes(), ahead_ms);
+                    visit(pair.key(), pair.value(), attributes, out)
+                })
             }
         }
     }

@@ -2,6 +2,7 @@
 //! same as in this process, except that `--no-sync` has no effect.
 
 mod compatible;
+mod listing;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -178,7 +179,7 @@ impl RemoteStore {
 }
 
 fn keyspace_name(args: &Args) -> &[u8] {
-    args.store.keyspace.as_deref().unwrap_or("default").as_bytes()
+    args.store.keyspace_name().as_bytes()
 }
 
 /// Parses the reply to `APPLY GET`. Also returns whether the keyspace exists.
@@ -187,18 +188,25 @@ fn parse_lookup(reply: RespValue) -> Option<(Lookup, bool)> {
     let mut parts = parts.into_iter();
     let now_ms = parse_digits(&parts.next()?)?;
     let has_keyspace = parts.next()? == RespValue::Number(1);
-    let parse_value = |found| {
-        let RespValue::List(Some(fields)) = found else { return Some(None) };
-        let [RespValue::Bytes(Some(value)), expires_ms, RespValue::Number(tag)] =
-            <[RespValue; 3]>::try_from(fields).ok()?
-        else {
-            return None;
-        };
-        let tag = u8::try_from(tag).ok()?;
-        Some(Some((value, Attributes { expires_ms: parse_digits(&expires_ms), tag })))
+    let parse = |found| match found {
+        RespValue::List(Some(fields)) => parse_value(fields).map(Some),
+        _ => Some(None),
     };
-    let values = parts.map(parse_value).collect::<Option<_>>()?;
+    let values = parts.map(parse).collect::<Option<_>>()?;
     Some((Lookup { values, now_ms }, has_keyspace))
+}
+
+/// Parses a value, its expiry time and its tag.
+fn parse_value(fields: Vec<RespValue>) -> Option<(Vec<u8>, Attributes)> {
+    let [RespValue::Bytes(Some(value)), expires_ms, RespValue::Number(tag)] =
+        <[RespValue; 3]>::try_from(fields).ok()?
+    else {
+        return None;
+    };
+    Some((
+        value,
+        Attributes { expires_ms: parse_digits(&expires_ms), tag: u8::try_from(tag).ok()? },
+    ))
 }
 
 fn parse_digits(reply: &RespValue) -> Option<u64> {

@@ -6,6 +6,8 @@ mod increment;
 mod keyspaces;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod memtable_summary;
+#[cfg(feature = "lab")]
+mod planned_read;
 pub(super) mod readable;
 #[cfg(all(feature = "server", unix))]
 mod server_hooks;
@@ -95,7 +97,7 @@ impl Options {
     /// As [`Options::open`], and [`crate::Error::Moved`] if a writer keeps removing files faster
     /// than they can be opened.
     pub fn open_read_only(self, dir: impl AsRef<Path>) -> Result<Db> {
-        let reader = read_only::open_read_only(dir.as_ref(), self)?;
+        let (reader, _) = read_only::open_read_only(dir.as_ref(), &self, None)?;
         Ok(Db::new(None, reader))
     }
 }

@@ -2,6 +2,8 @@
 //! writing and read-only handles.
 
 mod catch_up;
+mod filter;
+mod replay;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -14,18 +16,20 @@ use crate::engine::tree::superversion::SuperVersion;
 use crate::error::{Error, Result};
 use crate::format::edit::{Edit, LogMeta, StoreInfo};
 use crate::format::filename::{self, FileName};
-use crate::format::frame::{self, BatchPayload, FrameKind, TimePayload};
+use crate::format::frame::FrameKind;
 use crate::format::header::{FileKind, Header};
 use crate::format::keyspace::{Keyspace, STORE_ORDER};
 use crate::format::state::State;
 use crate::format::table::COMPARATOR;
-use crate::format::{BASE_VERSION, batch, identity};
+use crate::format::{BASE_VERSION, identity};
 use crate::record::{self, LogScan};
 use crate::types::{FileNumber, SeqNo, StoreId};
 use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 
 pub(super) use catch_up::CaughtUp;
+pub(crate) use filter::{Cutoffs, Listing, ReadPlan};
+use replay::Replay;
 
 /// The manifest state and the replayed WALs of a store whose files passed validation.
 pub(crate) struct LoadedStore {
@@ -42,6 +46,8 @@ pub(crate) struct LoadedStore {
     pub(super) verdict: LogVerdict,
     pub(super) memtable: Arc<Memtable>,
     pub(super) memtable_writer: MemtableWriter,
+    /// Empty unless the store was loaded for a [`ReadPlan`].
+    pub(super) cutoffs: Cutoffs,
     pub(super) last_seqno: SeqNo,
     /// WAL bytes replayed into the memtable.
     pub(super) replayed_bytes: u64,
@@ -201,15 +207,17 @@ fn has_partial_wal_header(file: &dyn File) -> Result<bool> {
     Ok(start == [0; 8] || start[..read] == magic[..read])
 }
 
-/// Loads and validates the store whose CURRENT points to manifest `number`.
+/// Loads and validates the store whose CURRENT points to manifest `number`. With a `plan`, the
+/// memtable is correct only for the planned reads.
 pub(crate) fn load(
     vfs: &dyn Vfs,
     dir: &Path,
     number: FileNumber,
     access: Access,
+    plan: Option<&ReadPlan<'_>>,
 ) -> Result<LoadedStore> {
     let manifest = read_manifest(vfs, dir, number, access)?;
-    load_state(vfs, dir, access, &manifest).map_err(|error| match error {
+    load_state(vfs, dir, access, &manifest, plan).map_err(|error| match error {
         Error::Corruption(_) => detect_stale_manifest(vfs, dir, &manifest).unwrap_or(error),
         other => other,
     })
@@ -239,19 +247,15 @@ fn load_state(
     dir: &Path,
     access: Access,
     manifest: &LoadedManifest,
+    plan: Option<&ReadPlan<'_>>,
 ) -> Result<LoadedStore> {
     let (state, store) = (&manifest.state, &manifest.store);
     let names = vfs.list(dir)?;
     check_tables_exist(dir, state, &names)?;
 
-    let (memtable, memtable_writer) = Memtable::new();
-    let mut replay = Replay {
-        memtable_writer,
-        last_seqno: state.last_seqno,
-        bytes: 0,
-        records_end: 0,
-        last_time_mark_ms: None,
-    };
+    // In a store from before keyspaces, a user key may look like a keyspace's prefix.
+    let mut replay =
+        Replay::new(state.last_seqno, plan.filter(|_| store.comparator == STORE_ORDER));
     let mut logs: Vec<OpenLog> = Vec::new();
     let mut gapless = true;
     for log in state.logs.values() {
@@ -268,6 +272,8 @@ fn load_state(
     let facts: Vec<LogFacts> = logs.iter().map(|log| log.facts.clone()).collect();
     let verdict = validate::validate_logs(&facts, state.log_synced)?;
     check_unlisted_logs(vfs, dir, store.id, state, &names)?;
+    let Replay { last_seqno, bytes: replayed_bytes, last_time_mark_ms, .. } = replay;
+    let (memtable, memtable_writer, cutoffs) = replay.finish();
     Ok(LoadedStore {
         store: store.clone(),
         state: state.clone(),
@@ -283,10 +289,11 @@ fn load_state(
         logs,
         verdict,
         memtable,
-        last_seqno: replay.last_seqno,
-        replayed_bytes: replay.bytes,
-        last_time_mark_ms: replay.last_time_mark_ms,
-        memtable_writer: replay.memtable_writer,
+        memtable_writer,
+        cutoffs,
+        last_seqno,
+        replayed_bytes,
+        last_time_mark_ms,
         names,
         fingerprints: Vec::new(),
         published: Vec::new(),
@@ -444,89 +451,6 @@ fn check_unlisted_logs(
             return Err(Error::corruption(path, FIRST_FRAME, detail));
         }
     }
-    Ok(())
-}
-
-/// Replays WALs into a memtable.
-struct Replay {
-    memtable_writer: MemtableWriter,
-    last_seqno: SeqNo,
-    bytes: u64,
-    /// The end offset of the last record in the current WAL.
-    records_end: u64,
-    /// The last wall-clock time recorded in the current WAL.
-    last_time_mark_ms: Option<u64>,
-}
-
-impl Replay {
-    /// Scans a WAL. If all earlier WALs were complete (`gapless`), also replays it up to the first
-    /// bad frame.
-    fn log(
-        &mut self,
-        file: &dyn File,
-        header: &Header,
-        end: Option<u64>,
-        gapless: bool,
-    ) -> Result<LogScan> {
-        (self.records_end, self.last_time_mark_ms) = (0, None);
-        let scan = record::scan_log(file, header, end, &mut |offset, kind, payload| {
-            let result = match kind {
-                FrameKind::Batch if gapless => {
-                    self.records_end = offset + frame::frame_size(payload.len()) as u64;
-                    self.batch(payload)
-                }
-                FrameKind::Time if gapless => replay_time(&self.memtable_writer, payload)
-                    .map(|at| self.last_time_mark_ms = Some(at)),
-                FrameKind::Batch
-                | FrameKind::Time
-                | FrameKind::Mark
-                | FrameKind::Close
-                | FrameKind::End => Ok(()),
-                FrameKind::Edit | FrameKind::Gap => {
-                    Err(format!("unexpected frame of kind {kind} in a live WAL"))
-                }
-            };
-            result.map_err(|reason| Error::corruption(file.path(), offset, reason))
-        })?;
-        if gapless {
-            self.bytes += scan.valid_end - FIRST_FRAME;
-        }
-        Ok(scan)
-    }
-
-    fn batch(&mut self, payload: &[u8]) -> Result<(), String> {
-        replay_batch(&mut self.memtable_writer, &mut self.last_seqno, payload)?;
-        // The memtable has no readers during the replay, so no overwritten range tombstone has to
-        // be kept.
-        self.memtable_writer.publish_ranges(Some(&|_| None));
-        Ok(())
-    }
-}
-
-/// Adds a WAL's record of the wall-clock time to the memtable's timeline, and returns that time.
-fn replay_time(writer: &MemtableWriter, payload: &[u8]) -> Result<u64, String> {
-    let TimePayload { first, time_ms } = TimePayload::decode(payload)?;
-    writer.memtable().times.lock().mark(first, time_ms);
-    Ok(time_ms)
-}
-
-/// Inserts a record's batch into the memtable. The batch must directly follow `last_seqno`.
-fn replay_batch(
-    writer: &mut MemtableWriter,
-    last_seqno: &mut SeqNo,
-    payload: &[u8],
-) -> Result<(), String> {
-    let BatchPayload { first, batch } = BatchPayload::decode(payload)?;
-    let expected = last_seqno.plus(1);
-    if first != expected {
-        return Err(format!("it begins with seqno {first}, expected {expected}"));
-    }
-    let count = u64::from(batch::validate(batch)?);
-    if count > SeqNo::MAX.0 - last_seqno.0 {
-        return Err(format!("{count} operations from seqno {first} exceed the highest seqno"));
-    }
-    writer.insert_batch(first, batch)?;
-    *last_seqno = last_seqno.plus(count);
     Ok(())
 }
 

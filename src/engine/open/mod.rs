@@ -80,7 +80,7 @@ fn open_once(dir: &Path, options: Options) -> Result<Arc<StoreWriter>> {
     // CURRENT can be relied on only while the lock is held.
     let writer = match record::read_current(&*vfs, dir)? {
         Some(number) => {
-            let loaded = load::load(&*vfs, dir, number, Access::ReadWrite)?;
+            let loaded = load::load(&*vfs, dir, number, Access::ReadWrite, None)?;
             resume((&vfs, dir), options, loaded, lock)?
         }
         None => {

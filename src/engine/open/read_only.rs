@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::load::{self, CaughtUp, LoadedStore};
+use super::load::{self, CaughtUp, Cutoffs, LoadedStore, ReadPlan};
 use super::{StoreDir, new_reader, no_store};
 use crate::engine::counters::HandleCounters;
 use crate::engine::options::Options;
@@ -29,8 +29,13 @@ const READ_ATTEMPTS_MAX: usize = 100;
 /// have been preempted in the middle of a record.
 const RECHECK_DELAYS_US: [u64; 3] = [1_000, 10_000, 40_000];
 
-/// Opens for reading: no lock, nothing written.
-pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<StoreReader>> {
+/// Opens for reading: no lock, nothing written. With a `plan`, the reader is correct only for the
+/// planned reads, and its listing only up to the returned cutoffs.
+pub(crate) fn open_read_only(
+    dir: &Path,
+    options: &Options,
+    plan: Option<&ReadPlan<'_>>,
+) -> Result<(Arc<StoreReader>, Cutoffs)> {
     let dir = or_current_dir(dir);
     if !options.vfs.exists(dir)? {
         return Err(no_store(dir, "no such directory"));
@@ -40,8 +45,10 @@ pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Arc<StoreRe
         true => no_store(dir, "no such directory"),
         false => record::no_dir(&*options.vfs, dir, error),
     })?;
-    let make = |loaded| reader_of((&vfs, dir), &options, loaded);
-    load_with_retries(&*vfs, &*options.runtime, dir, make).map(Arc::new)
+    load_with_retries(&*vfs, &*options.runtime, dir, plan, |mut loaded| {
+        let cutoffs = std::mem::take(&mut loaded.cutoffs);
+        Ok((Arc::new(reader_of((&vfs, dir), options, loaded)?), cutoffs))
+    })
 }
 
 /// A durable set of SSTables, and the WAL that continues after them.
@@ -70,7 +77,9 @@ impl DurableTables {
 impl StoreReader {
     /// Reads the store's current set of SSTables, without refreshing the handle.
     pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
-        load_with_retries(&*self.files.vfs, &*self.files.runtime, &self.files.dir, |loaded| {
+        // The memtable is not used, so plan no reads.
+        let (files, plan) = (&self.files, ReadPlan::default());
+        load_with_retries(&*files.vfs, &*files.runtime, &files.dir, Some(&plan), |loaded| {
             // The last edit may not be durable: the writer is still syncing it, or was killed
             // before it could record the sync. Sync the manifest here before relying on that edit.
             if loaded.manifest_promised < loaded.manifest_end && loaded.state.edits > 1 {
@@ -96,15 +105,17 @@ impl StoreReader {
         if last.is_some() {
             return Ok(());
         }
-        *last = load_with_retries(&*self.files.vfs, &*self.files.runtime, dir, |mut loaded| {
-            if loaded.store.id != self.files.store {
-                let detail =
-                    "it was replaced by a different store after this handle was opened".to_owned();
-                return Err(Error::NoStore { path: dir.clone(), detail });
-            }
-            self.publish_loaded(&mut loaded)?;
-            Ok(loaded.with_fingerprints())
-        })?;
+        *last =
+            load_with_retries(&*self.files.vfs, &*self.files.runtime, dir, None, |mut loaded| {
+                if loaded.store.id != self.files.store {
+                    let detail =
+                        "it was replaced by a different store after this handle was opened"
+                            .to_owned();
+                    return Err(Error::NoStore { path: dir.clone(), detail });
+                }
+                self.publish_loaded(&mut loaded)?;
+                Ok(loaded.with_fingerprints())
+            })?;
         Ok(())
     }
 
@@ -183,11 +194,12 @@ fn load_with_retries<T>(
     vfs: &dyn Vfs,
     runtime: &dyn Runtime,
     dir: &Path,
+    plan: Option<&ReadPlan<'_>>,
     mut make: impl FnMut(LoadedStore) -> Result<T>,
 ) -> Result<T> {
     let mut recheck = Recheck { runtime, suspected: None, checks: 0 };
     for _ in 0..READ_ATTEMPTS_MAX {
-        let made = load_read_only(vfs, dir).and_then(|loaded| {
+        let made = load_read_only(vfs, dir, plan).and_then(|loaded| {
             let dropped = loaded.dropped();
             if dropped.is_empty() || recheck.confirm(SuspectedDamage::Tails(dropped)) {
                 return make(loaded).map(Some);
@@ -208,9 +220,9 @@ fn load_with_retries<T>(
     Err(Error::Moved { path: dir.join(filename::CURRENT) })
 }
 
-fn load_read_only(vfs: &dyn Vfs, dir: &Path) -> Result<LoadedStore> {
+fn load_read_only(vfs: &dyn Vfs, dir: &Path, plan: Option<&ReadPlan<'_>>) -> Result<LoadedStore> {
     match record::read_current(vfs, dir)? {
-        Some(number) => load::load(vfs, dir, number, Access::Read),
+        Some(number) => load::load(vfs, dir, number, Access::Read, plan),
         None => {
             load::classify_missing_current(vfs, dir)?;
             Err(no_store(dir, "it has no CURRENT"))

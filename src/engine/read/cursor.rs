@@ -183,6 +183,16 @@ impl Cursor {
         }
     }
 
+    /// The attributes of the current value.
+    #[cfg(feature = "cli")]
+    #[inline]
+    pub(crate) fn attributes(&self) -> Attributes {
+        match self.state {
+            CursorState::Forward if !self.has_attributes => Attributes::default(),
+            _ => self.value_pinned().as_ref().map(Value::attributes).unwrap_or_default(),
+        }
+    }
+
     /// The current value, pinned so that it outlives the cursor's next move; `None` if the cursor is not on a pair.
     #[must_use]
     pub fn value_pinned(&self) -> Option<Value> {

@@ -21,7 +21,7 @@ use crate::types::FileNumber;
 use crate::vfs::{self, Access, File, Vfs};
 
 /// Maximum number of retained WALs, however small they are.
-const COUNT_MAX: usize = 32;
+const COUNT_MAX: usize = 96;
 
 /// Retained WALs use at most 1/N of the free disk space.
 const FREE_SPACE_DIVISOR: u64 = 10;
@@ -60,7 +60,10 @@ impl RetainedWals {
 
     /// Retains `logs`, the WALs that an edit has just dropped, even if they exceed the size limit.
     /// Older retained WALs are kept as far as they fit into the limit, and the rest are removed.
-    pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber]) {
+    ///
+    /// If the store `is_closing`, `logs` do not count towards that limit. Without the flush they
+    /// would have stayed live, beside all the older WALs.
+    pub(crate) fn keep(&self, files: &FileManager, logs: &[FileNumber], is_closing: bool) {
         let vfs = &*files.vfs;
         for log in logs {
             // If this fails, the next open retries it.
@@ -70,14 +73,18 @@ impl RetainedWals {
             }
         }
         let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
-        let mut kept = 0;
+        let (mut kept, mut counted) = (0, 0);
         let fits = |(index, path): &(usize, &PathBuf)| {
             let is_latest = *index < logs.len();
             // Do not trim the latest WALs, which are still open, or a WAL that will be removed
             // anyway.
-            let size = size_of(vfs, path, !is_latest && kept < self.size_max);
-            kept = size.unwrap_or(u64::MAX).saturating_add(kept);
-            (is_latest || kept <= self.size_max && *index < COUNT_MAX) && kept <= spare
+            let size =
+                size_of(vfs, path, !is_latest && counted < self.size_max).unwrap_or(u64::MAX);
+            kept = size.saturating_add(kept);
+            if !(is_latest && is_closing) {
+                counted = size.saturating_add(counted);
+            }
+            (is_latest || counted <= self.size_max && *index < COUNT_MAX) && kept <= spare
         };
         let all = newest_first(vfs, &files.dir, is_old_log);
         let count = all.iter().enumerate().filter(|_| self.size_max > 0).take_while(fits).count();

@@ -2,13 +2,21 @@
 //! the WAL's close frames.
 
 use super::writer::StoreWriter;
+use crate::engine::tree::retained_wals::is_retryable_with_space;
 use crate::error::Result;
 use crate::runtime::Step;
 
-/// If opening the store replayed more than this many bytes of WAL, the memtable is flushed at
-/// close. Otherwise, in a series of short-lived processes, each process would replay more than the
-/// previous one.
-const REPLAY_BYTES_MAX: u64 = 384 << 10;
+/// The memtable is flushed at close if its WALs have more than this many bytes. Every later process
+/// would have to replay them.
+const LIVE_BYTES_MAX: u64 = 384 << 10;
+
+/// A lower limit applies to a series of short-lived processes, because many small writes take longer
+/// to replay than a few large ones. It applies above this many bytes and this many entries.
+const REPLAYED_MAX: (u64, u64) = (128 << 10, 500);
+
+/// A flush at close needs this much free space for the next WAL and the manifest, in bytes, besides
+/// the space for its SSTables.
+const SPARE_SPACE: u64 = 256 << 10;
 
 /// A handle that flushes at close also runs the pending compactions, if their inputs total at most
 /// this many bytes. If the inputs are larger, the handle only compacts the new SSTables with each
@@ -35,18 +43,25 @@ impl StoreWriter {
     }
 
     fn flush_and_finish(&self) -> Result<()> {
+        let was_healthy = self.counters.background_errors.get() == 0;
         let flushed = self.flush_before_close();
         // The WAL is still usable, so make buffered writes durable even if the flush or compaction
         // failed.
         self.sync()?;
-        flushed?;
-        self.finish()
+        match flushed {
+            // The flush only saves time later, and all its data is in the WAL.
+            Err(error) if was_healthy && is_retryable_with_space(&error) => self
+                .finish()
+                .or_else(|it| if is_retryable_with_space(&it) { Ok(()) } else { Err(it) }),
+            flushed => flushed.and_then(|()| self.finish()),
+        }
     }
 
     /// Flushes and compacts if needed. Without this, a series of short-lived processes would replay
     /// more and more WAL data, and leave more and more SSTables.
     fn flush_before_close(&self) -> Result<()> {
-        let flushes = self.should_flush() || self.should_flush_range_deletes();
+        let has_room = || self.has_room_for_flush();
+        let flushes = self.has_much_to_replay() && has_room() || self.should_flush_range_deletes();
         let is_limited = flushes && self.is_far_behind();
         if is_limited {
             // Set the limit before the flush, because the flush triggers the next compaction.
@@ -54,6 +69,8 @@ impl StoreWriter {
         }
         if flushes {
             self.flush()?;
+        } else if !self.superversion.load().immutables.is_empty() && has_room() {
+            self.wait_for_flushes()?;
         }
         // Wait for compactions only if no background job has failed. After a failure, leave them to
         // the next handle instead of waiting for the retry.
@@ -118,10 +135,24 @@ impl StoreWriter {
         write_state.wal.close()
     }
 
-    /// Whether the next open would have too much to replay, so that closing should flush.
-    fn should_flush(&self) -> bool {
-        let logs = self.write_state.lock().memtable_logs.len();
-        self.recovery.replayed_bytes > REPLAY_BYTES_MAX || logs >= LIVE_LOGS_MAX
+    /// Whether the next open would have so much to replay that closing should flush the memtable.
+    fn has_much_to_replay(&self) -> bool {
+        let write_state = self.write_state.lock();
+        let logs = write_state.memtable_logs.len();
+        // A memtable has several WALs only if this handle has replayed them.
+        let replayed = self.recovery.replayed_bytes;
+        let live_bytes = write_state.wal.size_bytes() + if logs > 1 { replayed } else { 0 };
+        let entries = write_state.memtable.memtable().entries();
+        live_bytes > LIVE_BYTES_MAX
+            || replayed.min(live_bytes) > REPLAYED_MAX.0 && entries > REPLAYED_MAX.1
+            || logs >= LIVE_LOGS_MAX
+    }
+
+    /// Whether the disk has room for the SSTables of all memtables. A flush that runs out of space
+    /// would delete the retained WALs.
+    fn has_room_for_flush(&self) -> bool {
+        let size: u64 = self.superversion.load().memtables().map(|it| it.size_bytes()).sum();
+        self.files.vfs.space(&self.files.dir).is_none_or(|(free, _)| free >= size + SPARE_SPACE)
     }
 }
 

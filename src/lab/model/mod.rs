@@ -10,6 +10,7 @@ pub mod history;
 #[cfg(all(feature = "server", unix))]
 pub mod linearizability;
 pub mod oracle;
+mod planned_reads;
 mod read_routes;
 pub(super) mod rng;
 pub mod runner;

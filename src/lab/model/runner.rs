@@ -14,7 +14,7 @@ use super::counts::counts;
 use super::held_read::HeldRead;
 use super::history::{HistoryStep, KeyChange, TestCase, Thresholds, key_bytes};
 use super::oracle::{Batch, OpEffect, Oracle, Pairs, Violation, ensure, expect_ok};
-use super::{read_routes, tool_checks, write_routes};
+use super::{planned_reads, read_routes, tool_checks, write_routes};
 use crate::inspect::{Op, repair};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::Vfs;
@@ -477,6 +477,8 @@ impl HistoryRunner {
     fn inspect(&self) -> Result<(), Violation> {
         let (content, now_ms) = self.current_state()?;
         tool_checks::check_tools(&self.vfs, Path::new(DIR), &content, now_ms)?;
+        let options = self.shape.on(self.vfs.kill(), &InlineRuntime::new(6002));
+        planned_reads::check(&options, Path::new(DIR), &content, self.oracle.lock().hash())?;
         let (copy, out) = (self.vfs.kill(), Path::new("/beach/mended"));
         let plan =
             expect_ok("planning a repair", repair::plan(&copy, Path::new(DIR), &mut |_| {}))?;

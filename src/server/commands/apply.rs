@@ -2,9 +2,11 @@
 
 use super::ranges::check_reply_size;
 use super::*;
-use crate::Error;
 use crate::operation::{self, BatchTransaction, Executed, Keys, ReadView, execute};
+use crate::server::dataset::PAIR_SIZE;
 use crate::server::failure::{Failure, FailureKind};
+use crate::text::expiry;
+use crate::{Error, Listing};
 
 const OPERATION: Family = Family { group: "generic", flags: 0, keys: (2, 2, 1) };
 
@@ -24,6 +26,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         OPERATION.command(WRITE, (DEL_MATCH, "pattern"), apply, "Deletes the keys that match a pattern, and returns their number"),
         OPERATION.with_keys((2, 3, 1)).command(READ | ORDERED, (ANY, "from [to]"), apply, "Returns whether a range has a key"),
         OPERATION.with_keys((3, -1, 1)).command(READ | VALUES | NO_MULTI | NO_SCRIPT, ("apply|get", "keyspace key [key ...]"), get, "Returns values of any tag from one snapshot, with their expiry times and tags"),
+        OPERATION.with_keys(NO_KEY).command(READ | SLOW | LOCAL | VALUES | NO_MULTI | NO_SCRIPT, (SCAN, "keyspace from to count [REV]"), scan, "Returns a short range of this server's own data, with expiry times and tags"),
         OPERATION.with_keys(NO_KEY).command(0, (BEGIN, ""), |call| call.reply.ok().finish(), "Inside MULTI, works like ATOMIC, but makes EXEC describe a failure in JSON"),
         OPERATION.with_keys(NO_KEY).command(LOADING | STALE, ("apply|help", ""), help, "Lists these commands"),
     ]),
@@ -35,6 +38,8 @@ pub(crate) const DEL_RANGE: &str = "apply|del_range";
 pub(crate) const ANY: &str = "apply|any";
 /// The command whose argument is a pattern.
 pub(crate) const DEL_MATCH: &str = "apply|del_match";
+/// The command that lists a range of keys.
+pub(crate) const SCAN: &str = "apply|scan";
 /// The command that makes a transaction atomic, and its error typed.
 pub(super) const BEGIN: &str = "apply|begin";
 
@@ -56,7 +61,6 @@ fn apply(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
 ///
 /// The keyspace is an argument, because `KEYSPACE` would wait for the running transaction.
 fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let not_served = || Failure { command: None, kind: FailureKind::NotServed };
     let database = call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
     let has_keyspace = database.is_some_and(|it| call.data.keyspace(it).is_some());
     let keys: Vec<&[u8]> = call.args.from(3).collect();
@@ -69,14 +73,60 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     call.reply.array(2 + keys.len()).bulk(found.now_ms.to_string()).flag(has_keyspace);
     for found in found.values {
         call.data.count_read(found.is_some());
-        let Some((value, Attributes { expires_ms, tag })) = found else {
+        let Some((value, attributes)) = found else {
             call.reply.null();
             continue;
         };
-        let expires_ms = expires_ms.map(|ms| ms.to_string());
-        call.reply.array(3).bulk(value).bulk_or_null(expires_ms).integer(tag.into());
+        call.reply.array(3);
+        reply_with_value(call, value, attributes);
     }
     Ok(())
+}
+
+/// `APPLY SCAN`. The reply has an element for each pair: its key, value, expiry time and tag.
+fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    /// The maximum size of the keys and values, in bytes. A client reads more from the store's files.
+    const SIZE_MAX: usize = 4 << 20;
+
+    let is_reverse = call.args.is(6, "REV");
+    let count = usize::try_from(call.integer(5)?).ok();
+    let Some(count) = count.filter(|_| call.args.count() == 6 + usize::from(is_reverse)) else {
+        return refuse(SYNTAX_ERROR);
+    };
+    // The table of databases rejects reserved keyspaces, but only a leader keeps it up to date.
+    call.data.databases.find(&call.text(2)).map_err(|_| not_served())?;
+    let snapshot = call.server().db.snapshot();
+    let keyspace = snapshot.keyspace(&call.text(2))?;
+    let to = Some(call.arg(4)).filter(|to| !to.is_empty());
+    let (mut pairs, mut size) = (Vec::new(), 0);
+    snapshot.list(keyspace, Listing { from: call.arg(3), to, count, is_reverse }, |pair| {
+        size += pair.key().len() + pair.value().len() + PAIR_SIZE;
+        call.data.count_value(pair.value().len())?;
+        pairs.extend(pair.value_pinned().map(|value| (pair.key().to_vec(), value)));
+        Ok::<_, RequestError>(size <= SIZE_MAX)
+    })?;
+    let is_expired =
+        |value: &Value| value.attributes().expires_ms.is_some_and(|at| at <= call.data.now_ms());
+    // A member's stored time may lag behind the clock, so leave such a listing to the client too.
+    if size > SIZE_MAX || pairs.iter().any(|(_, value)| is_expired(value)) {
+        return Err(not_served().into());
+    }
+    call.reply.array(pairs.len());
+    for (key, value) in pairs {
+        let attributes = expiry::to_system_clock(value.attributes(), call.data.ahead_ms());
+        call.reply.array(4).bulk(key);
+        reply_with_value(call, value, attributes);
+    }
+    Ok(())
+}
+
+fn not_served() -> Failure {
+    Failure { command: None, kind: FailureKind::NotServed }
+}
+
+fn reply_with_value(call: &mut CommandContext<'_, '_>, value: Value, attributes: Attributes) {
+    let expires_ms = attributes.expires_ms.map(|ms| ms.to_string());
+    call.reply.bulk(value).bulk_or_null(expires_ms).integer(attributes.tag.into());
 }
 
 /// One keyspace, as the running command sees it.

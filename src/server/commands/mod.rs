@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub(crate) use apply::{ANY, DEL_MATCH, DEL_RANGE};
+pub(crate) use apply::{ANY, DEL_MATCH, DEL_RANGE, SCAN};
 pub(crate) use connection::REDIS_VERSION;
 pub(crate) use ranges::range_bounds;
 pub(crate) use transactions::{EXEC, UNDONE, UNMET};

@@ -1,4 +1,4 @@
-//! The cost of a put: one fsync, no new SSTable, and few bytes.
+//! The work that commands cause, counted in fsyncs, SSTables and bytes rather than in time.
 
 use super::{BEACH, TestDir};
 use crate::support::by_tier;
@@ -69,4 +69,60 @@ fn a_put_is_one_sync() {
         "fsync,fdatasync,pwrite64,rename,renameat2,unlink,mkdir,fallocate,ftruncate,flock";
     assert_eq!(traced(changes, &["get", "b"]), 0);
     assert_eq!(traced(changes, &["scan"]), 0);
+}
+
+fn large_rows(count: usize) -> String {
+    (0..count).map(|number| format!("key{number:03}\t{}\n", "v".repeat(50_000))).collect()
+}
+
+#[test]
+fn an_import_leaves_nothing_to_replay_and_the_wal_dump_says_where_it_went() {
+    let place = TestDir::new();
+    place.feed(&["load", "--format", "tsv", "-"], large_rows(10)).expect(0);
+    let db = beachdb::Db::open_read_only(place.db()).expect("a store");
+    assert!(db.recovery().replayed_bytes < 1024);
+    place.run(["wal", "--ops"]).expect(0).stderr_has("--old shows the retained WALs");
+    assert!(place.run(["wal", "--ops", "--old"]).expect(0).text().contains("key009"));
+}
+
+/// `--no-sync` leaves a long WAL behind, as a crash does.
+#[test]
+fn a_slow_replay_changes_nothing_and_suggests_a_flush() {
+    let place = TestDir::new();
+    place.feed(&["load", "--no-sync", "--format", "tsv", "-"], large_rows(90)).expect(0);
+    let before = place.file_states();
+    for words in [&["exists", "key042"][..], &["keys", "--from", "key042", "--limit", "1"]] {
+        let ran = place.run(words).expect(0);
+        assert!(ran.err.lines().count() == 1 && ran.err.ends_with(" flush\n"), "{}", ran.err);
+    }
+    assert!(place.file_states() == before);
+    place.run(["flush"]).expect(0);
+    place.run(["exists", "key042"]).expect(0).quietly();
+}
+
+/// Each time that the store is released, the WAL gets a pair of close frames.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_producer_that_pauses_often_does_not_reopen_the_store_each_time() {
+    let place = TestDir::new();
+    let mut applying = place.start(&["apply", "--ack"]);
+    let mut apply = |count| {
+        for number in 0..count {
+            applying.write(&super::operation(&format!("key{number}"), "v"));
+            applying.read_line();
+            std::thread::sleep(std::time::Duration::from_millis(15));
+        }
+    };
+    apply(40);
+    let frames = place.run(["wal", "--json"]).expect(0).objects();
+    let closes = frames.iter().filter(|it| it["kind"] == "close").count();
+    assert!((2..=24).contains(&closes), "{closes} close frames");
+    // The pauses stay too short for a release, so only the other writer's attempt can cause one.
+    std::thread::scope(|scope| {
+        let other = scope.spawn(|| place.run(["put", "other", "v", "--wait", "30"]).expect(0));
+        while !other.is_finished() {
+            apply(1);
+        }
+    });
+    applying.wait().expect(0);
 }

@@ -283,14 +283,14 @@ fn a_large_ingest_is_emitted_in_chunks() -> Result<()> {
 /// deleted together with them.
 #[test]
 fn ingested_tables_are_retained_like_wals() -> Result<()> {
-    for (limit, count) in [(0, 0), (1, 1), (1 << 30, 32)] {
+    for (limit, count) in [(0, 0), (1, 1), (1 << 30, 96)] {
         let sim = SimVfs::new();
         let db = tiny(sim.clone(), &InlineRuntime::new(1)).old_logs_size(limit).open(DIR)?;
         let kept =
             || sim.dump().keys().filter(|it| it.to_string_lossy().ends_with(".ingest.old")).count();
-        (0..40).try_for_each(|_| ingest(&db, "tide"))?;
+        (0..100).try_for_each(|_| ingest(&db, "tide"))?;
         assert_eq!(kept(), count);
-        (0..34).try_for_each(|_| db.put("a", "1").and_then(|_| db.flush()))?;
+        (0..98).try_for_each(|_| db.put("a", "1").and_then(|_| db.flush()))?;
         assert_eq!(kept(), 0);
         ingest(&db, "tide")?;
         db.compact_all()?;

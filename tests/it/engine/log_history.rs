@@ -130,14 +130,14 @@ fn flushes(db: &Db, count: usize) -> Result<()> {
 /// limit. None is retained if the limit is 0, or after a full compaction.
 #[test]
 fn retained_wals_stay_within_their_limit() -> Result<()> {
-    for (limit, kept) in [(0, 0), (1, 1), (3 * 8192 + 1, 3), (1 << 30, 32)] {
+    for (limit, kept) in [(0, 0), (1, 1), (3 * 8192 + 1, 3), (1 << 30, 96)] {
         let sim = SimVfs::new();
         let options = tiny(sim.clone(), &InlineRuntime::new(1)).log_size(8192);
         let db = options.old_logs_size(limit).open(DIR)?;
-        flushes(&db, 40)?;
+        flushes(&db, 100)?;
         let held = log_history(&sim, DIR)?.logs.into_iter().filter_map(|log| log.seqnos);
         let held: Vec<u64> = held.map(|seqnos| seqnos.start().0).collect();
-        assert_eq!(held, (41 - kept..=40).collect::<Vec<_>>());
+        assert_eq!(held, (101 - kept..=100).collect::<Vec<_>>());
         db.compact("a".."z")?;
         assert_eq!(old_logs(&sim).len() as u64, kept);
         db.compact_all()?;

@@ -65,6 +65,31 @@ fn corruption_has_the_same_error_as_without_a_server() {
     assert_eq!(beach(&dir, &["del", "--prefix", "cache:"]).0, 0);
 }
 
+/// While `CURRENT` is hidden, only the server can answer.
+#[test]
+fn a_short_listing_asks_the_server_and_falls_back_to_the_files() {
+    let home = tempfile::tempdir().expect("a directory");
+    let dir = home.path().join("sand");
+    create_store(&dir, 1500);
+    assert_eq!(beach(&dir, &["--in", "users", "put", "ada", "1", "--ttl", "1h"]).0, 0);
+    let short = [
+        &["scan", "--limit", "3", "--reverse"][..],
+        &["keys", "cache:page:00000012*"],
+        &["--in", "users", "scan", "--ttl"],
+        &["--in", "user", "scan"],
+    ];
+    let long = ["scan", "--count", "--prefix", "cache:"];
+    let alone = short.map(|words| beach(&dir, words));
+    let server = ServerProcess::start(&dir, &[]);
+    assert_eq!(beach(&dir, &long).1, "1500\n");
+    fs::rename(dir.join("CURRENT"), dir.join("HIDDEN")).expect("a rename");
+    assert_eq!(short.map(|words| beach(&dir, words)), alone);
+    assert_eq!(beach(&dir, &long).0, 3);
+    fs::rename(dir.join("HIDDEN"), dir.join("CURRENT")).expect("a rename");
+    server.process.signal(rustix::process::Signal::STOP);
+    assert_eq!(beach(&dir, short[0]), alone[0]);
+}
+
 /// A client reads throughout the delete. If the delete blocked the server, one read would take
 /// nearly as long as the whole command.
 #[test]
@@ -102,6 +127,7 @@ fn the_operations_respect_the_prefixes_of_a_user() {
     let mut client = log_in(&server, "ada", &password);
     for (allowed, refused) in [
         ("GET default shop:1", "GET shop: shop:1 other"),
+        ("SCAN default shop:1 shop:2 5", "SCAN shop: shop:1 z 5"),
         ("EXPIRE shop:1", "EXPIRE other"),
         ("DEL_MATCH shop:*", "DEL_MATCH shop*"),
         ("ANY shop:1 shop:2", "ANY shop:1"),

@@ -7,9 +7,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{
-    LoadedStore, apply_edit, check_tables_exist, check_unlisted_logs, open_log, replay_batch,
-};
+use super::replay::{replay_batch, replay_time};
+use super::{LoadedStore, apply_edit, check_tables_exist, check_unlisted_logs, open_log};
 use crate::engine::tree::files::FIRST_FRAME;
 use crate::error::{Error, Result};
 use crate::format::coding::crc32;
@@ -121,7 +120,7 @@ impl LoadedStore {
                         let record = LogRecord::decode(kind, at, payload)?;
                         marked = marked.max(record.manifest_promise());
                     }
-                    FrameKind::Time => drop(super::replay_time(writer, payload)?),
+                    FrameKind::Time => drop(replay_time(writer, payload)?),
                     FrameKind::End => has_ended = true,
                     FrameKind::Edit | FrameKind::Gap => {
                         return Err(format!("unexpected frame of kind {kind} in a live WAL"));

@@ -116,7 +116,7 @@ impl StoreWriter {
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
         self.clock.flushed(&immutable.memtable);
-        self.old_logs.keep(&self.files, &immutable.logs);
+        self.old_logs.keep(&self.files, &immutable.logs, self.queue.is_closed());
         drop(keeping);
         self.notifier.notify_all();
         self.report(&Event::FlushEnded {

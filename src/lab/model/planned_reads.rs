@@ -1,0 +1,65 @@
+//! Checks the reads that replay only part of the WAL against a store's known content.
+
+use std::path::Path;
+
+use super::oracle::{Pairs, Violation, ensure, expect_ok};
+use crate::{Keyspace, Listing, Options, ReadPlan};
+
+/// Opens the store in `dir` for a get and for short listings in each keyspace, and compares the
+/// results with `content`. `route` selects the keys and the lengths.
+pub(super) fn check(
+    options: &Options,
+    dir: &Path,
+    content: &Pairs,
+    route: u64,
+) -> Result<(), Violation> {
+    let (_db, names) =
+        expect_ok("opening for no read", options.open_for(dir, "", Some(&ReadPlan::default())))?;
+    let names = expect_ok("listing the names of keyspaces", names.keyspace_names())?;
+    names.iter().try_for_each(|(keyspace, name)| {
+        check_keyspace(options, dir, (name, *keyspace), content, route)
+    })
+}
+
+fn check_keyspace(
+    options: &Options,
+    dir: &Path,
+    (name, keyspace): (&str, Keyspace),
+    content: &Pairs,
+    route: u64,
+) -> Result<(), Violation> {
+    let pairs = content.iter().map(|(key, value)| (Keyspace::split(key), value));
+    let pairs = pairs.filter(|((owner, _), _)| *owner == keyspace);
+    let pairs: Vec<(&[u8], &[u8])> = pairs.map(|((_, key), value)| (key, &value[..])).collect();
+    let (lower, upper) = pairs.split_at((route >> 8) as usize % pairs.len().max(1));
+    let Some(&(middle, value)) = upper.first() else { return Ok(()) };
+    let count = 1 + route as usize % 3;
+    let listings = [
+        (Listing { from: middle, to: None, count, is_reverse: false }, upper.to_vec()),
+        (
+            Listing { from: b"", to: Some(middle), count, is_reverse: true },
+            lower.iter().rev().copied().collect(),
+        ),
+    ];
+    for (listing, due) in listings {
+        let plan = ReadPlan { keys: &[middle], listing: Some(listing) };
+        let (_db, snapshot) =
+            expect_ok("opening for a listing", options.open_for(dir, name, Some(&plan)))?;
+        let found = expect_ok("a planned get", snapshot.get(keyspace.key(middle)))?;
+        ensure(
+            found.as_deref() == Some(value),
+            "a planned get to agree with the model",
+            "another value",
+        )?;
+        let mut found = Vec::new();
+        let listed = snapshot.list(keyspace, listing, |pair| {
+            found.push((pair.key().to_vec(), pair.value().to_vec()));
+            Ok(true)
+        });
+        expect_ok("a planned listing", listed)?;
+        let is_same =
+            found.iter().map(|(key, value)| (&key[..], &value[..])).eq(due.into_iter().take(count));
+        ensure(is_same, format_args!("{listing:?} to agree with the model"), "other pairs")?;
+    }
+    Ok(())
+}

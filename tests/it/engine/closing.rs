@@ -1,0 +1,104 @@
+//! How much a closed store leaves for the next process to replay.
+
+use std::sync::Arc;
+
+use beachdb::runtime::inline::InlineRuntime;
+use beachdb::vfs::Vfs;
+use beachdb::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
+use beachdb::vfs::sim::{CrashPlan, SimVfs};
+use beachdb::{Db, Durability, Options, Readable, Result, WriteBatch};
+
+use super::history::DIR;
+
+fn on(vfs: impl Vfs + 'static) -> Options {
+    Options::new().vfs(Arc::new(vfs)).runtime(Arc::new(InlineRuntime::new(1)))
+}
+
+/// Writes a batch of one kibibyte for each number.
+fn write(db: &Db, numbers: std::ops::Range<u32>) -> Result<()> {
+    for number in numbers {
+        let mut batch = WriteBatch::new();
+        batch.put(format!("tenant/acme/orders/{number:08}"), [b'v'; 1024]);
+        db.write(batch, Durability::Buffered)?;
+    }
+    Ok(())
+}
+
+fn replayed_kib(sim: &SimVfs) -> Result<u64> {
+    Ok(on(sim.clone()).open_read_only(DIR)?.recovery().replayed_bytes >> 10)
+}
+
+fn count_files(sim: &SimVfs, suffix: &str) -> usize {
+    sim.dump().keys().filter(|path| path.to_string_lossy().ends_with(suffix)).count()
+}
+
+#[test]
+fn closing_flushes_a_large_wal_but_dropping_does_not() -> Result<()> {
+    for (count, closes, is_flushed) in [(500, true, true), (500, false, false), (200, true, false)]
+    {
+        let sim = SimVfs::new();
+        let db = on(sim.clone()).open(DIR)?;
+        write(&db, 0..count)?;
+        if closes {
+            db.close()?
+        } else {
+            drop(db)
+        }
+        assert_eq!(count_files(&sim, ".sst"), usize::from(is_flushed), "{count}, {closes}");
+        assert_eq!(replayed_kib(&sim)? == 0, is_flushed, "{count}, {closes}");
+    }
+    Ok(())
+}
+
+/// The live WAL is small, but the WAL before it still waits for its flush.
+#[test]
+fn closing_finishes_the_flushes_that_have_begun() -> Result<()> {
+    let sim = SimVfs::new();
+    let db = on(sim.clone()).memtable_size(512 << 10).open(DIR)?;
+    write(&db, 0..600)?;
+    assert_eq!(count_files(&sim, ".sst"), 0);
+    db.close()?;
+    assert!((1..200).contains(&replayed_kib(&sim)?));
+    Ok(())
+}
+
+/// Each handle stands for one `beach put`.
+#[test]
+fn a_series_of_short_lived_handles_replays_little_and_flushes_rarely() -> Result<()> {
+    let (sim, mut most) = (SimVfs::new(), 0);
+    for number in 0..700 {
+        let db = on(sim.clone()).open(DIR)?;
+        most = most.max(db.recovery().replayed_bytes);
+        db.put(format!("tenant/acme/orders/{number:08}"), [b'v'; 50])?;
+        db.close()?;
+    }
+    assert!(most < 192 << 10, "{most} bytes");
+    assert_eq!(count_files(&sim, ".sst"), 1);
+    Ok(())
+}
+
+#[test]
+fn a_flush_at_close_keeps_the_retained_wals() -> Result<()> {
+    let sim = SimVfs::new();
+    let db = on(sim.clone()).old_logs_size(256 << 10).open(DIR)?;
+    write(&db, 0..10)?;
+    db.flush()?;
+    write(&db, 10..510)?;
+    db.close()?;
+    assert_eq!(count_files(&sim, ".wal.old"), 2);
+    Ok(())
+}
+
+#[test]
+fn closing_succeeds_if_its_flush_finds_no_space() -> Result<()> {
+    let sim = SimVfs::new();
+    let faults = FaultVfs::over_sim(sim.clone());
+    let db = on(faults.clone()).open(DIR)?;
+    write(&db, 0..500)?;
+    let (path_contains, error) = (".sst".to_owned(), FaultError::Enospc);
+    faults.add(Fault { op: OpKind::Write, path_contains, after: 0, times: Times::Always, error });
+    db.close()?;
+    assert!(faults.injected() > 0);
+    assert_eq!(on(sim.crash(&CrashPlan::LOSE_ALL)).open(DIR)?.len()?, 500);
+    Ok(())
+}
