@@ -1,22 +1,24 @@
-//! Parses a plain `put` or `get` without clap. Scripts run these commands in loops, and building
+//! Parses a plain `put`, `get` or `scan` without clap. Scripts run these commands in loops, and building
 //! even a small clap definition is a noticeable part of such a short process.
 
 use std::ffi::OsString;
 
-use super::{Args, Common, DEFAULT_WAIT, GetArgs, PutArgs, StoreArgs, Verb};
+use super::{Args, Common, DEFAULT_WAIT, GetArgs, PutArgs, ScanArgs, StoreArgs, Verb};
 
-/// Parses `[--db DIR] put KEY VALUE` and `[--db DIR] get KEY...`. Returns `None` for any other
-/// command line, for an argument that starts with a hyphen, and if `BEACH_OLD_LOGS` is set.
+/// Parses `put KEY VALUE`, `get KEY...` and a `scan` of a range, each after an optional `--db DIR`.
+/// Returns `None` for any other command line, for a value that starts with a hyphen, and if
+/// `BEACH_OLD_LOGS` is set.
 pub(super) fn parse(words: &[OsString]) -> Option<Args> {
     let (db, rest) = match words.get(1..)? {
         [option, dir, rest @ ..] if option == "--db" => (Some(dir.clone()), rest),
         rest => (std::env::var_os("BEACH_DB"), rest),
     };
-    let has_hyphen = db.iter().chain(rest).any(|word| word.as_encoded_bytes().starts_with(b"-"));
-    if has_hyphen || std::env::var_os("BEACH_OLD_LOGS").is_some() {
+    if db.iter().any(has_hyphen) || std::env::var_os("BEACH_OLD_LOGS").is_some() {
         return None;
     }
     let verb = match rest {
+        [verb, options @ ..] if verb == "scan" => Verb::Scan(parse_scan(options)?),
+        _ if rest.iter().any(has_hyphen) => return None,
         [verb, key, value] if verb == "put" => {
             let (key, value) = (key.clone(), Some(value.clone()));
             Verb::Put(PutArgs { key, value, ..PutArgs::default() })
@@ -35,4 +37,30 @@ pub(super) fn parse(words: &[OsString]) -> Option<Args> {
         ignored: Vec::new(),
         words: Vec::new(),
     })
+}
+
+/// Parses `--prefix`, `--from`, `--to` and `--limit`, each at most once.
+fn parse_scan(options: &[OsString]) -> Option<ScanArgs> {
+    let (mut scan, mut limit) = (ScanArgs::default(), None);
+    for pair in options.chunks(2) {
+        let [option, value] = pair else { return None };
+        let field = match option.to_str()? {
+            "--prefix" => &mut scan.prefix,
+            "--from" => &mut scan.range.from,
+            "--to" => &mut scan.range.to,
+            "--limit" => &mut limit,
+            _ => return None,
+        };
+        if has_hyphen(value) || field.replace(value.clone()).is_some() {
+            return None;
+        }
+    }
+    if let Some(limit) = limit {
+        scan.limit = Some(limit.to_str()?.parse().ok()?);
+    }
+    Some(scan)
+}
+
+fn has_hyphen(word: &OsString) -> bool {
+    word.as_encoded_bytes().starts_with(b"-")
 }

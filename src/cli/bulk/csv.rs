@@ -4,6 +4,7 @@
 //! strictly: otherwise an unclosed quote would silently turn the rest of the file into a single
 //! value.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::str;
 
@@ -172,7 +173,8 @@ pub(super) fn write_record(
             write!(out, ",{}", quote(&format!("'{cell}")))?;
         } else {
             count += u64::from(is_formula);
-            write!(out, ",{}", quote(cell))?;
+            out.write_all(b",")?;
+            out.write_all(quote(cell).as_bytes())?;
         }
     }
     let Attributes { expires_ms, tag } = record.attributes;
@@ -196,12 +198,14 @@ fn plain_or_base64(bytes: &[u8], style: DumpStyle) -> (&str, String) {
 }
 
 /// Quotes a cell if RFC 4180 requires it, or if a spreadsheet might trim spaces at its ends.
-fn quote(text: &str) -> String {
-    let special = |c| matches!(c, ',' | '"' | '\n' | '\r');
+fn quote(text: &str) -> Cow<'_, str> {
+    // A fold has no early exit, so the compiler vectorises it.
+    let is_special = |byte| matches!(byte, b',' | b'"' | b'\n' | b'\r');
+    let has_special = text.bytes().fold(false, |found, byte| found | is_special(byte));
     let trims = text.starts_with(char::is_whitespace) || text.ends_with(char::is_whitespace);
-    if text.contains(special) || trims {
-        format!("\"{}\"", text.replace('"', "\"\""))
+    if has_special || trims {
+        format!("\"{}\"", text.replace('"', "\"\"")).into()
     } else {
-        text.to_owned()
+        text.into()
     }
 }

@@ -69,7 +69,12 @@ pub(crate) enum Format {
 pub(crate) struct RecordSum {
     records: u64,
     hasher: crc32fast::Hasher,
+    /// The bytes that the hasher has not seen yet. It is several times as fast on long inputs.
+    pending: Vec<u8>,
 }
+
+/// The number of pending bytes at which a [`RecordSum`] hashes them.
+const PENDING_MAX: usize = 4096;
 
 impl RecordSum {
     /// Adds a record to the count and the checksum.
@@ -80,14 +85,22 @@ impl RecordSum {
         let attributes = Some(&*attributes).filter(|stored| !stored.is_empty());
         let keyspace = keyspace.as_ref().map(String::as_bytes);
         for part in [Some(&key[..]), Some(value), attributes, keyspace].into_iter().flatten() {
-            self.hasher.update(&(part.len() as u32).to_le_bytes());
-            self.hasher.update(part);
+            self.pending.extend_from_slice(&(part.len() as u32).to_le_bytes());
+            if self.pending.len() + part.len() < PENDING_MAX {
+                self.pending.extend_from_slice(part);
+            } else {
+                self.hasher.update(&self.pending);
+                self.hasher.update(part);
+                self.pending.clear();
+            }
         }
     }
 
     /// The count and checksum so far.
     pub(crate) fn total(&self) -> Total {
-        Total { records: self.records, crc32: self.hasher.clone().finalize() }
+        let mut hasher = self.hasher.clone();
+        hasher.update(&self.pending);
+        Total { records: self.records, crc32: hasher.finalize() }
     }
 }
 

@@ -6,9 +6,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, list_first_names};
+use crate::Attributes;
 use crate::operation::{record, whole_number};
 use crate::text::excerpt;
-use crate::text::json::{self, RawFields};
+use crate::text::json::{self, ByteString, RawFields, fields};
 
 pub(super) fn parse(line: &[u8]) -> Result<DumpItem, String> {
     let fields = RawFields::parse(line)?;
@@ -86,10 +87,28 @@ fn plain(value: &RawValue) -> Vec<u8> {
     text.map_or_else(|| json::compact(value.get().as_bytes()), String::into_bytes)
 }
 
-/// Writes an object and a newline.
-pub(super) fn write(out: &mut dyn Write, fields: impl Serialize) -> io::Result<()> {
-    let mut line = Vec::new();
-    json::write(&mut line, &fields)?;
+/// Writes an object and a newline. `line` is a buffer that the caller reuses.
+pub(super) fn write(
+    out: &mut dyn Write,
+    line: &mut Vec<u8>,
+    fields: impl Serialize,
+) -> io::Result<()> {
+    json::write(line, &fields)?;
     line.push(b'\n');
-    out.write_all(&line)
+    out.write_all(line)
+}
+
+/// Writes one record.
+pub(super) fn write_record(
+    out: &mut dyn Write,
+    line: &mut Vec<u8>,
+    record: &Record,
+) -> io::Result<()> {
+    let Record { keyspace, key, value, attributes } = record;
+    let (key, value) = (ByteString(key), ByteString(value));
+    // Removing the fields that have no value takes longer than writing the others.
+    if keyspace.is_none() && *attributes == Attributes::default() {
+        return write(out, line, fields!("entry", key, value));
+    }
+    write(out, line, fields!("entry", keyspace, key, value, ..attributes))
 }

@@ -56,11 +56,14 @@ fn parse_extra_cell(record: &mut Record, cell: &[u8]) -> Option<()> {
 
 pub(super) fn write_record(
     out: &mut dyn Write,
+    line: &mut Vec<u8>,
     record: &Record,
     style: DumpStyle,
 ) -> io::Result<()> {
-    let [key, value] = [&record.key, &record.value].map(|bytes| cell(bytes, style));
-    write!(out, "{key}\t{value}")?;
+    line.clear();
+    append_cell(line, &record.key, style);
+    line.push(b'\t');
+    append_cell(line, &record.value, style);
     let Attributes { expires_ms, tag } = record.attributes;
     let more = [
         expires_ms.map(|at| format!("expires_ms={at}")),
@@ -72,22 +75,25 @@ pub(super) fn write_record(
             false => format!("keyspace={name}"),
         }),
     ];
-    let more: Vec<String> = more.into_iter().flatten().collect();
-    if !more.is_empty() {
-        write!(out, "\t{}", more.join(" "))?;
+    for (index, field) in more.iter().flatten().enumerate() {
+        line.push(if index == 0 { b'\t' } else { b' ' });
+        line.extend_from_slice(field.as_bytes());
     }
-    writeln!(out)
+    line.push(b'\n');
+    out.write_all(line)
 }
 
 /// Encodes a key or value. For a spreadsheet, a leading quote is escaped too: the spreadsheet would
 /// remove the quotes and run a formula inside them.
-fn cell(bytes: &[u8], style: DumpStyle) -> String {
-    let text = Encoding::Escape.encode(bytes);
-    if !style.is_for_spreadsheet || !(formulas::is_formula(&text) || text.starts_with('"')) {
-        return text;
+fn append_cell(line: &mut Vec<u8>, bytes: &[u8], style: DumpStyle) {
+    if !style.is_for_spreadsheet {
+        return Encoding::Escape.encode_into(line, bytes);
     }
-    let (first, rest) = text.split_at(text.ceil_char_boundary(1));
-    first.bytes().map(|byte| format!("\\x{byte:02x}")).collect::<String>() + rest
+    let text = Encoding::Escape.encode(bytes);
+    let is_dangerous = formulas::is_formula(&text) || text.starts_with('"');
+    let (first, rest) = text.split_at(if is_dangerous { text.ceil_char_boundary(1) } else { 0 });
+    line.extend(first.bytes().flat_map(|byte| format!("\\x{byte:02x}").into_bytes()));
+    line.extend_from_slice(rest.as_bytes());
 }
 
 fn parse_header_or_end_line(line: &[u8]) -> Result<DumpItem, String> {

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{DUMP_VERSION, Format, Record, RecordSum, Total, csv, ndjson, tsv};
-use crate::cli::{ByteString, fields};
+use crate::cli::fields;
 
 /// Adapts a dump to a spreadsheet or a terminal. Every style loads to the same records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,6 +21,8 @@ pub(crate) struct DumpWriter {
     style: DumpStyle,
     checksum: RecordSum,
     formulas: u64,
+    /// The buffer in which each line is assembled.
+    line: Vec<u8>,
 }
 
 impl DumpWriter {
@@ -33,27 +35,26 @@ impl DumpWriter {
         if style.is_for_spreadsheet {
             out.write_all("\u{feff}".as_bytes())?;
         }
+        let mut line = Vec::new();
         match format {
-            Format::Ndjson => ndjson::write(out, fields!("dump", version: DUMP_VERSION))?,
+            Format::Ndjson => {
+                ndjson::write(out, &mut line, fields!("dump", version: DUMP_VERSION))?
+            }
             Format::Tsv => writeln!(out, "#beach-dump version={DUMP_VERSION}")?,
             Format::Csv if style.is_for_spreadsheet => {
                 writeln!(out, "{},{}", csv::HEADER, csv::APOSTROPHE_COLUMN)?;
             }
             Format::Csv => writeln!(out, "{}", csv::HEADER)?,
         }
-        Ok(DumpWriter { format, style, checksum: RecordSum::default(), formulas: 0 })
+        Ok(DumpWriter { format, style, checksum: RecordSum::default(), formulas: 0, line })
     }
 
     /// Writes one record.
     pub(crate) fn record(&mut self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
         self.checksum.add(record);
         match self.format {
-            Format::Ndjson => {
-                let Record { keyspace, key, value, attributes } = record;
-                let (key, value) = (ByteString(key), ByteString(value));
-                ndjson::write(out, fields!("entry", keyspace, key, value, ..attributes))?;
-            }
-            Format::Tsv => tsv::write_record(out, record, self.style)?,
+            Format::Ndjson => ndjson::write_record(out, &mut self.line, record)?,
+            Format::Tsv => tsv::write_record(out, &mut self.line, record, self.style)?,
             Format::Csv => self.formulas += csv::write_record(out, record, self.style)?,
         }
         Ok(())
@@ -70,7 +71,8 @@ impl DumpWriter {
         let (records, crc32) = (total.records, format!("{:08x}", total.crc32));
         match self.format {
             Format::Ndjson => {
-                ndjson::write(out, fields!("summary", records, crc32, stale, complete: true))?
+                let summary = fields!("summary", records, crc32, stale, complete: true);
+                ndjson::write(out, &mut Vec::new(), summary)?;
             }
             Format::Tsv => writeln!(out, "#end records={records} crc32={crc32}")?,
             Format::Csv => {

@@ -49,15 +49,18 @@ impl Listing<'_> {
 /// For each keyspace, the first user key of the listing whose operations were left out.
 pub(crate) type Cutoffs = BTreeMap<Keyspace, Vec<u8>>;
 
+/// The trailer and the value of an operation.
+type Version = (Trailer, Vec<u8>);
+
 /// The newest version of each stored key.
-type Versions = BTreeMap<Vec<u8>, (Trailer, Vec<u8>)>;
+type Versions = BTreeMap<Vec<u8>, Version>;
 
 /// Collects the operations that a [`ReadPlan`] needs.
 pub(super) struct ReplayFilter<'a> {
     plan: &'a ReadPlan<'a>,
     /// The keys of the point reads, and the store's own records.
     exact: Versions,
-    range_deletes: Vec<(Vec<u8>, (Trailer, Vec<u8>))>,
+    range_deletes: Vec<(Vec<u8>, Version)>,
     /// The first keys of the listing in each keyspace.
     listed: BTreeMap<Keyspace, Versions>,
     cutoffs: Cutoffs,
