@@ -28,7 +28,9 @@ use crate::vfs::is_desktop_metadata;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 
 pub(super) use catch_up::CaughtUp;
-pub(crate) use filter::{Cutoffs, Listing, ReadPlan};
+#[cfg(feature = "lab")]
+pub(crate) use filter::Listing;
+pub(crate) use filter::{Cutoffs, ReadPlan};
 use replay::Replay;
 
 /// The manifest state and the replayed WALs of a store whose files passed validation.
