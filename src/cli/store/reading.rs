@@ -18,7 +18,7 @@ const SLOW_REPLAY_SIZE: u64 = 4 << 20;
 /// The options for a command that reads each block only once. It needs little memory, and loading
 /// the Bloom filters would cost more time than it saves.
 pub(super) fn single_pass_options() -> Options {
-    Options::with_memory(16 << 20).filters(false)
+    Options::with_memory(16 << 20).cache_size(2 << 20).filters(false)
 }
 
 /// Opens the store read-only for iteration. Retries if a writer removes files meanwhile. Never
