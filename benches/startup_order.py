@@ -58,7 +58,7 @@ def profile_all(store: Path) -> set[str]:
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         patterns = sorted({pattern(symbol) for symbol in profile_all(Path(directory) / "store")})
-    lines = "".join(f"    .text.{it} .text.unlikely.{it}\n" for it in patterns)
+    lines = "".join(f"    .text*.{first} .text*.{second}\n" for first, second in zip(patterns[::2], [*patterns[1::2], "main"]))
     script = f"{HEADER}SECTIONS {{\n  .text.startup : {{ *(\n{lines}  ) }}\n}} INSERT BEFORE .text;\n"
     (ROOT / "src/bin/startup.ld").write_text(script)
 

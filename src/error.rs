@@ -189,9 +189,9 @@ impl fmt::Display for Corruption {
         let path: &Path = &self.path;
         match self.offset {
             Some(offset) => {
-                write!(f, "{}@{offset:#x} is damaged: {}", path.display(), self.detail)
+                write!(f, "{}@{offset:#x} is corrupt: {}", path.display(), self.detail)
             }
-            None => write!(f, "{} is damaged: {}", path.display(), self.detail),
+            None => write!(f, "{} is corrupt: {}", path.display(), self.detail),
         }
     }
 }

@@ -124,7 +124,7 @@ impl Common {
 
 /// Validates a keyspace name, so that an invalid name is rejected before a store is opened or
 /// created.
-fn parse_keyspace(name: &str) -> Result<String, String> {
+pub(crate) fn parse_keyspace(name: &str) -> Result<String, String> {
     Keyspace::check_name(name).map(|()| name.to_owned())
 }
 

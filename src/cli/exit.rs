@@ -413,7 +413,7 @@ mod tests {
         let shown = |path: &str| CommandError::from(Error::corruption(path, 16, "bad")).to_string();
         assert_eq!(
             shown("db/000013.sst"),
-            "db/000013.sst@0x10 is damaged: bad; run: beach-sstDump doctor db/000013.sst"
+            "db/000013.sst@0x10 is corrupt: bad; run: beach-sstDump doctor db/000013.sst"
         );
         assert!(shown("db/000012.wal").ends_with("run: beach-walDump db/000012.wal"));
         assert!(shown("db/MANIFEST-000001").ends_with("run: beach-manifest db"));

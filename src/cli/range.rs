@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::ops::Bound;
 
 use crate::cli::args::RangeArgs;
-use crate::cli::{Args, CliResult, Output};
+use crate::cli::{Args, CliResult, Common, Output};
 use crate::inspect::TableMeta;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
@@ -12,12 +12,12 @@ use crate::{Keyspace, Listing, StoredKey};
 
 /// Combines `--from`, `--to` and, if the command has it, `--prefix` into one range.
 pub(crate) fn of(
-    args: &Args,
+    common: &Common,
     options: &RangeArgs,
     prefix: Option<&OsString>,
 ) -> CliResult<KeyRange> {
     let decode = |name: &str, argument: Option<&OsString>| {
-        argument.map(|argument| args.common.decode(name, argument)).transpose()
+        argument.map(|argument| common.decode(name, argument)).transpose()
     };
     let from = decode("--from", options.from.as_ref())?;
     let to = decode("--to", options.to.as_ref())?;
@@ -33,11 +33,11 @@ pub(crate) fn of_pattern(pattern: &[u8]) -> KeyRange {
 
 /// Decodes the argument of `--match`, and warns if the pattern is ambiguous.
 pub(crate) fn pattern(
-    args: &Args,
+    common: &Common,
     argument: Option<&OsString>,
     out: &mut Output,
 ) -> CliResult<Option<Vec<u8>>> {
-    let pattern = argument.map(|it| args.common.decode("--match", it)).transpose()?;
+    let pattern = argument.map(|it| common.decode("--match", it)).transpose()?;
     Ok(pattern.inspect(|pattern| warn_if_ambiguous(pattern, out)))
 }
 
@@ -82,7 +82,8 @@ pub(crate) fn bounds(range: &KeyRange) -> (Bound<StoredKey>, Bound<StoredKey>) {
 
 /// The first `count` pairs of a range of user keys, from either end.
 pub(crate) fn listing(range: &KeyRange, count: usize, is_reverse: bool) -> Listing<'_> {
-    let (from, to) = (range.from.as_deref().unwrap_or_default(), range.to.as_deref());
+    let from = range.from.as_deref().unwrap_or_default();
+    let to = range.to.as_deref();
     Listing { from, to, count, is_reverse }
 }
 
@@ -105,7 +106,7 @@ mod tests {
         let line = ["beach", "scan"].iter().chain(words).map(OsString::from);
         let args = args::parse_beach(line).unwrap();
         let Some(args::Verb::Scan(options)) = &args.verb else { panic!("not scan") };
-        of(&args, &options.range, options.prefix.as_ref()).unwrap()
+        of(&args.common, &options.range, options.prefix.as_ref()).unwrap()
     }
 
     /// Checks the expected range for each case, including a prefix that ends in 0xff bytes and a

@@ -121,7 +121,7 @@ impl Command {
         const LOCKS: &[GlobalOption] = &[Wait, OldLogs];
         const LISTS: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, Enc, Decode, DecodeKeys];
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
-        const SHOWS_PAIRS: &[GlobalOption] = &[Enc, Decode, DecodeKeys];
+        const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
         let (name, group, access, route, foreign, platform, options): (_, _, _, _, _, _, &[_]) = match self {
             Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
@@ -151,9 +151,9 @@ impl Command {
             Self::Diff             => ("diff",                 Inspect,  Reads,    NoStore,  AnyEngine, Portable, LISTS),
             Self::Explain          => ("explain",              Inspect,  Reads,    NoStore,  OwnEngine, Portable, &[]),
             Self::ExplainGet       => ("explain get",          Inspect,  Reads,    Request,  OwnEngine, Portable, &[Keyspace, Enc]),
-            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
-            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
-            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, SHOWS_PAIRS),
+            Self::Wal              => ("wal",                  Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
+            Self::Sst              => ("sst",                  Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
+            Self::Manifest         => ("manifest",             Inspect,  Reads,    Program,  AnyEngine, Portable, DUMPS),
             Self::Backup           => ("backup",               Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
             Self::Restore          => ("restore",              Maintain, Creates,  Lock,     OwnEngine, Portable, &[]),
             Self::Checkpoint       => ("checkpoint",           Maintain, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),

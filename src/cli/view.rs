@@ -1,7 +1,12 @@
 //! The terminal view of the dump programs: when it is used, and its rows.
 //!
 //! A dump may have millions of rows, so [`Rows`] prints each row at once, in columns whose widths
-//! are fixed beforehand. [`TextTable`](super::TextTable) is for tables that fit into memory.
+//! are fixed beforehand, and [`PagedTable`] measures one page at a time.
+//! [`TextTable`](super::TextTable) is for tables that fit into memory.
+
+mod keys;
+mod paged;
+mod ranges;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,9 +16,14 @@ use textwrap::core::display_width;
 
 use crate::cli::output::{BOLD, PLAIN};
 use crate::cli::{CliResult, Output, waiting};
-use crate::inspect::utc;
+use crate::inspect::{live_files, utc};
 use crate::text::encode::printable;
+use crate::vfs::os::OsVfs;
 use crate::{Db, Keyspace};
+
+pub(crate) use keys::{KeyRoom, KeyShortener};
+pub(crate) use paged::{Column, PagedRow, PagedTable};
+pub(crate) use ranges::RangeRows;
 
 /// The spaces between two columns.
 const GAP: &str = "  ";
@@ -21,8 +31,11 @@ const GAP: &str = "  ";
 /// The name that the views give to the keyspace of the store's own metadata.
 pub(crate) const INTERNAL: &str = "internal";
 
+/// The name of the default keyspace.
+pub(crate) const DEFAULT_KEYSPACE: &str = "default";
+
 /// The browser build has no terminal, and leaves out the terminal views to keep its download small.
-const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
+pub(crate) const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
 
 /// The options that choose between the terminal view and the physical view.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
@@ -49,13 +62,10 @@ pub(crate) enum Width {
     /// Left-aligned text in this many terminal columns. Longer text is shortened.
     Text(usize),
     /// A right-aligned number in this many terminal columns. A longer number is never shortened;
-    /// it takes the space from the flexible columns of its row.
+    /// it takes the space from the last column.
     Number(usize),
-    /// Left-aligned text that gets this many shares of the space that the other columns leave.
-    Share(usize),
-    /// Like `Share(1)`, for the first or last key of an SSTable. Such keys tend to differ only at
-    /// their ends, so a long key loses its middle.
-    Key,
+    /// Left-aligned text in the last column, which gets the space that the other columns leave.
+    Rest,
 }
 
 /// A table that is printed row by row and fits [`Output::view_width`].
@@ -67,8 +77,8 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// The narrowest that a flexible column becomes, even if its rows then wrap.
-    const SHARE_MIN: usize = 6;
+    /// The narrowest that the last column becomes, even if its rows then wrap.
+    const REST_MIN: usize = 6;
 
     pub(crate) fn new(out: &Output, columns: Vec<(&'static str, Width)>) -> Rows {
         Rows { columns, width: out.view_width(), ellipsis: ellipsis(out) }
@@ -90,39 +100,37 @@ impl Rows {
     /// Returns each cell as it is printed: shortened, aligned, and followed by its gap.
     fn lay_out<'a>(&self, cells: impl Iterator<Item = &'a str>) -> Vec<String> {
         let cells: Vec<_> = cells.map(printable).collect();
-        let (mut used, mut shares) = (GAP.len() * self.columns.len().saturating_sub(1), 0);
+        let mut used = GAP.len() * self.columns.len().saturating_sub(1);
         for (index, (_, width)) in self.columns.iter().enumerate() {
-            match *width {
-                Width::Text(width) => used += width,
-                Width::Number(width) => {
-                    used += width.max(cells.get(index).map_or(0, |it| it.len()))
-                }
-                Width::Share(share) => shares += share,
-                Width::Key => shares += 1,
-            }
+            used += match *width {
+                Width::Text(width) => width,
+                Width::Number(width) => width.max(cells.get(index).map_or(0, |it| it.len())),
+                Width::Rest => 0,
+            };
         }
-        let mut left = self.width.saturating_sub(used);
         let count = cells.iter().rposition(|cell| !cell.is_empty()).map_or(0, |last| last + 1);
         let lay_out_cell = |(index, (cell, (_, width))): (usize, (&Cow<'_, str>, &(_, Width)))| {
             let gap = if index + 1 == count { "" } else { GAP };
-            let mut take = |share: usize| {
-                let width = left * share / shares;
-                (left, shares) = (left - width, shares - share);
-                width.max(Rows::SHARE_MIN)
-            };
-            let (width, is_key) = match *width {
+            let width = match *width {
                 Width::Number(width) => return format!("{cell:>width$}{gap}"),
-                Width::Text(width) => (width, false),
-                Width::Share(share) => (take(share), false),
-                Width::Key => (take(1), true),
+                Width::Text(width) => width,
+                Width::Rest => self.width.saturating_sub(used).max(Rows::REST_MIN),
             };
-            let text = if is_key { shorten_middle } else { shorten }(cell, width, &self.ellipsis);
+            let text = shorten(cell, width, &self.ellipsis);
             let padding =
                 if gap.is_empty() { 0 } else { width.saturating_sub(display_width(&text)) };
             format!("{text}{:padding$}{gap}", "")
         };
         cells[..count].iter().zip(&self.columns).enumerate().map(lay_out_cell).collect()
     }
+}
+
+/// Returns the options to wrap a sentence. A word may be a key or a path, so it is never broken.
+pub(crate) fn wrapping(width: usize) -> textwrap::Options<'static> {
+    textwrap::Options::new(width)
+        .break_words(false)
+        .word_separator(textwrap::WordSeparator::AsciiSpace)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
 }
 
 /// Prints a sentence in a color, wrapped at the view's width. Continuation lines are indented.
@@ -133,7 +141,7 @@ pub(crate) fn print_wrapped(out: &mut Output, color: &str, text: &str) -> CliRes
         Some((text, command)) => (format!("{text}; run:"), Some(format!("{GAP}{command}"))),
         None => (text.into_owned(), None),
     };
-    let options = textwrap::Options::new(out.view_width()).subsequent_indent(GAP);
+    let options = wrapping(out.view_width()).subsequent_indent(GAP);
     let mut lines = textwrap::wrap(&text, options).into_iter().chain(command.map(Into::into));
     lines.try_for_each(|line| out.spans(&[(color, &line)]))
 }
@@ -144,12 +152,20 @@ pub(crate) fn print_labelled(
     (label, label_width): (&str, usize),
     text: &str,
 ) -> CliResult<()> {
-    let width = out.view_width().saturating_sub(label_width + GAP.len()).max(Rows::SHARE_MIN);
+    let width = out.view_width().saturating_sub(label_width + GAP.len()).max(Rows::REST_MIN);
     for (index, line) in textwrap::wrap(&printable(text), width).iter().enumerate() {
         let label = format!("{:label_width$}{GAP}", if index == 0 { label } else { "" });
         out.spans(&[(BOLD, &label), (PLAIN, line)])?;
     }
     Ok(())
+}
+
+/// Returns the path itself if it is a directory, and otherwise the directory that contains it.
+pub(crate) fn store_of(path: &Path) -> &Path {
+    if live_files::is_dir(&OsVfs, path) {
+        return path;
+    }
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Returns the keyspace names of the store in `dir`. If there is no store, or if it cannot be
@@ -188,23 +204,12 @@ pub(crate) fn shorten<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a
     text.into()
 }
 
-/// Like [`shorten`], but keeps the end of the text in two thirds of the width.
-fn shorten_middle<'a>(text: &'a str, width: usize, ellipsis: &str) -> Cow<'a, str> {
-    if display_width(text) <= width {
-        return text.into();
-    }
-    let reversed: String = text.chars().rev().collect();
-    let end: String = shorten(&reversed, width * 2 / 3, "").chars().rev().collect();
-    format!("{}{end}", shorten(text, width - display_width(&end), ellipsis)).into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn row(cells: [&str; 3]) -> String {
-        let columns =
-            vec![("n", Width::Number(3)), ("key", Width::Share(1)), ("v", Width::Share(2))];
+        let columns = vec![("n", Width::Number(3)), ("key", Width::Text(7)), ("v", Width::Rest)];
         Rows { columns, width: 28, ellipsis: "…".to_owned() }.lay_out(cells.into_iter()).concat()
     }
 
@@ -213,13 +218,7 @@ mod tests {
         assert_eq!(row(["1", "tide", "low"]), "  1  tide     low");
         assert_eq!(row(["1", "tide", ""]), "  1  tide");
         assert_eq!(row(["1", "customer:1", &"v".repeat(99)]), "  1  custom…  vvvvvvvvvvvvv…");
-        assert_eq!(row(["123456", "customer:1", &"v".repeat(99)]), "123456  custo…  vvvvvvvvvvv…");
-    }
-
-    #[test]
-    fn a_long_key_keeps_its_end() {
-        assert_eq!(shorten_middle("[orders] order:04834", 13, "…"), "[ord…er:04834");
-        assert_eq!(shorten_middle("order:1", 13, "…"), "order:1");
+        assert_eq!(row(["123456", "customer:1", &"v".repeat(99)]), "123456  custom…  vvvvvvvvvv…");
     }
 
     #[test]

@@ -29,25 +29,25 @@ macro_rules! byte_uses {
 }
 
 byte_uses! {
-    Live = "tables: values that a read returns";
-    Shadowed = "tables: older values, hidden by newer versions";
-    Tombstones = "tables: tombstones";
-    Index = "tables: indexes";
-    Filter = "tables: filters";
-    Properties = "tables: properties";
-    Trailers = "tables: footers and block trailers";
-    LogLive = "logs: values that a read returns";
-    LogShadowed = "logs: older values, hidden by newer versions";
-    LogTombstones = "logs: tombstones";
-    LogOverhead = "logs: headers, frames, marks";
-    LogUnused = "logs: allocated, not used yet";
-    LogDead = "logs: left out by recovery";
-    OldLogs = "old logs, kept after their flush";
+    Live = "SSTables: values that a read returns";
+    Shadowed = "SSTables: older values, hidden by newer versions";
+    Tombstones = "SSTables: tombstones";
+    Index = "SSTables: indexes";
+    Filter = "SSTables: Bloom filters";
+    Properties = "SSTables: properties";
+    Trailers = "SSTables: footers and block trailers";
+    LogLive = "WALs: values that a read returns";
+    LogShadowed = "WALs: older values, hidden by newer versions";
+    LogTombstones = "WALs: tombstones";
+    LogOverhead = "WALs: headers, frames, marks";
+    LogUnused = "WALs: allocated, not used yet";
+    LogDead = "WALs: left out by recovery";
+    OldLogs = "retained WALs";
     Manifest = "the manifest";
     History = "manifests before it";
     Names = "CURRENT and LOCK";
     Orphans = "orphans and leftovers";
-    Damaged = "damaged";
+    Damaged = "corrupt";
     Unknown = "files of others";
 }
 

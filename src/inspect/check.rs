@@ -213,7 +213,7 @@ impl<E: From<Error>> Check<'_, E> {
             self.report.count_file(log.file.size()?);
             let read = record::none_if_damaged(read_log(&*log.file, &log.expect, &mut |_| Ok(())))?;
             if read.is_none_or(|totals| totals.damaged > 0) {
-                let what = "a retained WAL is damaged; the store does not need it";
+                let what = "a retained WAL is corrupt; the store does not need it";
                 found.push(Finding::new(Code::OldLogDamaged, log.file.path(), what));
             }
         }

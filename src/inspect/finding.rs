@@ -239,9 +239,9 @@ macro_rules! codes {
 
 codes! {
     CurrentMissing = "BC001", Damage, Repair, "CURRENT is missing";
-    CurrentDamaged = "BC002", Damage, Repair, "CURRENT is damaged";
+    CurrentDamaged = "BC002", Damage, Repair, "CURRENT is corrupt";
 
-    ManifestHeader = "BM001", Damage, Repair, "a manifest's header is damaged";
+    ManifestHeader = "BM001", Damage, Repair, "a manifest's header is corrupt";
     ManifestFlip = "BM002", Damage, Repair, "one flipped bit in a manifest";
     ManifestZeros = "BM003", Damage, Repair, "zeros in a manifest";
     ManifestHole = "BM004", Damage, Repair, "invalid bytes in a manifest";
@@ -256,11 +256,11 @@ codes! {
     ManifestEmpty = "BM013", Damage, Repair, "a manifest without an edit";
     ManifestOlder = "BM014", Damage, Repair, "the manifest is out of date";
 
-    FooterDamaged = "BT001", Damage, Doctor, "an SSTable's footer is damaged";
+    FooterDamaged = "BT001", Damage, Doctor, "an SSTable's footer is corrupt";
     PropertiesDamaged = "BT002", Damage, Doctor, "an SSTable's properties are damaged";
-    FilterDamaged = "BT003", Damage, Doctor, "an SSTable's Bloom filter is damaged";
-    IndexDamaged = "BT004", Damage, Doctor, "an SSTable's index is damaged";
-    BlockDamaged = "BT005", Damage, Doctor, "a data block is damaged";
+    FilterDamaged = "BT003", Damage, Doctor, "an SSTable's Bloom filter is corrupt";
+    IndexDamaged = "BT004", Damage, Doctor, "an SSTable's index is corrupt";
+    BlockDamaged = "BT005", Damage, Doctor, "a data block is corrupt";
     BlockMalformed = "BT006", Damage, Repair, "an intact data block has invalid content";
     KeysDescend = "BT007", Damage, Repair, "keys are out of order";
     IndexDisagrees = "BT008", Damage, Repair, "the index does not match the data";
@@ -272,7 +272,7 @@ codes! {
     TableDisagrees = "BT014", Damage, Repair, "an SSTable does not match the manifest";
     TableUnchecked = "BT015", Notice, Nothing, "an SSTable has no checksums";
 
-    LogHeader = "BW001", Damage, Salvage, "a WAL's header is damaged";
+    LogHeader = "BW001", Damage, Salvage, "a WAL's header is corrupt";
     LogFlip = "BW002", Damage, Repair, "one flipped bit in a WAL";
     LogZeros = "BW003", Damage, Salvage, "zeros in place of a frame in a WAL";
     LogHole = "BW004", Damage, Salvage, "invalid bytes in a WAL";
@@ -286,7 +286,7 @@ codes! {
     LogGap = "BW012", Notice, Nothing, "a gap left by a salvage";
     LogMissing = "BW013", Damage, Repair, "a WAL is missing";
     LogsGap = "BW014", Damage, Repair, "operations are missing between two WALs";
-    OldLogDamaged = "BW015", Notice, Nothing, "a retained WAL is damaged";
+    OldLogDamaged = "BW015", Notice, Nothing, "a retained WAL is corrupt";
     SeqnosSkipped = "BW016", Notice, Nothing, "sequence numbers are skipped before a RocksDB WAL";
     LogUnread = "BW017", Notice, Nothing, "another engine's WAL was not read";
 
@@ -301,7 +301,7 @@ codes! {
     Unexplained = "BS009", Damage, Check, "unexplained bytes";
     Moved = "BS010", Notice, Check, "the store changed while it was read";
     Uncertain = "BS011", Notice, Nothing, "only the store's own application can determine the live data";
-    BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is damaged or missing";
+    BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is corrupt or missing";
 }
 
 const FINDINGS: &str = include_str!("../../docs/error-codes.md");

@@ -29,11 +29,14 @@ mod options;
 pub mod parts;
 pub mod records;
 mod replay;
+#[cfg(feature = "cli")]
+pub(crate) mod resolve;
 mod segments;
 mod stray;
 mod sub_batches;
 mod table;
 mod timestamps;
+mod transactions;
 pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
@@ -58,7 +61,10 @@ use crate::vfs::{File, Vfs};
 
 pub use check::ForeignSurvey;
 pub use doctor::{doctor, write_fixed};
-use family::{ColumnFamily, KeyFormat, KeyOrder};
+pub(crate) use family::KeyOrder;
+#[cfg(feature = "cli")]
+pub(crate) use family::keyspace as keyspace_of_family;
+use family::{ColumnFamily, KeyFormat};
 pub use files::dialect_of;
 use table::ForeignTable;
 

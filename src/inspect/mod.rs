@@ -28,6 +28,8 @@ pub mod follow;
 #[cfg(feature = "cli")]
 pub mod foreign;
 pub mod frames;
+#[cfg(feature = "cli")]
+pub(crate) mod ingests;
 pub mod live_files;
 pub mod log_history;
 pub mod manifest;
@@ -36,6 +38,8 @@ mod reopened;
 pub mod repair;
 pub mod rewind;
 pub mod salvage;
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the dump programs select keys"))]
+pub(crate) mod selection;
 pub mod table;
 pub mod versions;
 pub mod view;

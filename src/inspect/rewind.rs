@@ -87,7 +87,7 @@ pub enum Uncertainty {
     #[strum(to_string = "writes may have happened just before or just after that time")]
     Timing,
     /// A file that may hold the version is corrupt.
-    #[strum(to_string = "a file that may hold the data is damaged")]
+    #[strum(to_string = "a file that may hold the data is corrupt")]
     Damaged,
 }
 

@@ -4,15 +4,34 @@
 use serde::Serialize;
 
 use crate::format::table::TableMeta;
+use crate::inspect::view::StoreView;
 use crate::text::json::ByteString;
 use crate::{Keyspace, Level};
 
-/// The key axis, defined by the SSTables of the largest level in key order.
+/// The SSTables of a store are sampled at about this many keys in all.
+const SAMPLES: u64 = 256;
+
+/// An SSTable's index is read only if the SSTable is due this many samples. This limits the reads.
+const INDEX_SAMPLES_MIN: u64 = 4;
+
+/// The most bytes of a sampled key that are sent to the web UI.
+const LABEL_SIZE_MAX: usize = 120;
+
+/// The key axis.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyAxis {
-    /// For each SSTable: its first key, its last key, and the total size of the SSTables before it.
-    tables: Vec<(Vec<u8>, Vec<u8>, u64)>,
+    /// Keys in ascending order, each with the number of bytes up to that key.
+    points: Vec<(Vec<u8>, u64)>,
+    /// The size of the largest level or, if only L0 has data, of its largest SSTable.
     pub(super) total: u64,
+}
+
+/// A sampled key and its position, from which the web UI labels the axis.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct AxisSample<'a> {
+    keyspace: Option<String>,
+    key: ByteString<'a>,
+    p: f64,
 }
 
 /// An SSTable as the web UI draws it: its metadata, and its extent on the key axis.
@@ -35,8 +54,8 @@ pub(crate) struct DrawnTable<'a> {
 }
 
 impl KeyAxis {
-    /// Builds the axis from the largest level or, if only L0 has data, from the largest SSTable in
-    /// L0.
+    /// Builds the axis from the key ranges in the largest level or, if only L0 has data, of its
+    /// largest SSTable. Use this if the files cannot be read.
     pub(crate) fn of(tables: &[(Level, &TableMeta)]) -> KeyAxis {
         let of =
             |level: u8| tables.iter().filter(move |(it, _)| it.0 == level).map(|(_, table)| *table);
@@ -46,6 +65,39 @@ impl KeyAxis {
             Some((1.., level)) => KeyAxis::new(of(level)),
             _ => KeyAxis::new(of(0).max_by_key(|table| table.size).into_iter()),
         }
+    }
+
+    /// Builds the axis from the indexes of a store's SSTables, which show where their data lies.
+    pub(super) fn sampled(view: &StoreView) -> KeyAxis {
+        let tables =
+            || view.tables.iter().filter_map(|it| Some((it, it.level?, it.meta.as_ref()?)));
+        let size = tables().map(|(_, _, meta)| meta.size).sum::<u64>();
+        let mut weights = Vec::new();
+        for (table, _, meta) in tables() {
+            let count = meta.size.saturating_mul(SAMPLES) / size.max(1);
+            let samples = (count >= INDEX_SAMPLES_MIN).then(|| table.sample_index(count));
+            let mut samples = samples.unwrap_or_default();
+            // The last separator of an index may lie far beyond the last key.
+            let last = samples.pop().map_or(meta.size, |(_, bytes)| bytes);
+            weights.extend([(meta.smallest.user.clone(), 0), (meta.largest.user.clone(), last)]);
+            weights.append(&mut samples);
+        }
+        let levels: Vec<_> = tables().map(|(_, level, meta)| (level, meta)).collect();
+        KeyAxis { total: KeyAxis::of(&levels).total, ..KeyAxis::of_weights(weights) }
+    }
+
+    /// Returns about [`SAMPLES`] of the keys that define the axis, including the first and the last.
+    pub(super) fn samples(&self) -> Vec<AxisSample<'_>> {
+        let step = self.points.len().div_ceil(2 * SAMPLES as usize).max(1);
+        let points = self.points.iter().enumerate();
+        let points =
+            points.filter(|(index, _)| index % step == 0 || index + 1 == self.points.len());
+        let sample = |stored| {
+            let key = Keyspace::split(stored).1;
+            let key = ByteString(&key[..key.len().min(LABEL_SIZE_MAX)]);
+            AxisSample { keyspace: keyspace_of(stored), key, p: self.position(stored) }
+        };
+        points.map(|(_, (stored, _))| sample(stored)).collect()
     }
 
     pub(crate) fn table<'t>(&self, table: &'t TableMeta) -> DrawnTable<'t> {
@@ -69,22 +121,32 @@ impl KeyAxis {
 
     /// Builds the axis from SSTables that are sorted and do not overlap.
     fn new<'t>(tables: impl Iterator<Item = &'t TableMeta>) -> KeyAxis {
-        let mut axis = KeyAxis::default();
-        for table in tables {
-            let (from, to) = (table.smallest.user.clone(), table.largest.user.clone());
-            axis.tables.push((from, to, axis.total));
-            axis.total += table.size;
+        let ends =
+            |it: &TableMeta| [(it.smallest.user.clone(), 0), (it.largest.user.clone(), it.size)];
+        KeyAxis::of_weights(tables.flat_map(ends).collect())
+    }
+
+    /// Builds the axis from keys, each with the number of bytes just before it.
+    fn of_weights(mut points: Vec<(Vec<u8>, u64)>) -> KeyAxis {
+        points.sort_unstable();
+        let mut total = 0;
+        for (_, bytes) in &mut points {
+            total += *bytes;
+            *bytes = total;
         }
-        axis
+        KeyAxis { points, total }
     }
 
     /// Returns a key's position on the axis, from 0 to 1.
     pub(super) fn position(&self, key: &[u8]) -> f64 {
-        let index = self.tables.partition_point(|(_, to, _)| to.as_slice() < key);
-        let Some((from, to, before)) = self.tables.get(index) else { return 1.0 };
-        let end = self.tables.get(index + 1).map_or(self.total, |(_, _, before)| *before);
-        let within = if key <= from.as_slice() { 0.0 } else { fraction(from, to, key) };
-        (*before as f64 + within * (end - before) as f64) / self.total as f64
+        let index = self.points.partition_point(|(other, _)| other.as_slice() < key);
+        let (Some((to, end)), Some((_, all))) = (self.points.get(index), self.points.last()) else {
+            return 1.0;
+        };
+        let Some((from, start)) = index.checked_sub(1).map(|before| &self.points[before]) else {
+            return 0.0;
+        };
+        (*start as f64 + fraction(from, to, key) * (end - start) as f64) / (*all).max(1) as f64
     }
 }
 
@@ -117,9 +179,8 @@ mod tests {
 
     #[test]
     fn key_positions_follow_the_distribution_of_data() {
-        let table = |from: &str, to: &str, before| (from.into(), to.into(), before);
-        let tables = vec![table("a0", "a8", 0), table("m", "q", 300)];
-        let axis = KeyAxis { tables, total: 400 };
+        let weights = [("a0", 0), ("a8", 300), ("m", 0), ("q", 100)];
+        let axis = KeyAxis::of_weights(weights.map(|(key, bytes)| (key.into(), bytes)).to_vec());
         let places = ["", "a0", "a4", "a8", "b", "m", "o", "q", "z"]
             .map(|key| axis.position(key.as_bytes()));
         assert_eq!(places, [0.0, 0.0, 0.375, 0.75, 0.75, 0.75, 0.875, 1.0, 1.0]);

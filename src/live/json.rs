@@ -180,7 +180,7 @@ impl ObserverState {
         let view = StoreView::take(&*self.files.vfs, &self.files.dir)?;
         let tables: Vec<(Level, &TableMeta)> =
             view.tables.iter().filter_map(|table| table.level.zip(table.meta.as_ref())).collect();
-        self.axis = KeyAxis::of(&tables);
+        self.axis = KeyAxis::sampled(&view);
         self.running = running.iter().filter_map(job_of).collect();
         self.ended = ended.iter().filter_map(job_of).collect();
         self.seqno = stats.last_seqno.0;
@@ -230,6 +230,7 @@ impl ObserverState {
             jobs: jobs,
             edits: edits,
             keyspaces: self.keyspaces.all(db),
+            axis: (!is_small).then(|| self.axis.samples()),
         );
         let missed = Some(std::mem::take(&mut self.missed)).filter(|missed| *missed > 0);
         Ok(object(&fields!("hello", missed, state)))

@@ -17,6 +17,7 @@ export const keysOf = (m) => (m.list ? [...new Set(m.list.map((v) => v.key))].so
 
 /** A key's position between the first and the last key, estimated from the tables. */
 export function placeOf(s, key) {
+  if (s.samples.length > 2) return (s.samples.find((it) => it.key >= key) ?? s.samples.at(-1)).p;
   const run = ruler(s), t = run.find((it) => it.last >= key) ?? run.at(-1);
   if (!t) return 0;
   const same = [...t.first].findIndex((c, i) => c !== t.last[i]), digits = (text) => Array.from(text.slice(Math.max(same, 0)).slice(0, 8), (c) => c.charCodeAt(0));

@@ -109,10 +109,10 @@ function words(p, view) {
   for (const h of keys) {
     const css = `transform:translate(${h.x}px,2px);width:${h.w}px;text-align:${h.align ?? 'center'}${isTall ? `;writing-mode:vertical-rl;height:48px;line-height:${h.w}px` : ''}`;
     const element = one(h.id, 'button');
-    put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
-    element.what = {ask: h.key};
+    put(element, css, `key ${p.hasCells && h.w < 46 && !isTall ? 'tight' : ''} ${h.key === undefined ? 'prefix' : trace?.key === h.key ? 'asked' : ''}`, html`${h.words}`);
+    element.what = {ask: h.key, prefix: h.prefix};
     element.tabIndex = -1;
-    element.ariaLabel = element.title = view.canAsk ? `get ${h.words}` : h.words;
+    element.ariaLabel = element.title = !view.canAsk ? h.words : h.key === undefined ? `list ${name(h.prefix)}` : `get ${h.words}`;
   }
   if (p.slim) return;
   const side = (id, x, y, content) => put(one(id), `transform:translate(${x}px,${y}px)`, 'side', content);

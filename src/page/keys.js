@@ -1,10 +1,18 @@
 // The keyspace selector, and the list of keys with a prefix.
 
+import {sharedStart} from './labels.js';
 import * as store from './store.js';
+import {linkTo} from './values.js';
 import {fill, html, inKeyspace, keyIn, name} from './words.js';
 
 /** The number of keys on a page of the list. */
 const PAGE_KEYS = 50;
+
+/** The number of bytes that the list shows of each value. */
+const PREVIEW_SIZE = 80;
+
+/** If the keys of a page share a start of this length, the list states it once. */
+const SHARED_LENGTH_MIN = 12;
 
 /**
  * @typedef {object} KeyQuery
@@ -13,7 +21,7 @@ const PAGE_KEYS = 50;
  * @property {string[]} ends The last key of each earlier page.
  */
 
-/** @typedef {KeyQuery & {keys: string[], hasMore: boolean}} KeyPage */
+/** @typedef {KeyQuery & {keys: string[], previews: string[], hasMore: boolean}} KeyPage */
 
 /** Lets the user choose a keyspace, or name a new keyspace that the next put creates. */
 export class KeyspaceSelector {
@@ -63,7 +71,10 @@ export async function readKeys({keyspace, prefix, ends}) {
   // One extra key shows whether another page follows.
   /** @type {object[]} */
   const entries = await store.list(keyspace, prefix, ends.at(-1), PAGE_KEYS + 1);
-  return {keyspace, prefix, ends, keys: entries.slice(0, PAGE_KEYS).map((it) => keyIn(it)), hasMore: entries.length > PAGE_KEYS};
+  const keys = entries.slice(0, PAGE_KEYS).map((it) => keyIn(it));
+  // A listing would send whole values, however large they are. A key that has gone meanwhile gets no preview.
+  const preview = (/** @type {string} */ key) => store.value(inKeyspace(keyspace, key), PREVIEW_SIZE).then((it) => it.text, () => '');
+  return {keyspace, prefix, ends, keys, previews: await Promise.all(keys.map(preview)), hasMore: entries.length > PAGE_KEYS};
 }
 
 /**
@@ -80,12 +91,17 @@ export function turned({keyspace, prefix, ends, keys}, direction) {
  * Returns the panel for a page of keys.
  * @param {KeyPage} page
  */
-export function keysPage({keyspace, prefix, ends, keys, hasMore}) {
+export function keysPage({keyspace, prefix, ends, keys, previews, hasMore}) {
   const before = ends.length * PAGE_KEYS, matching = prefix && ` that begin with "${name(prefix)}"`;
   const range = `${(before + 1).toLocaleString('en')} to ${(before + keys.length).toLocaleString('en')}`;
-  const plain = keys.length ? `These are numbers ${range} of the keys${matching}. Click a key to get it.` : `This keyspace has no ${before ? 'more ' : ''}keys${matching}.`;
-  // An attribute cannot hold every byte, so the key is percent-encoded.
-  const rows = keys.map((key) => html`<button data-get="${encodeURIComponent(inKeyspace(keyspace, key))}">${name(key) || 'the empty key'}</button>`);
+  const plain = keys.length ? `These are numbers ${range} of the keys${matching}. Click a key to watch its get, or a value to open it.` : `This keyspace has no ${before ? 'more ' : ''}keys${matching}.`;
+  const start = keys.length > 1 ? sharedStart(keys[0], keys[keys.length - 1]) : '', shared = start.length >= SHARED_LENGTH_MIN ? start : '';
+  const rows = keys.map((key, i) => {
+    const whole = inKeyspace(keyspace, key), words = shared ? `…${name(key.slice(shared.length))}` : name(key) || 'the empty key';
+    // An attribute cannot hold every byte, so the key is percent-encoded.
+    return html`<div><button data-get="${encodeURIComponent(whole)}" title="${name(key)}">${words}</button><a href="${linkTo(whole)}">${previews[i] || '""'}</a></div>`;
+  });
   return html`<h2>Keys in ${keyspace}</h2><p class="plain">${plain}</p>
-    <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p><div class="rows" id="keys">${rows}</div>`;
+    <p>${before > 0 && html`<button data-turn="previous">Previous</button> `}${hasMore && html`<button data-turn="next">Next</button>`}</p>
+    ${shared && html`<p class="dim shared">… stands for ${name(shared)}</p>`}<div class="rows" id="keys">${rows}</div>`;
 }

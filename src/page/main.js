@@ -13,7 +13,8 @@ import {LESSONS, Script, run} from './practice.js';
 import {TICKS_KEPT, contents, isListed} from './state.js';
 import * as store from './store.js';
 import {showTimeline} from './timeline.js';
-import {download, fill, html, inKeyspace, isInternal, name, partsOf, time, typed, useNames} from './words.js';
+import {linkTo, linkedKey, valuePage} from './values.js';
+import {download, fill, html, inKeyspace, isInternal, keyspaceName, name, partsOf, time, typed, useNames} from './words.js';
 
 const $ = (id) => document.getElementById(id);
 
@@ -75,7 +76,7 @@ function callLine(call, index) {
 function refresh() {
   if (!chosen) return;
   const hadFocus = $('explained').contains(document.activeElement);
-  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.lesson === undefined ? explain(withLiveGauges(), chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
+  fill($('explained'), chosen.isWarning ? WARNING : chosen.plug ? plugPage(chosen.plug) : chosen.keys ? keysPage(chosen.keys) : chosen.value ? valuePage(chosen) : chosen.lesson === undefined ? explain(withLiveGauges(), chosen, view.hasMemory && read) : lessonPage(chosen.lesson));
   if (hadFocus && !$('explained').contains(document.activeElement)) $('panel').focus();
 }
 
@@ -91,6 +92,7 @@ function choose(what) {
   const hadFocus = $('panel').contains(document.activeElement);
   if (what && !hadFocus) opener = document.activeElement;
   chosen = what;
+  if (what?.value || linkedKey(location.hash) !== null) history.replaceState(null, '', what?.value ? linkTo(what.key) : location.pathname + location.search);
   $('panel').hidden = !what;
   document.body.classList.toggle('explaining', !!what);
   refresh();
@@ -189,7 +191,20 @@ function get(key) {
   return act(() => store.get(key, !isPractice));
 }
 
+const showValue = (key) => act(async () => choose({key, value: await store.value(key)}));
+
+/** Shows the value of the key that the address names. */
+function followLink() {
+  const key = linkedKey(location.hash);
+  if (key !== null && view.canAsk) showValue(key);
+}
+
 const listKeys = (query) => act(async () => choose({keys: await readKeys(query)}));
+
+function listPrefix(prefix) {
+  const parts = partsOf(prefix);
+  if (view.canAsk && !isInternal(prefix)) listKeys({keyspace: keyspaceName(parts.keyspace ?? 'default'), prefix: parts.bytes, ends: []});
+}
 
 function ask(what) {
   if (!keyspace.name) return $('new-keyspace').focus();
@@ -354,7 +369,7 @@ $('holds').onclick = ({target: {dataset}}) => dataset.ask && get(contents(player
 $('time').lastElementChild.oninput = (event) => goTo(+event.target.value);
 $('calls').onclick = (event) => {
   const key = player.current.calls[event.target.closest('[data-call]')?.dataset.call]?.found;
-  if (key !== undefined) act(async () => choose({value: [key, await store.value(key)]}));
+  if (key !== undefined) showValue(key);
   if (!event.target.closest('[data-slowest]')) return;
   goOn();
   player.take(store.again(player.current.slowest));
@@ -372,6 +387,7 @@ $('scene').onclick = (event) => {
     if (index >= 0) goTo(index);
     else choose({manifest: true});
   } else if (what?.ask !== undefined) get(what.ask);
+  else if (what?.prefix !== undefined) listPrefix(what.prefix);
   else if (what) choose(what);
 };
 $('panel').onclick = (event) => {
@@ -430,3 +446,5 @@ addEventListener('resize', () => {
 measure();
 show();
 if (!isFilm) connect();
+addEventListener('hashchange', followLink);
+followLink();

@@ -30,8 +30,8 @@ pub mod site;
 
 /// The JavaScript modules, each listed after the modules that it imports.
 const MODULES: &[(&str, &str)] = modules!(
-    "words" "axis" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts" "practice" "plug"
-    "keyboard" "keys" "main"
+    "words" "axis" "labels" "values" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts"
+    "practice" "plug" "keyboard" "keys" "main"
 );
 
 /// The additional modules of the cluster page.

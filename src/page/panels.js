@@ -53,7 +53,6 @@ const PAGES = {
       : versions.length > 1 ? `A read returns ${top.value}, the newest of ${versions.length} versions. The others wait for a compaction to drop them.` : `A read returns ${top.value}. No other version of the key is left.`;
     return [name(key), plain, html`<h3>All versions, newest first</h3>${versions.map((v, i) => html`<p class="version"><span>${entry(v)} ${v.value ?? ''}</span><span>${i || isGone ? 'hidden' : 'returned'}</span><small>${v.where}</small></p>`)}`];
   },
-  value: (s, [key, text]) => [name(key), 'What this key holds now:', html`<p class="value">${text}</p>`],
   level(s, level) {
     const sum = (field) => s.levels[level].reduce((n, t) => n + t[field], 0);
     return [`Level ${level}`, level === BOTTOM ? 'The bottom level: where all data ends up, as one run in key order.' : level ? 'One sorted run, which a compaction will merge into a deeper level.'

@@ -1,6 +1,7 @@
 // The layout: across is the key, down is the age. A plan depends only on the state and the window.
 
 import {BOTTOM, keyAt, keysOf} from './axis.js';
+import {prefixLabels} from './labels.js';
 import {entriesOf, isDeleted, isListed, newest, said, tables, title, versions} from './state.js';
 import {bytes, count, cut, file, html, name, partsOf, percent} from './words.js';
 
@@ -229,6 +230,7 @@ function alike(a, b) {
 /** What stands above the picture: keys, or where some of them are. */
 export function heads(p, zoom) {
   if (p.hasCells) return p.keys.map((key, i) => ({id: `key ${key}`, key, words: name(key), x: p.left + i * p.cell, w: p.cell}));
+  if (p.s.samples.length > 2) return prefixLabels(p.s.samples, zoom, p);
   const marks = p.slim ? 3 : 5, width = Math.min(150, p.width / marks - 8);
   const keys = Array.from({length: marks}, (_, i) => keyAt(p.s, zoom[0] + (zoom[1] - zoom[0]) * i / (marks - 1))), [first, last] = [keys[0] ?? '', keys.at(-1) ?? ''].map(partsOf);
   const same = first.keyspace === last.keyspace ? alike(first.bytes, last.bytes) : 0;

@@ -10,7 +10,7 @@ const GROUND = 'Memory is above the line, disk is below it.';
 const RUSH = 'Writes come too fast to be shown one by one, so they are only counted.';
 
 export const blank = () => ({
-  seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {},
+  seq: 0, mem: memtable([]), waiting: [], logs: [], levels: Array.from({length: BOTTOM + 1}, () => []), jobs: [], edits: [], calls: [], ticks: [], keyspaces: {}, samples: [],
   trace: null, slowest: null, lost: [], down: false, replaying: null, name: '', say: 'An empty store: put something into it.',
 });
 
@@ -110,7 +110,7 @@ const changes = {
     });
     const edits = h.edits.map(({job, t, gone, tables: made}) => ({job, text: t === 'flush' ? (made.length ? `flush to SSTable ${made.join(' ')}` : 'flush') : mergeText(gone, made)}));
     return {
-      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
+      ...blank(), name: h.name, keyspaces: namesIn(h.keyspaces), samples: (h.axis ?? []).map((it) => ({key: keyIn(it), p: it.p})), seq: h.seq, logs, levels: h.levels, jobs: h.jobs.map((job) => ({...job, ...BEGUN, kind: job.t.startsWith('flush') ? 'flush' : 'compaction'})), edits, calls: isSame ? s.calls : [], ticks: isSame ? s.ticks : [],
       slowest: isSame ? s.slowest : null, mem, waiting: waiting.reverse(),
       say: missed ? `${count(missed, 'event')} came too fast to be shown: the picture starts over.` : h.memtable.entries + h.levels.flat().length === 0 ? blank().say : isSame && !s.isSilent ? s.say : GROUND,
     };

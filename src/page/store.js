@@ -21,13 +21,14 @@ export const remove = (key) => ask(addressOf('/v1/keys', key), {method: 'DELETE'
 
 const VALUE_SIZE_MAX = 65536, NO_KEYSPACE = `#${2 ** 31 - 2}`;
 
-/** A key's value as text, or its beginning. */
-export async function value(key) {
-  const reader = (await ask(addressOf('/v1/keys', key))).body.getReader();
+/** A key's value as text, or its first `sizeMax` bytes, with its size and its expiry time. */
+export async function value(key, sizeMax = VALUE_SIZE_MAX) {
+  const {body, headers} = await ask(addressOf('/v1/keys', key)), reader = body.getReader();
   let bytes = new Blob();
-  for (let next; bytes.size <= VALUE_SIZE_MAX && !(next = await reader.read()).done;) bytes = new Blob([bytes, next.value]);
+  for (let next; bytes.size <= sizeMax && !(next = await reader.read()).done;) bytes = new Blob([bytes, next.value]);
   reader.cancel();
-  return await bytes.slice(0, VALUE_SIZE_MAX).text() + (bytes.size > VALUE_SIZE_MAX ? ' …' : '');
+  const isWhole = bytes.size <= sizeMax, number = (header) => (headers.has(header) ? +headers.get(header) : null);
+  return {text: await bytes.slice(0, sizeMax).text(), isWhole, size: isWhole ? bytes.size : number('Content-Length'), expiresMs: number('Beach-Expires-Ms')};
 }
 
 /** A get with all its steps. `holds`: the picture pauses on it. */

@@ -244,7 +244,7 @@ fn a_block_in_the_wrong_place_is_found() {
     for moved in [swapped, mixed] {
         let table = open(&vfs.with(moved), &meta).unwrap();
         let text = get(&table, b"key000", SeqNo(9)).unwrap_err().to_string();
-        let expected = "db/000007.sst@0x0 is damaged: data block: checksum mismatch (stored ";
+        let expected = "db/000007.sst@0x0 is corrupt: data block: checksum mismatch (stored ";
         assert!(text.starts_with(expected), "{text}");
         assert!(matches!(scan(&table), Err(Error::Corruption(_))));
     }

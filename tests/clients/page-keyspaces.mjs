@@ -63,6 +63,24 @@ export async function keyspaces() {
   await says('^\\[users\\] user:0100 is value 100');
   await click('#resume');
 
+  // The list shows the start of each value, which leads to the value and to an address for it.
+  assert.match(await text('#keys a'), /^value 100/);
+  await click('#keys a');
+  await until('the value', () => /^value 100/.test(document.querySelector('#explained .value')?.textContent ?? ''));
+  assert.equal(new URL(page.url()).hash, '#in=users&key=user:0100');
+  const json = '{"id":12345678901234567890,"tags":[],"note":"a, \\"b\\": {"}';
+  assert((await fetch(new URL('/v1/keys/user/%ff?in=users&ttl=3h', address), {method: 'PUT', body: json})).ok);
+  await page.goto(new URL('/#in=users&key=user/%ff', address).href);
+  await until('the linked value', () => document.querySelector('#explained .value')?.textContent.startsWith('{'));
+  assert.equal(await text('#explained .value'), '{\n  "id": 12345678901234567890,\n  "tags": [],\n  "note": "a, \\"b\\": {"\n}');
+  assert.match((await texts('#explained dd')).join(' '), /^\d+ B 3 hours, until /);
+
+  // The axis is labelled with prefixes, and a label lists its keys.
+  await until('the labels', () => document.querySelectorAll('.key.prefix').length === 2);
+  assert.deepEqual((await texts('.key.prefix')).sort(), ['[orders] order:', '[users] user:']);
+  await click('.key.prefix');
+  await until('the keys of a label', () => document.querySelector('#keys button'));
+
   // A keyspace that is created while the page is open appears too, and its name stays text.
   await offers(HOSTILE);
   await page.select('#keyspace', HOSTILE);

@@ -36,6 +36,7 @@ mod recovery;
 mod rewind;
 mod scan;
 mod scripting;
+mod selection;
 mod signals;
 mod stores;
 mod suggestions;

@@ -64,12 +64,13 @@ pub(super) fn parse_forwarded(args: &mut Args) -> ClapResult<()> {
     let start = before.len() - usize::from(before.last().is_some_and(|word| word == "--"));
     let parsed = DumpProgram::parse(name, &args.words[start..])?;
     let Some(Parsed { args: mut program, path }) = parsed else { return Ok(()) };
-    let (common, store) = match &mut program {
-        DumpProgram::Wal(it) => (&mut it.common, &mut it.store),
-        DumpProgram::Table(it) => (&mut it.common, &mut it.store),
-        DumpProgram::Manifest(it) => (&mut it.common, &mut it.store),
+    let (common, store, select) = match &mut program {
+        DumpProgram::Wal(it) => (&mut it.common, &mut it.store, &mut it.select),
+        DumpProgram::Table(it) => (&mut it.common, &mut it.store, &mut it.select),
+        DumpProgram::Manifest(it) => (&mut it.common, &mut it.store, &mut it.select),
     };
     store.fallback = args.store.dir_if_given().map(ToOwned::to_owned);
+    select.keyspace = select.keyspace.take().or(args.store.keyspace.clone());
     args.common = merge(&args.common, common);
     common.clone_from(&args.common);
     args.ignored.extend(ignored::of_program(&path, &args.common));

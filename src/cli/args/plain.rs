@@ -41,7 +41,8 @@ pub(super) fn parse(words: &[OsString]) -> Option<Args> {
 
 /// Parses `--prefix`, `--from`, `--to` and `--limit`, each at most once.
 fn parse_scan(options: &[OsString]) -> Option<ScanArgs> {
-    let (mut scan, mut limit) = (ScanArgs::default(), None);
+    let mut scan = ScanArgs::default();
+    let mut limit = None;
     for pair in options.chunks(2) {
         let [option, value] = pair else { return None };
         let field = match option.to_str()? {

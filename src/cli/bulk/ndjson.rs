@@ -105,7 +105,8 @@ pub(super) fn write_record(
     record: &Record,
 ) -> io::Result<()> {
     let Record { keyspace, key, value, attributes } = record;
-    let (key, value) = (ByteString(key), ByteString(value));
+    let key = ByteString(key);
+    let value = ByteString(value);
     // Removing the fields that have no value takes longer than writing the others.
     if keyspace.is_none() && *attributes == Attributes::default() {
         return write(out, line, fields!("entry", key, value));

@@ -112,7 +112,7 @@ fn table_of(values: &impl Serialize) -> TextTable {
     for (name, number) in json!(values).as_object().into_iter().flatten() {
         let bytes = number.as_u64().filter(|_| name.ends_with("bytes"));
         let shown = bytes.map_or(number.to_string(), size);
-        table.row(format_args!("{}\t{shown}", name.replace('_', " ")));
+        table.row(format_args!("{}\t{shown}", figure_label(name)));
     }
     table
 }
@@ -156,4 +156,17 @@ fn stats_fields(db: &Db) -> impl Serialize + use<> {
         compacted_input_bytes: life.compacted_bytes_in,
         compacted_table_bytes: life.compacted_bytes_out,
     )
+}
+
+/// Turns the name of a JSON field into words, with the terms of the manual.
+fn figure_label(name: &str) -> String {
+    let term = |word| match word {
+        "table" => "SSTable",
+        "tables" => "SSTables",
+        "log" => "WAL",
+        "logs" => "WALs",
+        "old" => "retained",
+        word => word,
+    };
+    name.split('_').map(term).collect::<Vec<_>>().join(" ")
 }

@@ -82,7 +82,7 @@ pub(super) fn restore(args: &Args, from: &Path, out: &mut Output) -> CliResult {
         target.display(),
         backup.display(),
         utc(restored.made_ms),
-        plural(tables, "table"),
+        plural(tables, "SSTable"),
         size(bytes),
         made.last_seqno,
     ))?;

@@ -123,9 +123,9 @@ fn line(report: &CheckReport, has_unread_log: bool) -> String {
         counted(report.entries, "entry"),
     );
     let mut line = match report.damaged {
-        0 if report.failed.is_empty() && !has_unread_log => format!("sound: {read}"),
-        0 => format!("no damage in what could be read: {read}"),
-        count => format!("damaged: {} in {read}", plural(count, "finding")),
+        0 if report.failed.is_empty() && !has_unread_log => format!("no corruption: {read}"),
+        0 => format!("no corruption in what could be read: {read}"),
+        count => format!("corruption: {} in {read}", plural(count, "finding")),
     };
     if report.notices > 0 {
         line += &format!("; {}", plural(report.notices, "notice"));

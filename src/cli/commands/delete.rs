@@ -81,7 +81,7 @@ impl Selection {
             let what = "--prefix, --from or --to is empty, which would select every key or none";
             return Err(CommandError::Usage(what.to_owned()));
         }
-        let range = range::of(args, &options.range, options.prefix.as_ref())?;
+        let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
         let range = Some(range).filter(|range| *range != KeyRange::default());
         Ok(Selection { keys, old, range, pattern: None })
     }

@@ -21,7 +21,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     if options.as_ops && out.is_json() {
         return Err(CommandError::Usage("--as-ops cannot be used with --json".to_owned()));
     }
-    let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     for dir in [&options.a, &options.b] {
         crate::cli::store::catch_up(dir, args.store.wait, out)?;
     }

@@ -67,9 +67,8 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
     print_steps(&trace, out)?;
     // If the get failed, return its error only now, after printing the steps that led to it.
     let value = value?;
-    out.line(
-        out.ascii_fallback(&verdict(&trace, value)) + if is_served { " in the server" } else { "" },
-    )?;
+    let place = if is_served { " in the server" } else { "" };
+    out.sentence("", &(out.ascii_fallback(&verdict(&trace, value)) + place))?;
     if is_served && !out.is_json() {
         out.flush_stdout()?;
         let dir = args.store.dir()?;
@@ -98,7 +97,7 @@ fn get(args: &Args, key: &OsStr, out: &mut Output) -> CliResult {
 
 fn print_steps(trace: &Trace, out: &mut Output) -> CliResult<()> {
     let mut table =
-        TextTable::new(&out.ascii_fallback("step\twhere\toutcome\tblock\tfrom\tread\tµs"));
+        TextTable::new(&out.ascii_fallback("step\twhere\toutcome\tblock?\tfrom?\tread\tµs"));
     for (number, step) in (1..).zip(&trace.steps) {
         report_step(number, step, out)?;
         let (block, from) = match &step.block {
@@ -133,34 +132,34 @@ fn verdict(trace: &Trace, value: Option<usize>) -> String {
         },
         (None, _) => "not found".to_owned(),
     };
-    let (seqno, read, us) = (trace.seqno, bytes_read(trace), us(trace.ns));
-    format!("{answer}; as of seqno {seqno}, {read} bytes read, {us} µs")
+    let read = plural(bytes_read(trace), "byte");
+    format!("{answer}; as of seqno {}, {read} read, {} µs", trace.seqno, us(trace.ns))
 }
 
 fn place(place: &TracePlace) -> String {
     match place {
-        TracePlace::Memtable => "memtable (from the log)".to_owned(),
+        TracePlace::Memtable => "memtable".to_owned(),
         TracePlace::Immutable(number) => format!("immutable memtable {number}"),
         TracePlace::Table { level, path, .. } => {
             let name = path.file_name().unwrap_or_default();
             format!("{level} {}", name.display())
         }
-        TracePlace::Level(level, count) => format!("{level}, {count} tables"),
+        TracePlace::Level(level, count) => format!("{level}, {}", plural(*count as u64, "SSTable")),
     }
 }
 
 fn outcome(step: &TraceStep) -> String {
     let outcome = match step.outcome {
-        TraceOutcome::OutOfRange => "skipped: the key is outside its range".to_owned(),
-        TraceOutcome::TooNew => "skipped: everything in it is newer".to_owned(),
-        TraceOutcome::FilterNegative => "skipped: the filter says no".to_owned(),
-        TraceOutcome::FalsePositive => "not there: false positive of the filter".to_owned(),
+        TraceOutcome::OutOfRange => "skipped: out of range".to_owned(),
+        TraceOutcome::TooNew => "skipped: too new".to_owned(),
+        TraceOutcome::FilterNegative => "Bloom filter says no".to_owned(),
+        TraceOutcome::FalsePositive => "Bloom false positive".to_owned(),
         TraceOutcome::Absent => "not there".to_owned(),
         TraceOutcome::Found { seqno, kind: Some(ValueKind::Delete), .. } => {
             format!("tombstone #{seqno}")
         }
         TraceOutcome::Found { seqno, value_size, .. } => {
-            format!("value #{seqno}, {value_size} bytes")
+            format!("value #{seqno}, {}", plural(value_size as u64, "byte"))
         }
         TraceOutcome::Failed => "could not be read".to_owned(),
     };

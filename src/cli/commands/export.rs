@@ -32,7 +32,7 @@ pub(super) fn dump(
     let path = options.out.as_deref().filter(|path| *path != Path::new("-"));
     let is_for_terminal = path.is_none() && out.is_terminal();
     let style = DumpStyle { is_for_spreadsheet: has_bom, is_for_terminal };
-    let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     let mut source = PairSource::open(args, kind, out)?;
     let keyspaces = match args.store.keyspace {
         // With `--in`, omit the keyspace name, so that the records can be loaded into any keyspace.

@@ -58,34 +58,40 @@ pub(super) fn find(
     let mut table =
         options.view.is_pretty(out).then(|| FindView::new(out, options, foreign.is_some()));
     let mut inspection = Inspection::begin("find", true, out);
-    let mut merged = MergedValues::new(foreign.clone(), options.values, table.is_some());
-    let mut show = |item: FindItem<'_>, timeline: &Timeline, out: &mut Output| match item {
-        FindItem::Progress(progress) => inspection.progress(progress),
-        FindItem::Finding(finding) => inspection.finding(finding, out),
-        FindItem::Version(version, state, maker) => {
-            out.data.begin_version(version, state);
-            let context = (timeline, options.values);
-            match &mut table {
-                Some(table) => table.print(out, version, state, timeline),
-                None if out.is_json() => report_version(version, state, maker, context, out),
-                None => out.line(version_line(out, version, state, maker, context)),
+    let mut merged = MergedValues::new(foreign.clone(), options.values);
+    let mut show = |item: FindItem<'_>, timeline: &Timeline, out: &mut Output| {
+        merged.observe(&item, table.as_mut(), out)?;
+        match item {
+            FindItem::Progress(progress) => inspection.progress(progress),
+            FindItem::Finding(finding) => {
+                table.iter_mut().try_for_each(|table| table.flush(out))?;
+                inspection.finding(finding, out)
+            }
+            FindItem::Version(version, state, maker) => {
+                out.data.begin_version(version, state);
+                let context = (timeline, options.values);
+                match &mut table {
+                    Some(table) => table.print(out, version, state, timeline),
+                    None if out.is_json() => report_version(version, state, maker, context, out),
+                    None => out.line(version_line(out, version, state, maker, context)),
+                }
             }
         }
     };
-    let mut totals = if let Some(store) = foreign {
+    let found = if let Some(store) = foreign {
         let versions = Versions::of_foreign(&store, key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| {
-            merged.observe(&item, out)?;
-            show(item, &Timeline::default(), out)
-        })?
+        find_among(versions, key_query, fits, &mut |item| show(item, &Timeline::default(), out))
     } else {
         let view = store::view(dir)?;
         let history = LogHistory::of(&OsVfs, &view)?;
         let versions =
             past_versions(&OsVfs, (&view, &history), key_query.query(now_ms, options.values))?;
-        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))?
+        find_among(versions, key_query, fits, &mut |item| show(item, &history.timeline, out))
     };
-    totals.returned += merged.finish(out)?;
+    let merged_count = found.as_ref().map_or(Ok(0), |_| merged.finish(table.as_mut(), out))?;
+    table.iter_mut().try_for_each(|table| table.flush(out))?;
+    let mut totals = found?;
+    totals.returned += merged_count;
     out.summary(fields!(..totals, undecoded: out.data.undecoded_count()))?;
     if let Some(table) = &table {
         table.end(out, totals)?;

@@ -26,7 +26,7 @@ use crate::{Attributes, Error, Keyspace, SeqNo, backup};
 const LISTED_MAX: u64 = 10;
 
 pub(super) fn rewind(args: &Args, options: &RewindArgs, out: &mut Output) -> CliResult {
-    let pattern = range::pattern(args, options.pattern.as_ref(), out)?;
+    let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
     let keys = keys(args, options, pattern.as_deref())?;
     let dir = args.store.dir()?;
     // Open the files first: an `apply` later in the pipeline is opening the store, and its
@@ -78,7 +78,7 @@ fn keys(args: &Args, options: &RewindArgs, pattern: Option<&[u8]>) -> CliResult<
     }
     let to = options.to_key.as_ref().map(|to| args.common.decode("--to-key", to)).transpose()?;
     let start = RangeArgs { from: options.from.clone(), to: None };
-    let keys = range::of(args, &start, options.prefix.as_ref())?;
+    let keys = range::of(&args.common, &start, options.prefix.as_ref())?;
     let keys = range::intersect(keys, KeyRange { from: None, to });
     let keys = range::intersect(keys, pattern.map(range::of_pattern).unwrap_or_default());
     let what = if range::is_empty(&keys) {

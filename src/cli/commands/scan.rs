@@ -31,12 +31,12 @@ pub(super) fn scan(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let pattern = range::pattern(args, options.pattern.as_ref(), out)?;
+    let pattern = range::pattern(&args.common, options.pattern.as_ref(), out)?;
     let needs_rows = options.ttl || options.range.from.is_some() || options.range.to.is_some();
     if let Some(view) = RecordView::open(args, kind, (options.records, needs_rows), out)? {
         return view.scan(args, options, out);
     }
-    let range = range::of(args, &options.range, options.prefix.as_ref())?;
+    let range = range::of(&args.common, &options.range, options.prefix.as_ref())?;
     let raw_pattern = pattern.as_deref().filter(|_| out.data.key_decoder().is_none());
     let range = range::intersect(range, raw_pattern.map(range::of_pattern).unwrap_or_default());
     let mut printer = Printer::new(args, options, pattern, out);

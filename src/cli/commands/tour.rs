@@ -106,7 +106,7 @@ impl Guide<'_> {
     fn print_note(&mut self, text: &str) -> CliResult<()> {
         self.out.report(fields!("note", step: self.step, text))?;
         let text = self.out.ascii_fallback(text);
-        self.out.line(format_args!("   {text}"))
+        self.out.sentence("   ", &text)
     }
 
     fn load(&mut self, db: &Db) -> CliResult<()> {
@@ -274,7 +274,7 @@ impl Guide<'_> {
     /// Shows that a flipped bit in the WAL keeps a store from opening, and that a flipped bit in an
     /// SSTable fails the reads of that block.
     fn damage(&mut self, place: &TourDir) -> CliResult {
-        self.title("Damage: flip one bit in a copy, first in the WAL, then in an SSTable")?;
+        self.title("Corruption: flip one bit in a copy, first in the WAL, then in an SSTable")?;
         let copy = place.copy("log-damaged")?;
         flip_in_log(&copy, &writer::crash_key(0))?;
         let log = self.expect_corruption(&copy, Db::open(&copy).map(drop))?;
@@ -402,7 +402,13 @@ impl Guide<'_> {
         }
         let beach = ShellCommand::beach(Path::new(&display_dir(place)));
         self.print_note(&format!("{beach} scan --prefix 1F3"))?;
-        self.print_note(&format!("{beach} lsm"))
+        self.print_note(&format!("{beach} lsm"))?;
+        self.out.line("")?;
+        self.print_note("To take this tour one step at a time, run: beach tour --pause")?;
+        match cfg!(all(feature = "server", unix)) {
+            true => self.print_note("To watch a store at work in your browser, run: beach play"),
+            false => Ok(()),
+        }
     }
 
     fn show_dump(&mut self, tool: &DumpTool, place: &TourDir) -> CliResult<()> {

@@ -3,6 +3,7 @@
 mod check;
 mod edits;
 mod file_history;
+mod filter;
 mod foreign;
 mod html;
 mod summarize;
@@ -13,25 +14,30 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use super::selection::{SelectArgs, Selection};
 use super::store_option::StoreOption;
 use super::{Dump, foreign_log};
 use crate::FileNumber;
 use crate::cli::view::ViewArgs;
 use crate::cli::{CliResult, CommandError, Common, Output, fields, finding, plural};
 use crate::inspect::frames::FileExpectation;
+use crate::inspect::live_files::LiveFiles;
 use crate::inspect::manifest::history::{
     HistoryEvent, HistoryTotals, ManifestHistory, MissingEdits,
 };
 use crate::inspect::manifest::{ManifestItem, read_manifest};
 use crate::inspect::{FileKind, State, live_files};
+use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs};
+use filter::EditFilter;
 use tree::StoreVersion;
 use view::ManifestView;
 
 /// Show a manifest's edits and the resulting LSM tree
 ///
 /// On a terminal, each edit is one row, and the resulting tree follows. In a pipe, every field of
-/// every edit is printed.
+/// every edit is printed. With --prefix or another selection of keys, only the edits are shown that
+/// added or removed an SSTable that may hold such a key.
 ///
 /// For a store directory, the current manifest is shown. Edits are numbered over the store's whole
 /// lifetime, so the subcommands also read any older manifests that still exist. DIR|FILE defaults
@@ -50,9 +56,11 @@ pub(crate) struct ManifestArgs {
     /// Show the edits up to edit N and the resulting LSM tree; older manifests are read too
     #[arg(long, value_name = "N")]
     pub at: Option<u64>,
-    /// Show the older manifests too
+    /// Show the older manifests too. Implied by a selection of keys
     #[arg(long)]
     pub history: bool,
+    #[command(flatten)]
+    pub select: SelectArgs,
     #[command(flatten)]
     pub store: StoreOption,
     #[command(flatten)]
@@ -159,16 +167,19 @@ pub(super) fn run(args: &ManifestArgs, out: &mut Output) -> CliResult {
         let what = "DIR|FILE and options go after the command, as in: beach-manifest lsm shop";
         return Err(CommandError::Usage(what.to_owned()));
     }
+    args.select.refuse("a command")?;
     if args.view.pretty {
         return Err(CommandError::Usage("--pretty cannot be used with a command".to_owned()));
     }
     let target = &verb.target(&args.store)?;
     if let ManifestVerb::Lsm { at, .. } = verb {
-        let (mut dump, mut counts) = (Dump::new(out), EditCounts::default());
+        let all = Selection::default();
+        let mut dump = Dump::new(out);
+        let mut edits = EditDump::new(&all, *at, None);
         if dump.dump_foreign_files(target, (FileKind::Manifest, false), |dump, manifest, _| {
-            foreign::dump(dump, manifest, (*at, false), &mut counts, None)
+            foreign::dump(dump, manifest, false, &mut edits)
         })? {
-            return dump.end(counts);
+            return dump.end(edits.counts);
         }
     }
     let dump = &mut Dump::new(out);
@@ -268,122 +279,155 @@ struct EditCounts {
     damaged: u64,
 }
 
-/// Dumps every edit.
+/// The state of a dump of edits, over all manifests.
+struct EditDump<'s> {
+    /// The last edit to show.
+    at: Option<u64>,
+    /// Whether that edit was reached.
+    is_found: bool,
+    counts: EditCounts,
+    filter: EditFilter<'s>,
+    /// The terminal view, or `None` for the physical view and for JSON.
+    view: Option<ManifestView>,
+}
+
+/// Dumps the selected edits.
 fn dump(args: &ManifestArgs, out: &mut Output) -> CliResult {
     let paths = args.store.paths(&args.paths)?;
-    let mut view = args.view.is_pretty(out).then(ManifestView::default);
-    let with_history = args.history || args.at.is_some();
+    let selection = args.select.selection(&args.common, out)?;
+    let view = args.view.is_pretty(out).then(ManifestView::default);
+    let mut edits = EditDump::new(&selection, args.at, view);
+    let history = args.history || selection.selects_keys();
     let mut dump = Dump::new(out);
-    let mut counts = EditCounts::default();
-    let mut is_found = false;
     for path in &paths {
         // A manifest of LevelDB, RocksDB or Pebble numbers its edits from 1, so `--at` applies to
         // the current manifest only.
-        let selection = (FileKind::Manifest, args.history && args.at.is_none());
-        if dump.dump_foreign_files(path, selection, |dump, manifest, _| {
-            foreign::dump(dump, manifest, (args.at, true), &mut counts, view.as_mut())
+        let files = (FileKind::Manifest, history && args.at.is_none());
+        if dump.dump_foreign_files(path, files, |dump, manifest, _| {
+            foreign::dump(dump, manifest, true, &mut edits)
         })? {
-            is_found = args.at.is_some();
+            edits.is_found = args.at.is_some();
             continue;
         }
-        if view.is_some() {
+        if edits.view.is_some() {
             dump.out.data.keyspaces = crate::cli::view::keyspace_names(path);
         }
+        edits.filter.keys = Some(selection.keys_at(path));
         dump.dump_paths(
             std::slice::from_ref(path),
-            |live| {
-                let current = live.manifest.map(|path| (path, live.manifest_expect));
-                let Some((path, _)) = current.as_ref().filter(|_| with_history) else {
-                    return current.into_iter().collect();
-                };
-                let dir = path.parent().unwrap_or(Path::new("."));
-                match ManifestHistory::of_store(&crate::vfs::os::OsVfs, dir) {
-                    Ok(history) => {
-                        let links = history.links.into_iter();
-                        links.map(|link| (link.file.path().to_owned(), link.expect)).collect()
-                    }
-                    Err(_) => current.into_iter().collect(),
-                }
-            },
-            |dump, file, expect| {
-                if is_found {
-                    return Ok(true);
-                }
-                dump_manifest(
-                    dump,
-                    file,
-                    &expect,
-                    args.at,
-                    &mut counts,
-                    &mut is_found,
-                    view.as_mut(),
-                )
-            },
+            |live| manifests(live, history || args.at.is_some()),
+            |dump, file, expect| Ok(edits.is_found || edits.manifest(dump, file, &expect)?),
         )?;
     }
-    if let Some(at) = args.at.filter(|_| !is_found && !dump.is_incomplete) {
+    if let Some(at) = args.at.filter(|_| !edits.is_found && !dump.is_incomplete) {
         dump.out.flush_stdout()?;
         return Err(tree::no_such_edit(Some(at)));
     }
-    if let Some(view) = &view {
+    if let Some(view) = &edits.view {
         view.end(dump.out)?;
     }
-    dump.end(counts)
+    selection.warn_if_keyspace_is_unknown(dump.out)?;
+    dump.end(fields!(..counts: edits.counts, shown: edits.filter.shown()))
 }
 
-/// Dumps the edits of one manifest, up to edit `at`. Sets `is_found` when it reaches that edit.
-/// Prints the physical view unless `view` is given. Returns whether the manifest is intact.
-fn dump_manifest(
-    dump: &mut Dump<'_>,
-    file: &dyn File,
-    expect: &FileExpectation,
-    at: Option<u64>,
-    counts: &mut EditCounts,
-    is_found: &mut bool,
-    mut view: Option<&mut ManifestView>,
-) -> CliResult<bool> {
-    let (mut state, mut end, mut shown) = (State::default(), 0, 0);
-    let totals = read_manifest(file, expect, &mut |item| {
-        if *is_found {
-            return Ok(());
+/// Returns a store's current manifest and, if `with_history` is set, the older ones before it.
+fn manifests(live: LiveFiles, with_history: bool) -> Vec<(PathBuf, FileExpectation)> {
+    let Some(current) = live.manifest else { return Vec::new() };
+    let dir = current.parent().unwrap_or(Path::new("."));
+    match with_history.then(|| ManifestHistory::of_store(&OsVfs, dir)) {
+        Some(Ok(history)) => {
+            history.links.into_iter().map(|it| (it.file.path().to_owned(), it.expect)).collect()
         }
-        match &mut view {
-            Some(view) => view.item(dump.out, &item)?,
-            None => print(dump, &item)?,
-        }
-        dump.finding(item.finding())?;
-        if let (Some(at), ManifestItem::Frame(report)) = (at, &item) {
-            shown += 1;
-            if let Some(edit) = report.edit.as_ref().filter(|_| report.number.is_some()) {
-                let applied = state.apply(edit);
-                end = report.offset + report.size;
-                *is_found = applied.is_ok() && report.number == Some(at);
+        _ => vec![(current, live.manifest_expect)],
+    }
+}
+
+impl<'s> EditDump<'s> {
+    fn new(selection: &'s Selection, at: Option<u64>, view: Option<ManifestView>) -> EditDump<'s> {
+        let counts = EditCounts::default();
+        let filter = EditFilter::new(selection);
+        EditDump { at, is_found: false, counts, filter, view }
+    }
+
+    /// Dumps the edits of one manifest, and returns whether it is intact.
+    fn manifest(
+        &mut self,
+        dump: &mut Dump<'_>,
+        file: &dyn File,
+        expect: &FileExpectation,
+    ) -> CliResult<bool> {
+        let mut state = State::default();
+        let mut end = 0;
+        let mut count = 0;
+        self.filter.begin_file();
+        let totals = read_manifest(file, expect, &mut |item| {
+            if self.is_found {
+                return Ok(());
             }
+            let is_shown = match &item {
+                ManifestItem::Frame(report) => {
+                    report.edit.as_ref().is_none_or(|it| self.filter.takes(it))
+                }
+                _ => true,
+            };
+            match &mut self.view {
+                _ if !is_shown && item.finding().is_none() => {}
+                Some(view) => view.item(dump.out, &item)?,
+                None => print(dump, &item)?,
+            }
+            dump.finding(item.finding())?;
+            if let (Some(at), ManifestItem::Frame(report)) = (self.at, &item) {
+                count += 1;
+                if let Some(edit) = report.edit.as_ref().filter(|_| report.number.is_some()) {
+                    let applied = state.apply(edit);
+                    end = report.offset + report.size;
+                    self.is_found = applied.is_ok() && report.number == Some(at);
+                }
+            }
+            Ok::<(), CommandError>(())
+        })?;
+        let version = match self.at {
+            Some(_) => self.is_found.then_some(StoreVersion { state, end, is_partial: false }),
+            None => {
+                count = totals.edits;
+                let end = totals.state_end;
+                let is_partial = totals.is_partial;
+                Some(StoreVersion { state: totals.state, end, is_partial })
+            }
+        };
+        match (version.filter(|_| self.shows_tree()), &mut self.view) {
+            (Some(version), Some(view)) => view.tree(dump.out, &version)?,
+            (Some(version), None) => tree::version(dump, &version)?,
+            (None, _) => {}
         }
-        Ok::<(), CommandError>(())
-    })?;
-    let version = match at {
-        Some(_) if *is_found => Some(StoreVersion { state, end, is_partial: false }),
-        Some(_) => None,
-        None => {
-            shown = totals.edits;
-            let (end, is_partial) = (totals.state_end, totals.is_partial);
-            Some(StoreVersion { state: totals.state, end, is_partial })
+        let torn = totals.torn;
+        let damaged = totals.damaged;
+        self.end_of_file(dump, file.path(), EditCounts { edits: count, torn, damaged })
+    }
+
+    /// A selection shows only edits.
+    fn shows_tree(&self) -> bool {
+        self.filter.shown().is_none()
+    }
+
+    /// Prints the last line about a manifest, and returns whether the manifest is intact.
+    fn end_of_file(
+        &mut self,
+        dump: &mut Dump<'_>,
+        path: &Path,
+        file: EditCounts,
+    ) -> CliResult<bool> {
+        let selected = self.filter.shown_in_file().map_or(String::new(), |it| format!("{it} of "));
+        let edits = format!("{selected}{}", plural(file.edits, "edit"));
+        match self.view {
+            Some(_) => ManifestView::end_of_file(dump, path, &edits, file.damaged)?,
+            None => dump.end_of_file(path, &edits, file.damaged)?,
         }
-    };
-    match (&version, &mut view) {
-        (Some(version), Some(view)) => view.tree(dump.out, version)?,
-        (Some(version), None) => tree::version(dump, version)?,
-        (None, _) => {}
+        self.counts.edits += file.edits;
+        self.counts.torn += file.torn;
+        self.counts.damaged += file.damaged;
+        Ok(file.damaged == 0)
     }
-    match view {
-        Some(_) => ManifestView::end_of_file(dump, file.path(), shown, totals.damaged)?,
-        None => dump.end_of_file(file.path(), &plural(shown, "edit"), totals.damaged)?,
-    }
-    counts.edits += shown;
-    counts.torn += totals.torn;
-    counts.damaged += totals.damaged;
-    Ok(totals.damaged == 0)
 }
 
 fn print(dump: &mut Dump<'_>, item: &ManifestItem<'_>) -> CliResult<()> {

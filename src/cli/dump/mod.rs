@@ -6,6 +6,7 @@
 
 mod foreign_log;
 mod manifest;
+mod selection;
 mod store_option;
 mod table;
 mod unverified;
@@ -219,7 +220,7 @@ impl<'o> Dump<'o> {
     fn report_corrupt_file(&mut self, path: &Path, damaged: u64) -> CliResult<()> {
         if damaged > 0 {
             self.out.flush_stdout()?;
-            let places = plural(damaged, "damaged place");
+            let places = plural(damaged, "corrupt place");
             self.out.error(format!("{} has {places}, shown above", path.display()));
         }
         Ok(())

@@ -1,11 +1,14 @@
 //! `beach-walDump`: dumps, follows and salvages WAL files.
 
+mod filter;
 mod follow;
 mod foreign;
 mod keyspace_names;
+mod last;
 mod print;
 mod printer;
 mod rows;
+mod stats;
 mod terminal;
 mod window;
 
@@ -13,10 +16,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use super::foreign_log;
+use super::selection::SelectArgs;
 use super::store_option::StoreOption;
+use crate::SeqNo;
 use crate::cli::dump::parse_offset;
-use crate::cli::dump::wal::print::RecordFilter;
+use crate::cli::dump::wal::filter::{Criteria, OpKind, Quota, RecordFilter};
 use crate::cli::dump::wal::printer::LogPrinter;
+use crate::cli::dump::wal::stats::OpStats;
 use crate::cli::dump::wal::window::LogWindow;
 use crate::cli::view::ViewArgs;
 use crate::cli::{
@@ -24,6 +30,7 @@ use crate::cli::{
 };
 use crate::inspect::FileKind;
 use crate::inspect::foreign::journal::ForeignJournals;
+use crate::inspect::foreign::resolve::OpenTransactions;
 use crate::inspect::frames::{self, FileExpectation};
 use crate::inspect::live_files;
 use crate::inspect::log_history::old_logs;
@@ -66,12 +73,26 @@ pub(crate) struct WalArgs {
     #[command(flatten)]
     pub window: LogWindow,
     /// For a directory, also show retained WALs, whose writes are already in SSTables. Implied by
-    /// --since, --until, --from-seq and --to-seq
+    /// --last, --since, --until, --from-seq and --to-seq
     #[arg(long)]
     pub old: bool,
     /// Show only records that put or delete this key, in any keyspace; corruption is always shown
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub key: Option<OsString>,
+    #[command(flatten)]
+    pub select: SelectArgs,
+    /// Show only these kinds of operation, separated by commas; del includes range deletes
+    #[arg(long, value_name = "KIND", value_delimiter = ',', ignore_case = true)]
+    pub op: Vec<OpKind>,
+    /// Show only the last N of the selected operations
+    #[arg(long, value_name = "N", conflicts_with_all = ["follow", "tail", "limit"])]
+    pub last: Option<u64>,
+    /// Count the selected operations and their bytes by kind, keyspace, key prefix and key
+    ///
+    /// A prefix ends at the first of the characters : / | # ! after --prefix. The bytes are those of
+    /// keys and values.
+    #[arg(long, conflicts_with_all = ["follow", "tail", "ops", "physical"])]
+    pub stats: bool,
     /// Keep reading as the WAL grows, until interrupted
     ///
     /// For a directory, continue with each new WAL. For a single WAL, stop when the next WAL
@@ -84,7 +105,7 @@ pub(crate) struct WalArgs {
     pub tail: bool,
     /// Print only the readable part of truncated and corrupt records (LevelDB, RocksDB and Pebble)
     #[arg(long, conflicts_with_all = ["ops", "pretty", "physical", "key", "follow", "tail"])]
-    #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq"])]
+    #[arg(conflicts_with_all = ["since", "until", "from_seq", "to_seq", "op", "last", "stats"])]
     pub unverified: bool,
     #[command(subcommand)]
     pub verb: Option<WalVerb>,
@@ -132,6 +153,9 @@ pub(crate) enum WalVerb {
 }
 
 pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
+    if args.verb.is_some() {
+        args.select.refuse("a command")?;
+    }
     match &args.verb {
         Some(WalVerb::Salvage { bad, out: good, dry_run }) => {
             foreign_log::reject_foreign(bad, "salvage")?;
@@ -143,12 +167,14 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         }
         None => {}
     }
-    let key = args.key.as_ref().map(|key| args.common.decode("--key", key)).transpose()?;
     let paths = args.store.paths(&args.paths)?;
     if args.unverified {
+        args.select.refuse("--unverified")?;
         return super::unverified::logs(Dump::new(out), &paths);
     }
-    let mut printer = LogPrinter::new(args, key, out);
+    let mut filter = args.filter(out)?;
+    let counts = args.last.map(|count| last::keep_last(&mut filter, &paths, count));
+    let mut printer = LogPrinter::new(args, filter, out);
     if args.window.since.or(args.window.until).is_some() {
         paths.iter().try_for_each(|path| foreign_log::reject_foreign(path, "selecting by time"))?;
     }
@@ -162,7 +188,7 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let mut all = LogTotals::default();
     let mut missing_upto = None;
-    let mut open = foreign::OpenTransactions::new();
+    let mut open = OpenTransactions::default();
     for path in &paths {
         if dump.dump_foreign_files(
             path,
@@ -176,27 +202,55 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
         )? {
             continue;
         }
+        let is_store = live_files::is_dir(&dump.vfs, path);
+        if is_store {
+            printer.begin_store(path, args.wants_old_logs());
+        }
+        // With `--last`, an intact WAL whose operations are all skipped need not be read again.
+        let skips = printer.filter.quota.skips.clone();
+        let is_enough = printer.filter.quota.is_skipping;
+        let is_skipped = |path: &Path| {
+            let name = Quota::name_of(path);
+            let count = counts.iter().flatten().find(|it| it.0 == name).map(|it| &it.1);
+            count.is_some_and(|count| *count > 0 && skips.get(&name) == Some(count))
+        };
         let mut dump_file = |dump: &mut Dump<'_>, file: &dyn File, expect: FileExpectation| {
             dump_log(dump, (file, &expect), &mut printer, &mut all)
         };
-        if !args.wants_old_logs() || !live_files::is_dir(&dump.vfs, path) {
+        if args.wants_old_logs() && is_store {
+            let (logs, missing) = args.window.logs(path, !is_enough, &mut dump)?;
+            missing_upto = missing_upto.max(missing);
+            for log in logs.into_iter().filter(|it| !it.is_whole || !is_skipped(it.log.file.path()))
+            {
+                let is_intact = dump_file(&mut dump, &*log.log.file, log.log.expect)?;
+                dump.count_file(is_intact);
+            }
+        } else {
             dump.dump_paths(std::slice::from_ref(path), |live| live.logs, dump_file)?;
-            continue;
         }
-        let (logs, missing) = args.window.logs(path, &mut dump)?;
-        missing_upto = missing_upto.max(missing);
-        for log in logs {
-            let is_intact = dump_file(&mut dump, &*log.file, log.expect)?;
-            dump.count_file(is_intact);
-        }
+        printer.ingests_before(&mut dump, SeqNo::MAX)?;
+        printer.flush(dump.out)?;
     }
+    end(args, &paths, dump, (printer, all, missing_upto))
+}
+
+/// Prints the statistics, the summary and the hints.
+fn end(
+    args: &WalArgs,
+    paths: &[PathBuf],
+    mut dump: Dump<'_>,
+    (mut printer, all, missing_upto): (LogPrinter, LogTotals, Option<SeqNo>),
+) -> CliResult {
     let is_live_only =
         !args.wants_old_logs() && paths.iter().all(|path| live_files::is_dir(&OsVfs, path));
     if let Some(view) = &mut printer.view {
-        view.summary(&mut dump, &all, is_live_only)?;
+        view.summary(&mut dump, &all, (is_live_only, printer.filter.stats.as_ref()))?;
+    } else if let Some(stats) = &printer.filter.stats {
+        stats.print(dump.out)?;
     }
+    printer.filter.warn_if_keyspace_is_unknown(dump.out)?;
     if is_live_only
-        && all.ops == 0
+        && (all.ops == 0 || printer.filter.is_active())
         && !dump.is_incomplete
         && paths.iter().any(|dir| has_retained_logs(dir).unwrap_or(false))
     {
@@ -209,7 +263,19 @@ pub(super) fn dump(args: &WalArgs, out: &mut Output) -> CliResult {
 
 impl WalArgs {
     fn wants_old_logs(&self) -> bool {
-        self.old || self.window != LogWindow::default()
+        self.old || self.last.is_some() || self.window != LogWindow::default()
+    }
+
+    fn filter(&self, out: &mut Output) -> CliResult<RecordFilter> {
+        let key = self.key.as_ref().map(|key| self.common.decode("--key", key)).transpose()?;
+        let selection = self.select.selection(&self.common, out)?;
+        let kinds = self.op.clone();
+        let stats = self.stats.then(|| OpStats::new(selection.prefix_size));
+        let selects_ops = selection.is_given || !kinds.is_empty() || self.last.is_some();
+        let mut filter = RecordFilter::new(Criteria { window: self.window, key, kinds, selection });
+        filter.with_ops = self.ops || self.has_default_view(out) || selects_ops;
+        filter.stats = stats;
+        Ok(filter)
     }
 
     /// Whether none of `--ops`, `--physical` and `--json` was given.
@@ -307,7 +373,7 @@ fn print_salvage_item(dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> 
     if !matches!(item, LogItem::Header(_)) && item.finding().is_none() {
         return Ok(());
     }
-    print::item(dump, item, &mut RecordFilter::new(LogWindow::default(), None, false))
+    print::item(dump, item, &mut RecordFilter::default())
 }
 
 fn print_salvaged(out: &mut Output, written: Option<&Path>, salvaged: &Salvaged) -> CliResult<()> {

@@ -50,6 +50,22 @@ impl DataFormat {
         decoded.unwrap_or_else(|| self.encode(bytes))
     }
 
+    /// Formats a user key for a terminal view. Without `--enc`, a key that is mostly binary is
+    /// written like `x'00ff'`.
+    pub(crate) fn compact_user_key(&self, bytes: &[u8]) -> String {
+        let decoded = self.key_decoder().and_then(|it| it.show(bytes));
+        decoded.unwrap_or_else(|| match self.options.enc {
+            Some(encoding) => encoding.encode(bytes),
+            None => compact(bytes),
+        })
+    }
+
+    /// Like [`DataFormat::key`], but for a terminal view.
+    pub(crate) fn compact_key(&self, stored: &[u8]) -> String {
+        let KeyFields { keyspace, key } = self.key_fields(stored);
+        with_keyspace(keyspace, self.compact_user_key(key.0))
+    }
+
     /// Appends the result of [`DataFormat::value`] to `line`. Allocates only if a decoder is set.
     pub(crate) fn value_into(&self, line: &mut Vec<u8>, value: &[u8]) {
         match self.options.decode {
@@ -109,13 +125,40 @@ impl DataFormat {
     /// Brackets in the key or keyspace name are escaped where they would be ambiguous.
     pub(crate) fn key(&self, stored: &[u8]) -> String {
         let KeyFields { keyspace, key } = self.key_fields(stored);
-        let key = self.user_key(key.0);
-        match (keyspace, key.strip_prefix('[')) {
-            (Some(name), _) => {
-                format!("[{}] {key}", name.replace('\\', r"\\").replace(']', r"\x5d"))
-            }
-            (None, Some(rest)) if rest.contains("] ") => format!(r"\x5b{rest}"),
-            (None, _) => key,
-        }
+        with_keyspace(keyspace, self.user_key(key.0))
+    }
+}
+
+fn with_keyspace(keyspace: Option<String>, key: String) -> String {
+    match (keyspace, key.strip_prefix('[')) {
+        (Some(name), _) => format!("[{}] {key}", name.replace('\\', r"\\").replace(']', r"\x5d")),
+        (None, Some(rest)) if rest.contains("] ") => format!(r"\x5b{rest}"),
+        (None, _) => key,
+    }
+}
+
+/// Returns the escaped or the hexadecimal form of a key, whichever is shorter.
+fn compact(bytes: &[u8]) -> String {
+    let text = Encoding::Escape.encode(bytes);
+    if text.len() > 2 * bytes.len() + "x''".len() {
+        return format!("x'{}'", Encoding::Hex.encode(bytes));
+    }
+    // A text key must not look like the hexadecimal form of another key.
+    match text.strip_prefix("x'") {
+        Some(rest) if rest.ends_with('\'') => format!(r"\x78'{rest}"),
+        _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_mostly_binary_key_is_hexadecimal() {
+        assert_eq!(compact(&[0, 0, 0, 17]), "x'00000011'");
+        assert_eq!(compact(b"user\0ada"), r"user\x00ada");
+        assert_eq!(compact("東京".as_bytes()), "東京");
+        assert_eq!(compact(b"x'00000011'"), r"\x78'00000011'");
     }
 }

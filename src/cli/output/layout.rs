@@ -2,7 +2,7 @@
 
 use super::terminal::{has_unicode, preferred_width, stderr_width};
 use super::{BOLD, CYAN, Output};
-use crate::cli::{CliResult, TextTable, fields, size};
+use crate::cli::{CliResult, TextTable, fields, size, view};
 use crate::{Level, LevelStats};
 
 /// Text is wrapped at this width, even on wider terminals.
@@ -56,6 +56,14 @@ impl Output {
         self.styled_line(&textwrap::fill(&text, width.min(PAGE_WIDTH)))
     }
 
+    /// Writes a sentence. On a terminal it is wrapped, and each of its lines starts with `indent`.
+    pub(crate) fn sentence(&mut self, indent: &str, text: &str) -> CliResult<()> {
+        let Some(width) = self.width() else { return self.line(format_args!("{indent}{text}")) };
+        let continued = format!("{indent}  ");
+        let options = view::wrapping(width).initial_indent(indent).subsequent_indent(&continued);
+        textwrap::wrap(text, options).iter().try_for_each(|line| self.line(line))
+    }
+
     /// Writes a text table, unless output is JSON.
     pub(crate) fn table(&mut self, table: &TextTable) -> CliResult<()> {
         if self.options.json {
@@ -76,7 +84,7 @@ impl Output {
         bytes: &str,
         levels: impl IntoIterator<Item = (Level, LevelStats)>,
     ) -> CliResult<()> {
-        let mut rows = TextTable::new(&format!("level\ttables\t{bytes}\tentries\ttombstones"));
+        let mut rows = TextTable::new(&format!("level\tSSTables\t{bytes}\tentries\ttombstones"));
         for (level, sums) in levels.into_iter().filter(|(_, sums)| sums.tables > 0) {
             let LevelStats { tables, bytes, entries, tombstones, .. } = sums;
             self.report(fields!("level", level, tables, bytes, entries, tombstones))?;

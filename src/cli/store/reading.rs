@@ -62,7 +62,8 @@ pub(super) fn read_with<T>(
     report_dropped(db.recovery(), |text| out.hint(text));
     let replayed = db.recovery().replayed_bytes;
     if replayed > SLOW_REPLAY_SIZE && !is_served(dir) {
-        let (replayed, flush) = (size(replayed), ShellCommand::beach(dir).words("flush"));
+        let replayed = size(replayed);
+        let flush = ShellCommand::beach(dir).words("flush");
         out.hint(format_args!(
             "each command first reads {replayed} of WAL; to save that time, run: {flush}"
         ));

@@ -112,7 +112,8 @@ mod tests {
     fn a_short_read_builds_a_small_memtable() -> Result<()> {
         let options = Options::new().vfs(Arc::new(SimVfs::new()));
         let db = options.clone().open("db")?;
-        let (mut batch, few) = (WriteBatch::new(), db.keyspace("few")?);
+        let mut batch = WriteBatch::new();
+        let few = db.keyspace("few")?;
         for number in 0..3000 {
             batch.put(key(number), "v").put("counter", number.to_string());
         }

@@ -78,7 +78,8 @@ impl StoreReader {
     /// Reads the store's current set of SSTables, without refreshing the handle.
     pub(crate) fn durable_tables(&self) -> Result<DurableTables> {
         // The memtable is not used, so plan no reads.
-        let (files, plan) = (&self.files, ReadPlan::default());
+        let files = &self.files;
+        let plan = ReadPlan::default();
         load_with_retries(&*files.vfs, &*files.runtime, &files.dir, Some(&plan), |loaded| {
             // The last edit may not be durable: the writer is still syncing it, or was killed
             // before it could record the sync. Sync the manifest here before relying on that edit.

@@ -73,7 +73,8 @@ impl RetainedWals {
             }
         }
         let spare = vfs.space(&files.dir).map_or(u64::MAX, |(free, _)| free / FREE_SPACE_DIVISOR);
-        let (mut kept, mut counted) = (0, 0);
+        let mut kept = 0;
+        let mut counted = 0;
         let fits = |(index, path): &(usize, &PathBuf)| {
             let is_latest = *index < logs.len();
             // Do not trim the latest WALs, which are still open, or a WAL that will be removed

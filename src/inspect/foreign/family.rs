@@ -17,10 +17,31 @@ const TIMESTAMP_SUFFIX: &str = ".u64ts";
 
 /// The order of a comparator, ignoring timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyOrder {
+pub(crate) enum KeyOrder {
     Bytes,
     Reversed,
     Unknown,
+}
+
+impl KeyOrder {
+    /// Returns the order of a comparator. Without a name, it is the default comparator.
+    pub(crate) fn of(comparator: Option<&str>) -> KeyOrder {
+        match comparator.unwrap_or(BYTEWISE[0]).trim_end_matches(TIMESTAMP_SUFFIX) {
+            name if BYTEWISE.contains(&name) => KeyOrder::Bytes,
+            name if REVERSED.contains(&name) => KeyOrder::Reversed,
+            _ => KeyOrder::Unknown,
+        }
+    }
+
+    /// Whether a comparator orders whole keys by their bytes, as BeachDB does.
+    pub(crate) fn is_plain(comparator: Option<&str>) -> bool {
+        KeyOrder::of(comparator) == KeyOrder::Bytes && !has_timestamps(comparator)
+    }
+}
+
+/// Whether the keys of a comparator end with a timestamp.
+pub(super) fn has_timestamps(comparator: Option<&str>) -> bool {
+    comparator.is_some_and(|name| name.ends_with(TIMESTAMP_SUFFIX))
 }
 
 /// The known metadata of a column family.
@@ -36,19 +57,14 @@ pub(super) struct ColumnFamily {
 
 impl ColumnFamily {
     pub(super) fn key_format(&self, keyspace: Keyspace) -> KeyFormat {
-        let name = self.comparator.as_deref().unwrap_or(BYTEWISE[0]);
-        let order = match name.trim_end_matches(TIMESTAMP_SUFFIX) {
-            name if BYTEWISE.contains(&name) => KeyOrder::Bytes,
-            name if REVERSED.contains(&name) => KeyOrder::Reversed,
-            _ => KeyOrder::Unknown,
-        };
-        KeyFormat { keyspace, order, has_timestamps: name.ends_with(TIMESTAMP_SUFFIX) }
+        let name = self.comparator.as_deref();
+        KeyFormat { keyspace, order: KeyOrder::of(name), has_timestamps: has_timestamps(name) }
     }
 }
 
 /// Maps a column family to a keyspace. Keyspace 1 is skipped, because it is BeachDB's system
 /// keyspace.
-pub(super) fn keyspace(family: u32) -> Keyspace {
+pub(crate) fn keyspace(family: u32) -> Keyspace {
     Keyspace(if family == 0 { 0 } else { family.min(Keyspace::NONEXISTENT.0 - 2) + 1 })
 }
 

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use super::table::{ForeignTable, ForeignWalk};
-use super::{ForeignNotes, ForeignStore, is_table};
+use super::{ForeignNotes, ForeignStore, KeyOrder, is_table};
 use crate::error::{Error, Result};
 use crate::format::foreign::table::unpack::ForeignCompression;
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
+use crate::inspect::selection::KeySelection;
 use crate::inspect::table::TableTotals;
+use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreTable;
 use crate::inspect::{FileType, identify};
 use crate::types::{FileNumber, Level, SeqNo};
@@ -93,7 +95,7 @@ fn standalone_table(file: &Arc<dyn File>) -> Result<ForeignTable> {
 pub(super) fn walk(file: &Arc<dyn File>, notes: &mut ForeignNotes) -> Result<ForeignWalk> {
     let mut walk = ForeignWalk::open(standalone_table(file)?, false, notes)?;
     walk.is_ordered =
-        walk.head.properties.comparator().is_some_and(|it| it == "leveldb.BytewiseComparator");
+        walk.head.properties.comparator().is_some_and(|it| KeyOrder::is_plain(Some(&it)));
     Ok(walk)
 }
 
@@ -109,10 +111,39 @@ pub fn read_foreign_table<E: From<Error>>(
     (key, with_entries): (Option<&[u8]>, bool),
     visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
 ) -> Result<TableTotals, E> {
+    let range = key.map(KeyRange::key).unwrap_or_default();
+    let has_key = |other: &[u8]| key.is_none_or(|key| key == other);
+    let wanted =
+        Wanted { range: &range, has_key: &has_key, is_done: &|| false, is_lookup: key.is_some() };
+    Ok(read(file, (wanted, with_entries), visit)?.0)
+}
+
+/// The entries to read from an SSTable.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    /// The range that contains them. If the keys are in bytewise order, no other block is read.
+    pub(crate) range: &'a KeyRange,
+    /// Whether a key, with or without its timestamp, is wanted.
+    pub(crate) has_key: &'a dyn Fn(&[u8]) -> bool,
+    /// Whether no further block is wanted.
+    pub(crate) is_done: &'a dyn Fn() -> bool,
+    /// Whether to omit the range deletions that are not known to overlap the range.
+    pub(crate) is_lookup: bool,
+}
+
+/// Like [`read_foreign_table`], but also returns the size of the data blocks that were not read.
+pub(crate) fn read<E: From<Error>>(
+    file: &Arc<dyn File>,
+    (wanted, with_entries): (Wanted<'_>, bool),
+    visit: &mut dyn FnMut(ForeignItem<'_>) -> Result<(), E>,
+) -> Result<(TableTotals, u64), E> {
+    let Wanted { range, has_key, is_done, is_lookup } = wanted;
     let open = |notes: &mut ForeignNotes| -> Result<ForeignWalk> {
         let mut walk = walk(file, notes)?;
-        let key = key.filter(|_| walk.is_ordered).map(|it| Keyspace::DEFAULT.key(it).into_stored());
-        walk.set_bounds(key.as_ref(), key.as_ref().map(|it| [it, &[0][..]].concat()).as_ref());
+        let stored = |key: &Vec<u8>| Keyspace::DEFAULT.key(key).into_stored();
+        let [from, to] =
+            [&range.from, &range.to].map(|it| it.as_ref().filter(|_| walk.is_ordered).map(stored));
+        walk.set_bounds(from.as_ref(), to.as_ref());
         Ok(walk)
     };
     let (notes, ignored) = (&mut ForeignNotes::default(), &mut ForeignNotes::default());
@@ -122,17 +153,21 @@ pub fn read_foreign_table<E: From<Error>>(
     let is_timed = walk.head.properties.has_timestamps();
     let is_wanted = |entry: &ForeignEntry<'_>| {
         let untimed = entry.key.split_last_chunk::<8>().filter(|_| is_timed).map(|it| it.0);
-        key.is_none_or(|key| key == entry.key || Some(key) == untimed)
+        has_key(untimed.unwrap_or(entry.key)) || is_lookup && has_key(entry.key)
     };
     walk.read_index(notes)?;
-    if key.is_none() {
+    let is_bounded = *range != KeyRange::default();
+    if !is_bounded {
         walk.table.check_filters_of(&walk.head, notes)?;
     }
     let damaged = notes.findings.iter().filter(|it| it.is_damage()).count() as u64;
     let mut totals = TableTotals { damaged, ..TableTotals::default() };
     visit(ForeignItem::Head(&walk.head, &std::mem::take(&mut notes.findings)))?;
-    while walk.next_block(notes)? {
+    let others = walk.head.meta_blocks().into_iter().map(|it| it.0).chain(walk.head.index());
+    let mut unread = others.map(|handle| handle.offset).min().unwrap_or(0);
+    while !is_done() && walk.next_block(notes)? {
         let ((handle, position), packing) = (walk.block(), walk.packing);
+        unread = unread.saturating_sub(handle.end() - handle.offset);
         let mut block =
             ForeignBlock { position: Some(position), handle, packing, ..ForeignBlock::default() };
         while walk.next_entry(notes)? {
@@ -150,7 +185,10 @@ pub fn read_foreign_table<E: From<Error>>(
             }
         }
     }
-    let Some(handle) = walk.head.ranges() else { return Ok(totals) };
+    let unread = if is_done() || is_bounded && walk.is_ordered { unread } else { 0 };
+    let Some(handle) = walk.head.ranges().filter(|_| !is_done()) else {
+        return Ok((totals, unread));
+    };
     let ranges = walk.table.range_deletions(&walk.head, notes)?;
     let entries = (0..).zip(&ranges).map(|(position, range)| {
         let [key, value] = [&range.from, &range.to].map(|it| Keyspace::split(it).1);
@@ -162,15 +200,19 @@ pub fn read_foreign_table<E: From<Error>>(
             value,
         }
     });
-    let covers = |it: &ForeignEntry<'_>| key.is_some_and(|key| (it.key..it.value).contains(&key));
-    let mut entries = entries.filter(|it| is_wanted(it) || walk.is_ordered && covers(it));
+    let keys = KeySelection { keyspace: None, range };
+    let covers = |it: &ForeignEntry<'_>| match walk.is_ordered {
+        true => keys.overlaps(it.key, Some(it.value)),
+        false => !is_lookup,
+    };
+    let mut entries = entries.filter(|it| is_wanted(it) || covers(it));
     let mut block = ForeignBlock { handle, ..ForeignBlock::default() };
     entries.clone().for_each(|it| block.add(&it, &mut totals));
     visit(ForeignItem::Block(block.close(notes, &mut totals)))?;
     if with_entries {
         entries.try_for_each(|it| visit(ForeignItem::Entry(it)))?;
     }
-    Ok(totals)
+    Ok((totals, unread))
 }
 
 fn entry_of(walk: &ForeignWalk) -> ForeignEntry<'_> {

@@ -4,11 +4,10 @@
 //! buffered until its commit or rollback, which may be in a later WAL. The commit determines its
 //! sequence numbers and whether it was already flushed.
 
-use std::collections::BTreeMap;
-
 use super::records::{self, RecordFile};
 use super::segments::SegmentJoiner;
 use super::sub_batches::SubBatches;
+use super::transactions::{Outcome, Transactions};
 use super::{ForeignNotes, ForeignStore, finding, none_if_malformed, skip_if_obsolete};
 use crate::error::Result;
 use crate::format::foreign::batch::{BatchItem, ForeignBatch, ForeignOp};
@@ -43,7 +42,7 @@ type OpVisitor<'v> = dyn FnMut(ForeignOp<'_>, LoggedAt, Option<DeadReason>) + 'v
 struct LogReplay<'r> {
     store: &'r ForeignStore,
     visit: &'r mut OpVisitor<'r>,
-    prepared: BTreeMap<Vec<u8>, Vec<PreparedOp>>,
+    prepared: Transactions<PreparedOp>,
     /// The index of the first WAL in which a transaction writes its data before it commits.
     early: Option<usize>,
     /// Whether the engine would skip the current record because of earlier corruption.
@@ -66,7 +65,7 @@ impl ForeignStore {
         let mut replay = LogReplay {
             store: self,
             visit,
-            prepared: BTreeMap::new(),
+            prepared: Transactions::default(),
             early: None,
             is_skipped: false,
             numbers_sub_batches: self.numbers_sub_batches()?,
@@ -78,7 +77,7 @@ impl ForeignStore {
             let result = replay.log(index, log_notes);
             notes.findings.extend(skip_if_obsolete(log.is_live, result)?);
         }
-        for ops in std::mem::take(&mut replay.prepared).into_values() {
+        for ops in std::mem::take(&mut replay.prepared).into_pending() {
             replay.visit_uncommitted(ops, DeadReason::Pending);
         }
         notes.findings.extend(replay.early.map(|log| {
@@ -129,7 +128,7 @@ impl LogReplay<'_> {
     /// Replays a batch, and returns the share of the record's size that its operations take.
     /// `unpacked` is the uncompressed size of the batch.
     fn batch(&mut self, mut batch: ForeignBatch<'_>, mut at: LoggedAt, unpacked: u64) -> u64 {
-        let (mut begun, mut counted) = (Vec::new(), 0);
+        let mut counted = 0;
         let mut sub_batches = self.numbers_sub_batches.then(SubBatches::default);
         while let Some(item) = batch.next() {
             match item {
@@ -141,7 +140,7 @@ impl LogReplay<'_> {
                         (op.key.len() + op.value.len()) as u64 * at.size.min(unpacked) / unpacked;
                     if op.is_prepared {
                         let rest = ForeignOp { key: &[], value: &[], ..op };
-                        begun.push((rest, op.key.to_vec(), op.value.to_vec(), at));
+                        self.prepared.hold((rest, op.key.to_vec(), op.value.to_vec(), at));
                     } else {
                         self.write(op, at, at.log);
                     }
@@ -153,19 +152,21 @@ impl LogReplay<'_> {
                 BatchItem::Begin { is_early } => {
                     self.early = self.early.or(is_early.then_some(at.log))
                 }
-                BatchItem::Prepared(name) => {
-                    self.prepared.entry(name.to_vec()).or_default().append(&mut begun);
-                }
-                BatchItem::Commit(name, time) => {
-                    let ops = self.prepared.remove(name).unwrap_or_default();
-                    let first = self.early.is_none().then(|| batch.commit(ops.len() as u64));
-                    self.commit(ops, first, time.unwrap_or_default(), at.log);
-                }
-                BatchItem::Rollback(name) => {
-                    let ops = self.prepared.remove(name).unwrap_or_default();
-                    self.visit_uncommitted(ops, DeadReason::RolledBack);
-                }
-                BatchItem::Note(_) => {}
+                marker => match (self.prepared.apply(&mut batch, marker), marker) {
+                    (Outcome::Committed { ops, first }, BatchItem::Commit(_, time)) => {
+                        let first = self.early.is_none().then_some(first);
+                        self.commit(
+                            ops.unwrap_or_default(),
+                            first,
+                            time.unwrap_or_default(),
+                            at.log,
+                        );
+                    }
+                    (Outcome::RolledBack(ops), _) => {
+                        self.visit_uncommitted(ops, DeadReason::RolledBack)
+                    }
+                    _ => {}
+                },
             }
         }
         counted

@@ -88,6 +88,18 @@ pub fn get<E: From<Error>>(
     Ok(totals)
 }
 
+/// Returns an SSTable's range tombstones that start before a key and cover it. [`get`] reports
+/// those that start at the key.
+#[cfg(feature = "cli")]
+pub(crate) fn covering_tombstones(
+    file: &dyn File,
+    user: &[u8],
+) -> Result<Vec<crate::format::range_tombstone::RangeTombstone>> {
+    let properties = Parts::read(file)?.properties.value;
+    let all = properties.iter().flat_map(|it| it.ranges.tombstones.iter());
+    Ok(all.filter(|it| it.from != user && it.touches(user, user)).cloned().collect())
+}
+
 /// Returns an SSTable's Bloom filter, if the filter is readable and the file has the given id.
 pub(in crate::inspect) fn filter_of(file: &dyn File, id: FileId) -> Option<bloom_filter::Filter> {
     let parts = Parts::read(file).ok().filter(|parts| parts.report.id == Some(id))?;

@@ -32,11 +32,15 @@ use crate::types::SeqNo;
 use crate::vfs::File;
 
 pub use footer::FooterReport;
+#[cfg(feature = "cli")]
+pub(crate) use get::covering_tombstones;
 pub(super) use get::filter_of;
 pub use get::{FilterAnswer, GetItem, GetTotals, get};
 pub use histogram::{Histogram, Sizes};
 pub use layout::{BytePlace, PartBytes, at, layout, part};
 pub use parts::PartName;
+#[cfg(feature = "cli")]
+pub(crate) use reading::read_selected;
 pub use reading::read_table;
 pub(super) use walk::TableWalk;
 

@@ -10,6 +10,7 @@ use crate::format::bloom_filter;
 use crate::format::key::InternalKey;
 use crate::format::table::{Footer, Handle, Properties};
 use crate::inspect::finding::{Code, Finding};
+use crate::inspect::selection::KeySelection;
 use crate::vfs::File;
 
 /// Reads an SSTable, calling `visit` with each part and, if `with_entries` is set, with each entry.
@@ -18,12 +19,24 @@ pub fn read_table<E: From<Error>>(
     with_entries: bool,
     visit: &mut TableVisitor<'_, E>,
 ) -> Result<TableTotals, E> {
+    Ok(read_selected(file, with_entries, None, visit)?.0)
+}
+
+/// Like [`read_table`], but reads only the data blocks that may hold selected keys or a range
+/// tombstone over them, and only until the function beside the selection returns true. Also returns
+/// the size of the other data blocks.
+pub(crate) fn read_selected<E: From<Error>>(
+    file: &dyn File,
+    with_entries: bool,
+    selection: Option<(KeySelection<'_>, &dyn Fn() -> bool)>,
+    visit: &mut TableVisitor<'_, E>,
+) -> Result<(TableTotals, u64), E> {
     let parts = Parts::read(file)?;
     let report = &parts.report;
     let damaged = u64::from(report.damage.is_some());
     let totals = TableTotals { damaged, ..TableTotals::default() };
     visit(TableItem::Footer(report))?;
-    let Some(id) = report.id else { return Ok(totals) };
+    let Some(id) = report.id else { return Ok((totals, 0)) };
     let mut reader = TableReader {
         visit,
         parts: &parts,
@@ -38,9 +51,21 @@ pub fn read_table<E: From<Error>>(
     if let Some(footer) = &report.footer {
         reader.report_metadata_blocks(footer)?;
     }
+    let wanted = selection.and_then(|(keys, _)| wanted_blocks(&parts, keys));
+    let mut position = 0;
+    let mut unread = 0;
     for found in parts.data_blocks()? {
         match found {
-            ScannedRegion::Block(BlockKind::Data, handle) => reader.block(handle)?,
+            ScannedRegion::Block(BlockKind::Data, handle) => {
+                let is_done = selection.is_some_and(|(_, is_done)| is_done());
+                if is_done || wanted.as_ref().is_some_and(|wanted| !wanted[position]) {
+                    reader.is_partial = true;
+                    unread += u64::from(handle.size);
+                } else {
+                    reader.block(position, handle)?;
+                }
+                position += 1;
+            }
             // Without a footer, the first block of another kind marks the end of the data blocks.
             ScannedRegion::Block(..) if report.footer.is_none() => break,
             ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => {
@@ -56,7 +81,31 @@ pub fn read_table<E: From<Error>>(
         reader.compare(footer, properties)?;
     }
     let bounds = reader.first.zip(reader.last).filter(|_| !reader.is_partial);
-    Ok(TableTotals { bounds, ..reader.totals })
+    Ok((TableTotals { bounds, ..reader.totals }, unread))
+}
+
+/// Returns for each data block whether it is needed for the selected keys. Returns `None` if the
+/// index or the properties, which list the range tombstones, are unreadable.
+fn wanted_blocks(parts: &Parts<'_>, keys: KeySelection<'_>) -> Option<Vec<bool>> {
+    let index = parts.index.value.as_ref()?;
+    let properties = parts.properties.value.as_ref()?;
+    let mut first = properties.smallest.user.clone();
+    let may_hold = |position| {
+        let last = index.block().user_key(position);
+        let is_wanted = keys.may_hold(&first, &last);
+        first = last;
+        is_wanted
+    };
+    let mut wanted: Vec<bool> = (0..index.count()).map(may_hold).collect();
+    for range in
+        properties.ranges.tombstones.iter().filter(|it| keys.is_covered_by(&it.from, &it.to))
+    {
+        wanted
+            .get_mut(index.find(&range.from, range.trailer()))
+            .into_iter()
+            .for_each(|it| *it = true);
+    }
+    Some(wanted)
 }
 
 struct TableReader<'r, 'f, 'v, E> {
@@ -112,8 +161,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
         }
     }
 
-    fn block(&mut self, handle: Handle) -> Result<(), E> {
-        let position = self.totals.blocks as usize;
+    fn block(&mut self, position: usize, handle: Handle) -> Result<(), E> {
         self.totals.blocks += 1;
         let place = self.parts.index.value.as_ref().map(|index| (index, position));
         let DataBlock { stored, block, mut findings } =

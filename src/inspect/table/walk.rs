@@ -105,6 +105,28 @@ impl StoreTable {
         self.part(footer.id, place, Properties::decode, findings)
     }
 
+    /// Returns up to `count` separators of the index, each with the size of the data blocks since the
+    /// previous one. The result is empty if the index is unreadable.
+    #[cfg(feature = "cli")]
+    pub(crate) fn sample_index(&self, count: u64) -> Vec<(Vec<u8>, u64)> {
+        let Ok(Some(TableWalk { index, .. })) = TableWalk::open(self.clone(), &mut Vec::new())
+        else {
+            return Vec::new();
+        };
+        let end_of = |position| index.handle(position).end().unwrap_or(0);
+        let step = end_of(index.count() - 1) / count.max(1);
+        let mut samples = Vec::new();
+        let mut sampled = 0;
+        for position in 0..index.count() {
+            let bytes = end_of(position).saturating_sub(sampled);
+            if bytes >= step || position + 1 == index.count() {
+                samples.push((index.block().user_key(position), bytes));
+                sampled = end_of(position);
+            }
+        }
+        samples
+    }
+
     /// Returns the SSTable's Bloom filter, if it is readable.
     pub fn filter(&self, findings: &mut Vec<Finding>) -> Result<Option<Filter>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };

@@ -17,7 +17,7 @@ const PAGE = 200;
 /** Choices that hold for every view. */
 const SETTINGS = ['keyspace', 'decode', 'decodeKeys'];
 
-const STATUSES = {1: 'Nothing found, or not the same', 2: 'Not understood', 3: 'Something is damaged or missing', 5: 'Something could not be read', 6: 'Something is left out'};
+const STATUSES = {1: 'Nothing found, or not the same', 2: 'Not understood', 3: 'Something is corrupt or missing', 5: 'Something could not be read', 6: 'Something is left out'};
 
 const OPENING = 'Opening …';
 

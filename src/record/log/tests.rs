@@ -458,7 +458,7 @@ fn headers_give_the_error_that_says_what_to_do() {
     assert_eq!(error, "db/000006.wal is not a BeachDB WAL: it begins with \"xxxxxxxx\"");
     let error = read(&[], FileKind::Wal).unwrap_err().to_string();
     assert!(
-        error.ends_with("damaged: the file has 0 bytes, but the header alone needs 64"),
+        error.ends_with("corrupt: the file has 0 bytes, but the header alone needs 64"),
         "{error}"
     );
     let newer = Header { version: 5, ..header() }.encode();

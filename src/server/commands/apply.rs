@@ -98,7 +98,8 @@ fn scan(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let snapshot = call.server().db.snapshot();
     let keyspace = snapshot.keyspace(&call.text(2))?;
     let to = Some(call.arg(4)).filter(|to| !to.is_empty());
-    let (mut pairs, mut size) = (Vec::new(), 0);
+    let mut pairs = Vec::new();
+    let mut size = 0;
     snapshot.list(keyspace, Listing { from: call.arg(3), to, count, is_reverse }, |pair| {
         size += pair.key().len() + pair.value().len() + PAIR_SIZE;
         call.data.count_value(pair.value().len())?;

@@ -267,7 +267,7 @@ fn input_that_is_not_sorted_is_refused_as_a_whole() {
         .stderr_has("is truncated")
         .stderr_has("nothing was stored");
     place.run(["scan"]).expect(0).prints("a\told\n");
-    place.run(["lsm"]).expect(0).prints("no tables; everything is in the log\n");
+    place.run(["lsm"]).expect(0).prints("no SSTables; everything is in the WAL\n");
     load(good, 0).stderr_has("loaded 2500 records");
     place.run(["scan", "--count"]).expect(0).prints("2501\n");
     for flag in ["--lenient", "--no-sync"] {

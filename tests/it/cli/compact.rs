@@ -66,8 +66,8 @@ fn a_store_without_pairs_compacts_to_nothing() {
     let place = TestDir::new();
     place.feed(&["apply"], "").expect(0);
     place.run(["compact"]).expect(0).prints(
-        "before:  0 tables, 0 B, 0 entries\n\
-         after:   0 tables, 0 B, 0 entries\n\
+        "before:  0 SSTables, 0 B, 0 entries\n\
+         after:   0 SSTables, 0 B, 0 entries\n\
          dropped: 0 older versions, 0 tombstones\n",
     );
     place.run(["put", "k", "v"]).expect(0);
@@ -76,7 +76,7 @@ fn a_store_without_pairs_compacts_to_nothing() {
     let done = summary(place.run(["compact", "--json"]));
     assert_eq!((&done["entries_flushed"], &done["tables"]), (&2.into(), &0.into()));
     assert_eq!((&done["dropped_shadowed"], &done["dropped_tombstones"]), (&1.into(), &1.into()));
-    place.run(["lsm"]).expect(0).prints("no tables; everything is in the log\n");
+    place.run(["lsm"]).expect(0).prints("no SSTables; everything is in the WAL\n");
     assert_eq!(on_disk(&place), BTreeSet::new());
     place.run(["get", "k"]).expect(1);
 }
@@ -186,7 +186,7 @@ fn a_range_is_compacted_and_nothing_else() {
     let none = summary(place.run(["lsm", "--json", "--from", "x"]));
     assert_eq!((&none["range_tables"], &none["range_bytes"]), (&0.into(), &0.into()));
     let shown = place.run(["lsm", "--from", "k000300"]).expect(0);
-    assert!(shown.text().contains(" in 1 table\n"), "{}", shown.text());
+    assert!(shown.text().contains(" in 1 SSTable\n"), "{}", shown.text());
 
     let (before, old) = (place.run(["scan"]).expect(0), live(&place));
     let done = summary(place.run(["compact", "--json", "--to", "k000300"]));

@@ -10,7 +10,7 @@ use beachdb::runtime::inline::InlineRuntime;
 use beachdb::vfs::sim::SimVfs;
 use beachdb::{Db, Durability, Options, Result, WriteBatch};
 
-use super::{RunResult, TestDir};
+use super::{RunResult, TestDir, terminal};
 use crate::support::process::Command;
 
 fn fixture(name: &str) -> PathBuf {
@@ -69,6 +69,36 @@ fn many_writes(db: &Db) -> Result<()> {
     few_writes(db)
 }
 
+/// Writes keys as an application does: long ones that differ in the middle, binary ones, and CJK.
+fn realistic_writes(db: &Db) -> Result<()> {
+    let order = |number: u64| format!("tenant/acme-industries/orders/2026/{number:08}/document");
+    let logins = db.keyspace("logins")?;
+    let readings = db.keyspace("readings")?;
+    for round in 0..2 {
+        let mut batch = WriteBatch::new();
+        for number in round * 3 + 1..round * 3 + 5 {
+            batch.put(
+                order(number * 17),
+                format!(r#"{{"status":"paid","city":"Zürich","total":{number}}}"#),
+            );
+            let login = logins
+                .key(format!("login:{:032x}", u128::from(number).wrapping_mul(u128::MAX / 7)));
+            batch.put_with(
+                login,
+                format!("user:{number}"),
+                db.expiring_in(Duration::from_hours(24)),
+            );
+            batch.put(readings.key(u128::from(number).to_be_bytes()), "21.5");
+        }
+        batch.put("city:東京", "open").delete_range(order(30)..order(40));
+        db.write(batch, Durability::Sync)?;
+        if round == 0 {
+            db.flush()?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the name of the store's first file with this extension.
 fn first_file(dir: &Path, extension: &str) -> String {
     let names = fs::read_dir(dir).expect("a store").map(|it| it.expect("an entry").file_name());
@@ -118,6 +148,52 @@ fn the_views_of_a_large_store_match_the_golden_file() -> Result<()> {
 }
 
 #[test]
+fn the_views_of_a_realistic_store_match_the_golden_file() -> Result<()> {
+    let place = store(realistic_writes)?;
+    let table = format!("beach-sstDump db/{}", first_file(&place.db(), ".sst"));
+    let more = [
+        &table,
+        "beach-sstDump --entries db",
+        "beach-sstDump --prefix tenant/acme-industries/orders/2026/0000003 db",
+        "beach-walDump --op del --old db",
+        "beach-walDump --stats --old db",
+        "beach-manifest --in logins db",
+        "beach --db db find --values --prefix tenant/",
+    ];
+    assert_views("realistic", place.0.path(), "db", &more);
+    Ok(())
+}
+
+#[test]
+fn the_tour_and_the_reports_fit_a_terminal_of_80_columns() -> Result<()> {
+    if !terminal::is_available() {
+        return Ok(());
+    }
+    let place = store(realistic_writes)?;
+    let key = "tenant/acme-industries/orders/2026/00000017/document";
+    for line in
+        ["tour", "explain", &format!("explain get {key}"), "lsm", "find --values --prefix t"]
+    {
+        let mut command =
+            if line == "tour" || line == "explain" { super::bare() } else { place.beach() };
+        command.args(line.split(' ')).envs([
+            ("COLUMNS", "80"),
+            ("NO_COLOR", "1"),
+            ("LANG", "C.UTF-8"),
+        ]);
+        let (_, text) = terminal::run(command);
+        let wide: Vec<_> = text.lines().filter(|row| row.trim_end().chars().count() > 80).collect();
+        assert!(wide.is_empty() && text.lines().count() > 2, "{line}: {wide:#?}");
+        if line == "tour" {
+            assert!(
+                text.contains("--pause") && text.contains("beach play") && !text.contains("hidden")
+            );
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn the_views_of_a_corrupt_store_match_the_golden_file() -> Result<()> {
     let place = store(many_writes)?;
     let names = [".sst", ".wal"].map(|extension| first_file(&place.db(), extension));
@@ -138,8 +214,8 @@ fn the_views_of_a_rocksdb_store_match_the_golden_file() {
 }
 
 /// The programs of commit `6d340b8` wrote `piped.txt`, and it is never rewritten. Two
-/// differences are allowed: the indented operations of `beach-walDump`, and the wording of the
-/// sentence that explains a finding.
+/// differences are allowed: the operations and ingests that `beach-walDump` adds, and the wording of
+/// the sentence that explains a finding.
 #[test]
 fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
     let transcript = fs::read_to_string(fixture("golden/piped.txt")).expect("the transcript");
@@ -163,11 +239,14 @@ fn the_output_in_a_pipe_is_what_earlier_versions_printed() {
     }
 }
 
-/// Removes the explanation of the fixtures' one finding, a torn tail, which follows a semicolon.
+/// Removes the ingests, and the explanation of the fixtures' one finding, a torn tail, which follows a
+/// semicolon.
 fn without_explanations(text: &str) -> String {
     let kept = |line: &str| match line.split_once("; ").filter(|_| line.contains("BW011")) {
         Some((start, _)) => format!("{start}\n"),
         None => line.to_owned(),
     };
-    text.split_inclusive('\n').map(kept).collect()
+    let is_ingest =
+        |line: &str| line.starts_with("ingest ") || line.starts_with(r#"{"t":"ingest""#);
+    text.split_inclusive('\n').filter(|line| !is_ingest(line)).map(kept).collect()
 }

@@ -65,7 +65,8 @@ fn closing_finishes_the_flushes_that_have_begun() -> Result<()> {
 /// Each handle stands for one `beach put`.
 #[test]
 fn a_series_of_short_lived_handles_replays_little_and_flushes_rarely() -> Result<()> {
-    let (sim, mut most) = (SimVfs::new(), 0);
+    let sim = SimVfs::new();
+    let mut most = 0;
     for number in 0..700 {
         let db = on(sim.clone()).open(DIR)?;
         most = most.max(db.recovery().replayed_bytes);
@@ -95,7 +96,8 @@ fn closing_succeeds_if_its_flush_finds_no_space() -> Result<()> {
     let faults = FaultVfs::over_sim(sim.clone());
     let db = on(faults.clone()).open(DIR)?;
     write(&db, 0..500)?;
-    let (path_contains, error) = (".sst".to_owned(), FaultError::Enospc);
+    let path_contains = ".sst".to_owned();
+    let error = FaultError::Enospc;
     faults.add(Fault { op: OpKind::Write, path_contains, after: 0, times: Times::Always, error });
     db.close()?;
     assert!(faults.injected() > 0);

@@ -217,7 +217,7 @@ fn an_intact_store_has_no_findings() {
     let beach = Beach::busy();
     let ran = beach.run(BEACH, &["--db", "sand", "check"]);
     assert_eq!((ran.code, ran.err.as_str()), (0, ""), "{}", ran.out);
-    assert!(ran.out.starts_with("sound: ") && ran.out.lines().count() == 1, "{}", ran.out);
+    assert!(ran.out.starts_with("no corruption: ") && ran.out.lines().count() == 1, "{}", ran.out);
     let ran = beach.run(BEACH, &["--db", "sand", "check", "--json"]);
     ran.assert_valid("check");
     let summary = &ran.objects()[0];

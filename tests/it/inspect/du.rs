@@ -117,5 +117,5 @@ fn the_table_ends_with_all_files() {
     assert_eq!(ran.code, 0, "{}", ran.err);
     let last = ran.out.lines().take_while(|line| !line.is_empty()).last().expect("a line");
     assert!(last.starts_with("all files") && last.ends_with("100.0"), "{last}");
-    assert!(ran.out.contains("logs: allocated, not used yet"), "{}", ran.out);
+    assert!(ran.out.contains("WALs: allocated, not used yet"), "{}", ran.out);
 }

@@ -22,7 +22,7 @@ pub(in crate::cli::commands) fn compact(
     compression: CompressionArgs,
     out: &mut Output,
 ) -> CliResult {
-    let range = range::of(args, options, None)?;
+    let range = range::of(&args.common, options, None)?;
     #[cfg(all(feature = "server", unix))]
     if store::is_served(args.store.dir()?) {
         if compression.is_given() {
@@ -123,7 +123,7 @@ fn print(
 ) -> CliResult<()> {
     out.line(format_args!("before:  {}", describe_totals(before)))?;
     if flushed > 0 {
-        out.line(format_args!("flushed: {flushed} entries from the log"))?;
+        out.line(format_args!("flushed: {} from the WAL", plural(flushed, "entry")))?;
     }
     out.line(format_args!("after:   {}", describe_totals(after)))?;
     out.line(format_args!(
@@ -149,5 +149,10 @@ fn print(
 }
 
 fn describe_totals(tree: &LevelStats) -> String {
-    format!("{}, {}, {} entries", plural(tree.tables, "table"), size(tree.bytes), tree.entries)
+    format!(
+        "{}, {}, {}",
+        plural(tree.tables, "SSTable"),
+        size(tree.bytes),
+        plural(tree.entries, "entry")
+    )
 }

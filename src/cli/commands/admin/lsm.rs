@@ -1,10 +1,14 @@
 //! `lsm`: shows the levels and SSTables of the LSM tree.
 
+use textwrap::core::display_width;
+
 use super::amplification;
 use crate::Keyspace;
 use crate::cli::args::RangeArgs;
+use crate::cli::output::PLAIN;
 use crate::cli::store::foreign;
 use crate::cli::store::kind::StoreKind;
+use crate::cli::view::{RangeRows, Width};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural, size,
 };
@@ -17,6 +21,9 @@ use crate::{BottomCompression, Db, Level, LevelStats, Result, Stats};
 /// Width of the longest bar, in terminal cells.
 const BAR_MAX: usize = 24;
 const BAR_MIN: usize = 4;
+
+/// A narrower terminal does not show the compression ratio and the sequence numbers of each SSTable.
+const DETAILS_WIDTH_MIN: usize = 100;
 
 /// The SSTables that overlap a key range, and the estimated size of the keys in that range.
 struct RangeTables {
@@ -33,7 +40,7 @@ pub(in crate::cli::commands) fn lsm(
     kind: StoreKind,
     out: &mut Output,
 ) -> CliResult {
-    let range = range::of(args, options, None)?;
+    let range = range::of(&args.common, options, None)?;
     if let Some((store, (keyspace, _))) = foreign::open(args, kind, out)? {
         return foreign_lsm(&store, &range::within(args, keyspace, range), out);
     }
@@ -82,7 +89,7 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliR
     let (all, runs) = (total(&tables), levels.iter().map(|it| it.runs).sum::<u64>());
     let shown: Vec<_> = tables.iter().filter(|it| range::overlaps(range, &it.1)).cloned().collect();
     if tables.is_empty() {
-        out.line("no tables; everything is in the log")?;
+        out.line("no SSTables; everything is in the WAL")?;
     } else {
         report_levels(&levels, out)?;
         print_level_rows(&levels, &tables, out)?;
@@ -141,7 +148,7 @@ impl TreeReport {
 
     fn print(&self, within: &RangeTables, out: &mut Output) -> CliResult<()> {
         if self.tables.is_empty() {
-            return out.line("no tables; everything is in the log");
+            return out.line("no SSTables; everything is in the WAL");
         }
         print_level_rows(&self.levels, &self.tables, out)?;
         out.line("")?;
@@ -150,7 +157,7 @@ impl TreeReport {
             out.line("")?;
         }
         if within.range != KeyRange::default() {
-            let tables = plural(within.tables.len() as u64, "table");
+            let tables = plural(within.tables.len() as u64, "SSTable");
             out.line(format_args!("the range: about {} in {tables}", size(within.bytes)))?;
         }
         if self.compression != BottomCompression::default() {
@@ -161,11 +168,11 @@ impl TreeReport {
     }
 
     fn print_amplification(&self, out: &mut Output) -> CliResult<()> {
-        let tables = plural(self.stats.read_amplification, "table");
+        let tables = plural(self.stats.read_amplification, "SSTable");
         out.line(format_args!("read amplification: at most {tables} per get"))?;
         let write = ratio(self.stats.write_amplification());
         let space = ratio(self.stats.space_amplification);
-        let meaning = "bytes of tables, compressed, per byte of keys and values flushed";
+        let meaning = "SSTable bytes written per byte of data flushed";
         out.line(format_args!("write amplification: {write} ({meaning})"))?;
         out.line(format_args!(
             "space amplification: at most {space} (bytes stored per byte needed)"
@@ -175,14 +182,17 @@ impl TreeReport {
     /// Prints the flushes and compactions over the store's lifetime, and the compaction debt.
     fn print_work(&self, out: &mut Output) -> CliResult<()> {
         let life = &self.stats.lifetime;
-        out.line(format_args!(
-            "so far {} wrote {}, {} read {} and wrote {}",
-            plural(life.flushes, "flush"),
-            size(life.flushed_bytes),
-            plural(life.compactions, "compaction"),
-            size(life.compacted_bytes_in),
-            size(life.compacted_bytes_out),
-        ))?;
+        out.sentence(
+            "",
+            &format!(
+                "so far {} wrote {}, {} read {} and wrote {}",
+                plural(life.flushes, "flush"),
+                size(life.flushed_bytes),
+                plural(life.compactions, "compaction"),
+                size(life.compacted_bytes_in),
+                size(life.compacted_bytes_out),
+            ),
+        )?;
         match self.stats.debt_bytes {
             0 => Ok(()),
             debt => out.line(format_args!("compaction debt: {} to read", size(debt))),
@@ -215,22 +225,27 @@ fn print_level_rows(
     tables: &[(Level, TableMeta)],
     out: &mut Output,
 ) -> CliResult<()> {
-    let header = "level\ttables\truns\tbytes\tof raw\tentries\ttombstones";
+    let header = "level\tSSTables\truns\tbytes\tof raw\tentries\ttombstones";
     let mut rows: Vec<String> =
         levels.iter().map(|it| level_row_text(&it.level.to_string(), it.sums, it.runs)).collect();
     if rows.len() > 1 {
         let runs = levels.iter().map(|level| level.runs).sum();
         rows.push(level_row_text("all", total(tables), runs));
     }
-    let width = bar_width(header, &rows, out.width());
+    let room = out.width().map(|width| width.saturating_sub(numbers_width(header, &rows) + 2));
+    // The bar and the keys share the room. Keys that do not fit are left out, because the list of
+    // SSTables has them too.
+    let width = room.map_or(BAR_MAX, |room| (room / 2).clamp(BAR_MIN, BAR_MAX));
+    let ranges: Vec<_> = levels.iter().map(|it| keys(out, &it.smallest, &it.largest)).collect();
+    let has_keys =
+        room.is_none_or(|room| ranges.iter().all(|it| width + display_width(it) <= room));
     let largest = levels.iter().map(|level| level.sums.bytes).max().unwrap_or(0);
-    let mut table = TextTable::new(&format!("{header}\t\tkeys?"));
+    let mut table = TextTable::new(&format!("{header}\t{}", if has_keys { "\tkeys" } else { "" }));
     for (index, row) in rows.iter().enumerate() {
-        let (bar, keys) = levels.get(index).map_or_else(Default::default, |it| {
-            let bar = out.ascii_fallback(&bar(it.sums.bytes, largest, width));
-            (bar, keys(out, &it.smallest, &it.largest))
-        });
-        table.row(format_args!("{row}\t{bar}\t{keys}"));
+        let bar =
+            levels.get(index).map(|it| out.ascii_fallback(&bar(it.sums.bytes, largest, width)));
+        let keys = ranges.get(index).map_or("", String::as_str);
+        table.row(format_args!("{row}\t{}\t{keys}", bar.unwrap_or_default()));
     }
     out.table(&table)
 }
@@ -255,10 +270,8 @@ fn keys(out: &Output, first: &[u8], last: &[u8]) -> String {
     format!("{} .. {}", out.data.key(first), out.data.key(last))
 }
 
-/// Returns the bar's width: half of the terminal columns that remain after the numbers. The keys
-/// get the other half.
-fn bar_width(header: &str, rows: &[String], terminal: Option<usize>) -> usize {
-    let Some(terminal) = terminal else { return BAR_MAX };
+/// Returns the width of the columns of numbers, each with the gap that follows it.
+fn numbers_width(header: &str, rows: &[String]) -> usize {
     let mut widths = vec![0; header.split('\t').count()];
     for row in rows.iter().map(String::as_str).chain([header]) {
         widths
@@ -266,13 +279,32 @@ fn bar_width(header: &str, rows: &[String], terminal: Option<usize>) -> usize {
             .zip(row.split('\t'))
             .for_each(|(width, it)| *width = it.len().max(*width));
     }
-    let numbers: usize = widths.iter().map(|width| width + 2).sum();
-    (terminal.saturating_sub(numbers + 4) / 2).clamp(BAR_MIN, BAR_MAX)
+    widths.iter().map(|width| width + 2).sum()
+}
+
+/// Returns the columns of the list of SSTables on a terminal, and whether they include the details.
+fn terminal_rows(out: &Output) -> Option<(RangeRows, bool)> {
+    let has_details = out.width()? >= DETAILS_WIDTH_MIN;
+    let mut columns = vec![
+        ("SSTable", Width::Text(11)),
+        ("level", Width::Text(5)),
+        ("bytes", Width::Number(10)),
+        ("entries", Width::Number(7)),
+        ("tombstones", Width::Number(10)),
+    ];
+    if has_details {
+        columns.extend([("of raw", Width::Number(6)), ("seqnos", Width::Number(16))]);
+    }
+    Some((RangeRows::new(out, columns), has_details))
 }
 
 fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()> {
     let mut table =
-        TextTable::new("table\tlevel\tbytes\tof raw?\tentries\ttombstones\tseqnos?\tkeys");
+        TextTable::new("SSTable\tlevel\tbytes\tof raw\tentries\ttombstones\tseqnos\tkeys");
+    let mut rows = terminal_rows(out);
+    if let Some((rows, _)) = &rows {
+        rows.print_headings(out)?;
+    }
     for (level, meta) in tables {
         out.report(fields!(
             "table",
@@ -289,15 +321,23 @@ fn print_tables(tables: &[(Level, TableMeta)], out: &mut Output) -> CliResult<()
         ))?;
         let TableMeta { number, entries, tombstones, min_seqno, max_seqno, .. } = meta;
         let (bytes, density) = (size(meta.size), density(meta.size, meta.raw_bytes));
-        let keys = keys(out, &meta.smallest.user, &meta.largest.user);
         // LevelDB uses two file extensions for SSTables, so show none for a foreign store.
-        let ending = if out.source.engine.is_some() { "" } else { ".sst" };
-        table.row(format_args!(
-            "{number}{ending}\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t\
-             {min_seqno}..{max_seqno}\t{keys}"
-        ));
+        let name = format!("{number}{}", if out.source.engine.is_some() { "" } else { ".sst" });
+        let seqnos = format!("{min_seqno}..{max_seqno}");
+        if let Some((rows, has_details)) = &mut rows {
+            let mut cells =
+                vec![name, level.to_string(), bytes, entries.to_string(), tombstones.to_string()];
+            cells.extend([density, seqnos].into_iter().filter(|_| *has_details));
+            let keys = [&meta.smallest, &meta.largest].map(|key| out.data.compact_key(&key.user));
+            rows.print(out, PLAIN, &cells, &keys)?;
+        } else {
+            let keys = keys(out, &meta.smallest.user, &meta.largest.user);
+            table.row(format_args!(
+                "{name}\t{level}\t{bytes}\t{density}\t{entries}\t{tombstones}\t{seqnos}\t{keys}"
+            ));
+        }
     }
-    out.table(&table)
+    if rows.is_some() { Ok(()) } else { out.table(&table) }
 }
 
 /// A summary of the SSTables in one level.

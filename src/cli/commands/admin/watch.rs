@@ -275,7 +275,7 @@ fn aligned(cells: &str) -> String {
 fn draw(dir: &Path, now: &StoreSample, rows: &VecDeque<String>, out: &mut Output) -> CliResult<()> {
     let (tables, operations) = (size(now.table_bytes), plural(now.last_seq, "operation"));
     out.bytes(b"\x1b[H\x1b[J")?;
-    out.line(format_args!("{}: {tables} of tables, {operations}", dir.display()))?;
+    out.line(format_args!("{}: {tables} of SSTables, {operations}", dir.display()))?;
     out.line(now.server_start_us.map_or(FILES_ONLY, |_| "as its server tells it"))?;
     out.lines("It keeps up unless the debt keeps rising or writes are stalled. Ctrl-C ends.\n")?;
     out.colored_line(BOLD, &aligned(HEADER), "")?;

@@ -1,6 +1,6 @@
 //! The merged values that `find` prints for keys with merge operands.
 
-use crate::cli::view::print_labelled;
+use super::view::FindView;
 use crate::cli::{ByteString, CliResult, Output, fields};
 use crate::inspect::find::FindItem;
 use crate::inspect::foreign::ForeignStore;
@@ -13,7 +13,6 @@ use crate::types::SeqNo;
 pub(super) struct MergedValues {
     store: Option<ForeignStore>,
     prints_values: bool,
-    is_pretty: bool,
     key: Vec<u8>,
     /// The sequence number of the key's newest version that a read reaches.
     newest: Option<SeqNo>,
@@ -22,16 +21,21 @@ pub(super) struct MergedValues {
 }
 
 impl MergedValues {
-    pub(super) fn new(store: Option<ForeignStore>, prints_values: bool, is_pretty: bool) -> Self {
+    pub(super) fn new(store: Option<ForeignStore>, prints_values: bool) -> Self {
         let (key, newest, merger, count) = Default::default();
-        MergedValues { store, prints_values, is_pretty, key, newest, merger, count }
+        MergedValues { store, prints_values, key, newest, merger, count }
     }
 
     /// Takes note of an item. Call this before the item is printed.
-    pub(super) fn observe(&mut self, item: &FindItem<'_>, out: &mut Output) -> CliResult<()> {
-        let FindItem::Version(version, ..) = item else { return Ok(()) };
+    pub(super) fn observe(
+        &mut self,
+        item: &FindItem<'_>,
+        view: Option<&mut FindView>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let (FindItem::Version(version, ..), Some(_)) = (item, &self.store) else { return Ok(()) };
         if self.key != version.key {
-            self.end_key(out)?;
+            self.end_key(view, out)?;
             version.key.clone_into(&mut self.key);
         }
         if self.newest.is_none() && version.dead.is_none_or(DeadReason::is_read_if_foreign) {
@@ -47,12 +51,16 @@ impl MergedValues {
     }
 
     /// Prints the last merged value, and returns the number of keys that have a merged value.
-    pub(super) fn finish(mut self, out: &mut Output) -> CliResult<u64> {
-        self.end_key(out)?;
+    pub(super) fn finish(
+        mut self,
+        view: Option<&mut FindView>,
+        out: &mut Output,
+    ) -> CliResult<u64> {
+        self.end_key(view, out)?;
         Ok(self.count)
     }
 
-    fn end_key(&mut self, out: &mut Output) -> CliResult<()> {
+    fn end_key(&mut self, view: Option<&mut FindView>, out: &mut Output) -> CliResult<()> {
         let merged = self.newest.take().zip(self.merger.take().and_then(Merger::finish));
         self.count += u64::from(merged.is_some());
         let Some((seqno, value)) = merged.filter(|_| self.prints_values) else { return Ok(()) };
@@ -61,8 +69,8 @@ impl MergedValues {
             return out.report(fields!("merged", ..key, seqno, value: ByteString(&value), decoded));
         }
         let value = out.data.value(&value);
-        if self.is_pretty {
-            return print_labelled(out, ("  result", 8), &value);
+        if let Some(view) = view {
+            return view.note(out, format!("result  {value}"));
         }
         out.line(format!("{}\t#{seqno}\tRESULT\t{value}\treturned\t-", out.data.key(&self.key)))
     }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::cli::args::RepairArgs;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
-use crate::cli::view::{ellipsis, print_labelled, print_wrapped, shorten};
+use crate::cli::view::{print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, finding, plural, size};
 use crate::inspect::repair::{Filled, Loss, RepairAction, RepairPlan, Repaired};
 use crate::shell::ShellCommand;
@@ -41,23 +41,21 @@ impl KeyList {
         }
     }
 
-    /// Prints the keys in columns. Returns whether it showed every key in full.
+    /// Prints the keys in columns, each in full. Returns whether it showed every key.
     fn print(&self, out: &mut Output, heading: &str) -> CliResult<bool> {
         let Some(widest) = self.first.iter().map(|key| display_width(key)).max() else {
             return Ok(true);
         };
         print_heading(out, heading)?;
-        let (width, ellipsis) = (widest.min(out.view_width().saturating_sub(2)), ellipsis(out));
-        for keys in self.first.chunks((out.view_width() / (width + 2)).max(1)) {
+        for keys in self.first.chunks((out.view_width() / (widest + 2)).max(1)) {
             let (mut line, mut padding) = (String::new(), 0);
             for key in keys {
-                let key = shorten(key, width, &ellipsis);
                 line += &format!("{:padding$}  {key}", "");
-                padding = width.saturating_sub(display_width(&key));
+                padding = widest - display_width(key);
             }
             out.line(line)?;
         }
-        Ok(print_omitted(out, self.count - self.first.len() as u64)? && widest == width)
+        print_omitted(out, self.count - self.first.len() as u64)
     }
 }
 

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::edits::non_empty;
-use super::view::{ManifestView, print_finding, print_hole};
-use super::{EditCounts, tree};
+use super::view::{print_finding, print_hole};
+use super::{EditCounts, EditDump, tree};
 use crate::cli::dump::foreign_log::count_hole;
 use crate::cli::dump::verdict;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, TextTable, fields, plural, size};
@@ -16,16 +16,19 @@ use crate::inspect::frames::HoleClass;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{Code, Finding};
 
-/// Dumps the version after edit `at`, or after the last edit if `at` is `None`. If `with_edits` is
-/// set, also dumps the edits that lead to that version. Prints the physical view unless `view` is
-/// given. Returns whether the manifest is intact.
+/// Dumps the version after the requested edit, or else after the last edit. If `with_edits` is set,
+/// also dumps the edits that lead to that version. Returns whether the manifest is intact.
 pub(super) fn dump(
     dump: &mut Dump<'_>,
     journal: &ForeignJournal,
-    (at, with_edits): (Option<u64>, bool),
-    counts: &mut EditCounts,
-    mut view: Option<&mut ManifestView>,
+    with_edits: bool,
+    edits: &mut EditDump<'_>,
 ) -> CliResult<bool> {
+    let shows_tree = edits.shows_tree();
+    let at = edits.at;
+    let filter = &mut edits.filter;
+    let mut view = edits.view.as_mut();
+    filter.begin_file();
     let (file, mut state, mut totals) =
         (&*journal.file, ForeignState::default(), LogTotals::default());
     // `last` and `end` are the number and end offset of the last applied edit. `is_partial` becomes
@@ -64,14 +67,16 @@ pub(super) fn dump(
         if !is_partial {
             (last, end) = (last + 1, record.offset + record.size);
         }
+        let is_shown =
+            edit.as_ref().is_none_or(|edit| filter.takes_foreign(edit, &state)) || !is_intact;
         if let Some(view) = &mut view {
-            if let Some(edit) = &edit {
+            if let Some(edit) = edit.as_ref().filter(|_| is_shown) {
                 view.foreign_edit(dump.out, (!is_partial).then_some(last), edit, family)?;
             }
             if let Some(found) = &damage {
                 print_finding(dump.out, found)?;
             }
-        } else if with_edits || !is_intact {
+        } else if with_edits && is_shown || !is_intact {
             let edit = edit.unwrap_or_default();
             self::edit(dump, (&record, damage.as_ref()), (!is_partial).then_some(last), &edit)?;
         }
@@ -94,17 +99,13 @@ pub(super) fn dump(
         }
         dump.finding(Some(&Finding { is_foreign: true, ..cut }))?;
     }
-    if let Some(view) = view {
-        view.foreign_tree(dump.out, &state, (last, is_partial))?;
-        ManifestView::end_of_file(dump, file.path(), totals.frames, totals.damaged)?;
-    } else {
-        version(dump, &state, (last, end, is_partial))?;
-        dump.end_of_file(file.path(), &plural(totals.frames, "edit"), totals.damaged)?;
+    match view {
+        _ if !shows_tree => {}
+        Some(view) => view.foreign_tree(dump.out, &state, (last, is_partial))?,
+        None => version(dump, &state, (last, end, is_partial))?,
     }
-    counts.edits += totals.frames;
-    counts.torn += totals.torn;
-    counts.damaged += totals.damaged;
-    Ok(totals.damaged == 0)
+    let LogTotals { frames, torn, damaged, .. } = totals;
+    edits.end_of_file(dump, file.path(), EditCounts { edits: frames, torn, damaged })
 }
 
 fn edit(

@@ -77,7 +77,7 @@ impl ManifestView {
     pub(super) fn end_of_file(
         dump: &mut Dump<'_>,
         path: &Path,
-        edits: u64,
+        edits: &str,
         damaged: u64,
     ) -> CliResult<()> {
         let (color, verdict) = match damaged {
@@ -85,7 +85,7 @@ impl ManifestView {
             count => (RED, plural(count, "corrupt place")),
         };
         dump.out.line("")?;
-        print_wrapped(dump.out, color, &format!("{}, {verdict}", plural(edits, "edit")))?;
+        print_wrapped(dump.out, color, &format!("{edits}, {verdict}"))?;
         dump.report_corrupt_file(path, damaged)
     }
 
@@ -162,7 +162,7 @@ impl ManifestView {
             (first.0, Width::Text(first.1)),
             (second.0, Width::Text(second.1)),
             ("files added", Width::Text(self.files_width)),
-            ("files removed", Width::Share(1)),
+            ("files removed", Width::Rest),
         ];
         let rows = Rows::new(out, columns);
         out.line("")?;

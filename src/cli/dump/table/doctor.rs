@@ -135,7 +135,7 @@ fn write(
     let copy = copy.display();
     match left {
         0 => dump.out.hint(format!("wrote {copy}; the copy is intact")),
-        _ => dump.out.warn(format!("wrote {copy}, with {} left", plural(left, "damaged place"))),
+        _ => dump.out.warn(format!("wrote {copy}, with {} left", plural(left, "corrupt place"))),
     }
     Ok(Some(left))
 }

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::filter::EntryFilter;
 use super::print;
 use crate::cli::dump::{OpenedFile, verdict};
 use crate::cli::{ByteString, CliResult, Dump, Status, fields, finding, plural, waiting};
@@ -60,9 +61,10 @@ pub(super) fn parts(
     dump: &mut Dump<'_>,
     file: &Arc<dyn File>,
     (level, with_entries): (Option<Level>, bool),
+    filter: &mut EntryFilter<'_>,
 ) -> CliResult<TableTotals> {
     let (mut progress, mut line) = (dump.out.reading_bar("read", Some(file.size()?)), Vec::new());
-    read_foreign_table(file, (None, with_entries), &mut |item| match item {
+    filter.read_foreign(file, with_entries, &mut |item| match item {
         ForeignItem::Head(it, findings) => head(dump, &**file, it, (findings, level)),
         ForeignItem::Block(it) => {
             progress.set(it.handle.offset);

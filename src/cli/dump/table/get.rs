@@ -4,12 +4,34 @@ use std::path::Path;
 
 use super::{foreign, print};
 use crate::cli::dump::verdict;
-use crate::cli::{ByteString, CliResult, Dump, Status, fields, plural};
+use crate::cli::store::Catalog;
+use crate::cli::view::store_of;
+use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
 use crate::shell::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
+
+/// Returns the keyspace of `--keyspace`. An SSTable has only numbers, so its store supplies the names.
+pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliResult<Keyspace> {
+    let Some(name) = name else { return Ok(Keyspace::DEFAULT) };
+    if let Ok(keyspace) = name.parse() {
+        return Ok(keyspace);
+    }
+    let file =
+        dump.vfs.open(path, Access::Read).ok().filter(|_| !live_files::is_dir(&dump.vfs, path));
+    // Another engine's SSTable holds a single column family.
+    if file.is_some_and(|file| foreign::open(dump, &*file).is_some()) {
+        return Ok(Keyspace::DEFAULT);
+    }
+    let names = Catalog::load(store_of(path))?.keyspaces;
+    names.and_then(|names| names.get(name).copied()).ok_or_else(|| {
+        CommandError::Usage(format!(
+            "found no keyspace named {name}; for a file outside its store, give the number that the dump shows, like '#2'"
+        ))
+    })
+}
 
 /// Looks up a key in one SSTable, or in the SSTables of a store.
 pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
@@ -38,9 +60,10 @@ pub(super) fn get(mut dump: Dump<'_>, path: &Path, user: &[u8]) -> CliResult {
 fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals> {
     let may_hold = |LiveFiles { tables, state, .. }| {
         let Some(state) = state else { return tables };
-        let around = state
-            .tables()
-            .filter(|(_, it)| (&*it.smallest.user..=&*it.largest.user).contains(&user));
+        let around = state.tables().filter(|(_, it)| {
+            (&*it.smallest.user..=&*it.largest.user).contains(&user)
+                || it.ranges.tombstones.iter().any(|range| range.touches(user, user))
+        });
         around.map(|(level, it)| (dir.join(format!("{}.sst", it.number)), Some(level))).collect()
     };
     let mut all = GetTotals::default();
@@ -65,7 +88,7 @@ fn in_store(dump: &mut Dump<'_>, dir: &Path, user: &[u8]) -> CliResult<GetTotals
 fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetTotals> {
     let totals = match foreign::open(dump, file) {
         Some(file) => foreign::get(dump, &file, Keyspace::split(user).1)?,
-        None => table::get(file, user, &mut |item| print(dump, &item))?,
+        None => in_native_table(dump, file, user)?,
     };
     if totals.false_positive {
         dump.out.line("the filter let the key pass: a false positive")?;
@@ -74,6 +97,19 @@ fn in_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetT
         let blocks = plural(totals.blocks, "block");
         let key = dump.quoted_key(user);
         dump.out.line(format!("{key} is not in the table; searched {blocks}"))?;
+    }
+    Ok(totals)
+}
+
+fn in_native_table(dump: &mut Dump<'_>, file: &dyn File, user: &[u8]) -> CliResult<GetTotals> {
+    let mut totals = table::get(file, user, &mut |item| print(dump, &item))?;
+    for range in table::covering_tombstones(file, user)? {
+        totals.versions += 1;
+        let found = EntryReport { key: &range.from, trailer: range.trailer(), value: &range.to };
+        dump.out.report(fields!("range_tombstone", ..entry: print::entry_fields(dump, &found)))?;
+        let mut line = b"a range tombstone covers the key: ".to_vec();
+        dump.entry_into(&mut line, &found);
+        dump.out.line(String::from_utf8_lossy(&line))?;
     }
     Ok(totals)
 }

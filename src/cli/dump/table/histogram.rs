@@ -27,7 +27,8 @@ pub(super) fn histogram(mut dump: Dump<'_>, paths: &[PathBuf], prefix_size: usiz
         entries += totals.entries;
         damaged += totals.damaged;
         if totals.damaged > 0 {
-            let (path, places) = (file.path().display(), plural(totals.damaged, "damaged place"));
+            let path = file.path().display();
+            let places = plural(totals.damaged, "corrupt place");
             let command = ShellCommand::new("beach-sstDump").path(file.path());
             dump.out.error(format!("{path} has {places}; run: {command}"));
         }

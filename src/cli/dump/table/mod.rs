@@ -2,6 +2,8 @@
 
 mod bytes;
 mod doctor;
+mod entries;
+mod filter;
 mod foreign;
 mod get;
 mod histogram;
@@ -10,25 +12,29 @@ mod print;
 mod size_bar;
 mod summary;
 
+use crate::cli::args::parse_keyspace;
 use crate::cli::dump::parse_offset;
 use crate::shell::ShellCommand;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use super::Dump;
+use super::selection::{SelectArgs, Selection};
 use super::store_option::StoreOption;
 use crate::cli::view::ViewArgs;
 use crate::cli::{CliResult, CommandError, Common, Output, fields, plural};
-use crate::inspect::table::{PartName, TableItem, read_table};
+use crate::inspect::table::{PartName, TableItem};
 
+use crate::Level;
 use crate::vfs::File;
-use crate::{Keyspace, Level};
+use filter::EntryFilter;
 use print::Printer;
 
 /// Show an SSTable's footer, properties, Bloom filter, index, blocks and entries
 ///
 /// On a terminal, a file is shown as a summary with its first entries, and a store directory as
-/// one row for each live SSTable. In a pipe, every block is listed.
+/// one row for each live SSTable. In a pipe, every block is listed. With --prefix or another
+/// selection, the selected entries are listed, and only the blocks that may hold them are checked.
 ///
 /// The dump continues past corrupt blocks, and the exit status is 3 if anything is corrupt.
 /// SSTables of LevelDB, RocksDB and Pebble are also supported, whatever their file names. --layout,
@@ -36,7 +42,7 @@ use print::Printer;
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "beach-sstDump", subcommand_negates_reqs = true)]
 #[command(mut_arg("db", |arg| arg.global(true)))]
-#[command(mut_arg("pretty", |arg| arg.conflicts_with_all(["entries", "layout", "block", "json"])))]
+#[command(mut_arg("pretty", |arg| arg.conflicts_with_all(["layout", "block", "json"])))]
 pub(crate) struct TableArgs {
     /// SSTables or store directories
     #[arg(value_name = "FILE|DIR")]
@@ -45,9 +51,11 @@ pub(crate) struct TableArgs {
     pub store: StoreOption,
     #[command(flatten)]
     pub view: ViewArgs,
-    /// List the entries of each block
+    /// List the entries of each block; with --pretty, list them as a table
     #[arg(long)]
     pub entries: bool,
+    #[command(flatten)]
+    pub select: SelectArgs,
     /// List the offset and size of every field, including the fields of each entry
     #[arg(long, conflicts_with = "entries")]
     pub layout: bool,
@@ -92,9 +100,9 @@ pub(crate) enum TableVerb {
         file: PathBuf,
         /// The key
         key: OsString,
-        /// The keyspace of the key, given by its number as the dump shows it, such as `#2`
-        #[arg(long, visible_alias = "in", value_name = "KEYSPACE", default_value = "default")]
-        keyspace: Keyspace,
+        /// The keyspace of the key, by its name or by a number like `#2` [default: default]
+        #[arg(long, visible_alias = "in", value_name = "KEYSPACE", value_parser = parse_keyspace)]
+        keyspace: Option<String>,
     },
     /// Show histograms of key sizes, value sizes, entries per block and entries per prefix
     Histogram {
@@ -125,14 +133,26 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     let mut dump = Dump::new(out);
     let Some(verb) = &args.verb else {
         let paths = args.store.paths(&args.paths)?;
-        return match args.block {
+        if args.unverified || args.layout || args.block.is_some() {
+            args.select.refuse("--layout, --block or --unverified")?;
+        }
+        let selection = args.select.selection(&args.common, dump.out)?;
+        // On a terminal, --entries alone selects the physical view, which shortens nothing.
+        let is_pretty = args.view.is_pretty(dump.out) && (args.view.pretty || !args.entries);
+        let status = match args.block {
             _ if args.unverified => super::unverified::tables(dump, &paths),
             _ if args.layout => bytes::layout(dump, &paths),
             Some(name) => bytes::block(dump, &paths, name, args.hex),
-            None if !args.entries && args.view.is_pretty(dump.out) => pretty::dump(dump, &paths),
-            None => parts(dump, &paths, args.entries),
-        };
+            None if !is_pretty => parts(dump, &paths, args.entries, &selection),
+            None if args.entries || selection.is_given => pretty::entries(dump, &paths, &selection),
+            None => pretty::dump(dump, &paths),
+        }?;
+        selection.warn_if_keyspace_is_unknown(out)?;
+        return Ok(status);
     };
+    if !matches!(verb, TableVerb::Get { .. }) || args.select.has_more_than_keyspace() {
+        args.select.refuse("a command")?;
+    }
     let has_view = args.entries || args.layout || args.view.pretty || args.view.physical;
     if !args.paths.is_empty() || has_view || args.unverified || args.block.is_some() {
         return Err(CommandError::Usage(
@@ -147,8 +167,10 @@ pub(super) fn dump(args: &TableArgs, out: &mut Output) -> CliResult {
     match verb {
         TableVerb::At { file, offset } => bytes::at(&mut dump, file, *offset),
         TableVerb::Get { file, key, keyspace } => {
-            let key = keyspace.key(args.common.decode("KEY", key)?);
-            get::get(dump, file, &key.into_stored())
+            let key = args.common.decode("KEY", key)?;
+            let keyspace = keyspace.as_ref().or(args.select.keyspace.as_ref());
+            let keyspace = get::keyspace(&dump, file, keyspace.map(String::as_str))?;
+            get::get(dump, file, &keyspace.key(key).into_stored())
         }
         TableVerb::Histogram { paths, prefix } => {
             histogram::histogram(dump, &args.store.paths(paths)?, *prefix)
@@ -184,15 +206,22 @@ impl Dump<'_> {
 }
 
 /// Dumps the parts of each SSTable.
-fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult {
+fn parts(
+    mut dump: Dump<'_>,
+    paths: &[PathBuf],
+    with_entries: bool,
+    selection: &Selection,
+) -> CliResult {
+    let mut filter = EntryFilter::new(selection);
     let (mut blocks, mut entries, mut tombstones, mut damaged) = (0, 0, 0, 0);
     let dump_file: &mut DumpTable<'_> = &mut |dump, file, level| {
+        let before = (filter.shown, filter.unchecked);
         let totals = if let Some(file) = foreign::open(dump, file) {
-            foreign::parts(dump, &file, (level, with_entries))?
+            foreign::parts(dump, &file, (level, with_entries), &mut filter)?
         } else {
             let mut printer = Printer::new(file, level);
             let mut progress = dump.out.reading_bar("read", Some(file.size()?));
-            read_table(file, with_entries, &mut |item| {
+            filter.read(file, with_entries, &mut |item| {
                 if let TableItem::Block(report) = &item {
                     progress.set(report.handle.offset);
                 }
@@ -201,7 +230,12 @@ fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult
         };
         let counts =
             [(totals.blocks, "block"), (totals.entries, "entry"), (totals.tombstones, "tombstone")];
-        let counts = counts.map(|(count, word)| plural(count, word)).join(", ");
+        let mut counts = counts.map(|(count, word)| plural(count, word)).join(", ");
+        if selection.is_given {
+            let shown = filter.shown - before.0;
+            let unchecked = filter.unchecked - before.1;
+            counts += &format!(", {shown} selected, {} unchecked", plural(unchecked, "byte"));
+        }
         dump.end_of_file(file.path(), &counts, totals.damaged)?;
         blocks += totals.blocks;
         entries += totals.entries;
@@ -218,7 +252,9 @@ fn parts(mut dump: Dump<'_>, paths: &[PathBuf], with_entries: bool) -> CliResult
             dump.out.hint(message);
         }
     }
-    dump.end(fields!(blocks, entries, tombstones, damaged))
+    let [shown, unchecked_bytes] =
+        [filter.shown, filter.unchecked].map(|it| selection.is_given.then_some(it));
+    dump.end(fields!(blocks, entries, tombstones, damaged, shown, unchecked_bytes))
 }
 
 #[cfg(test)]
@@ -235,7 +271,7 @@ mod tests {
             assert!(matches!(args.verb, Some(TableVerb::At { offset: 16, .. })), "{line}");
         }
         for line in [
-            "x --pretty --entries f",
+            "x --pretty --layout f",
             "x --hex f",
             "x --block x f",
             "x at f 0xg",

@@ -3,14 +3,16 @@
 
 use std::path::{Path, PathBuf};
 
-use textwrap::core::display_width;
-
+use super::entries::{self, EntryList};
+use super::filter::EntryFilter;
 use super::size_bar;
-use super::summary::{EntryRow, TableSummary};
+use super::summary::TableSummary;
 use crate::Level;
+use crate::cli::dump::selection::Selection;
 use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{
-    Rows, Width, ellipsis, keyspace_names, print_labelled, print_wrapped, shorten,
+    KeyRoom, KeyShortener, RangeRows, Width, ellipsis, keyspace_names, print_labelled,
+    print_wrapped, store_of,
 };
 use crate::cli::{CliResult, Dump, Output, finding, plural, size};
 use crate::inspect::{Finding, live_files};
@@ -71,12 +73,23 @@ pub(super) fn dump(mut dump: Dump<'_>, paths: &[PathBuf]) -> CliResult {
     Ok(dump.status)
 }
 
+/// Prints the selected entries of SSTables and stores.
+pub(super) fn entries(mut dump: Dump<'_>, paths: &[PathBuf], selection: &Selection) -> CliResult {
+    let mut list = EntryList::new(dump.out, EntryFilter::new(selection));
+    let mut view = View::default();
+    for path in paths {
+        view.load_keyspace_names(dump.out, store_of(path));
+        dump.tables_at(path, &mut |dump, file, level| list.file(dump, file, level))?;
+    }
+    list.end(&mut dump)?;
+    Ok(dump.status)
+}
+
 impl View {
     fn file(&mut self, dump: &mut Dump<'_>, path: &Path) -> CliResult<()> {
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        self.load_keyspace_names(dump.out, dir.unwrap_or(Path::new(".")));
+        self.load_keyspace_names(dump.out, store_of(path));
         dump.tables(&[path.to_owned()], |dump, file, _| {
-            let summary = TableSummary::read(dump, file, true)?;
+            let mut summary = TableSummary::read(dump, file, true)?;
             self.print_heading(dump.out, path)?;
             self.print_facts(dump.out, &summary)?;
             if !summary.findings.is_empty() {
@@ -85,7 +98,7 @@ impl View {
             }
             dump.out.line("")?;
             size_bar::print(dump.out, &summary)?;
-            self.print_entries(dump.out, &summary)?;
+            self.print_entries(dump.out, &mut summary)?;
             dump.report_corrupt_file(path, summary.totals.damaged)?;
             Ok(summary.totals.damaged == 0)
         })
@@ -100,10 +113,9 @@ impl View {
             ("size", Width::Number(10)),
             ("entries", Width::Number(7)),
             ("tombstones", Width::Number(10)),
-            ("first key", Width::Key),
-            ("last key", Width::Key),
         ];
-        let (rows, mut totals) = (Rows::new(dump.out, columns), StoreTotals::default());
+        let mut rows = RangeRows::new(dump.out, columns);
+        let mut totals = StoreTotals::default();
         let is_complete = dump.tables_at(dir, &mut |dump, file, level| {
             let summary = TableSummary::read(dump, file, false)?;
             if totals.tables == 0 {
@@ -111,7 +123,7 @@ impl View {
                 rows.print_headings(dump.out)?;
             }
             self.first_row.get_or_insert_with(|| file.path().to_owned());
-            print_row(dump.out, &rows, (file.path(), level), &summary)?;
+            print_row(dump.out, &mut rows, (file.path(), level), &summary)?;
             self.print_findings(dump.out, &summary)?;
             dump.out.flush_stdout()?;
             totals.tables += 1;
@@ -157,9 +169,13 @@ impl View {
         };
         if let Some([first, last]) = &summary.keys {
             let width = out.view_width().saturating_sub(LABEL_WIDTH + GAP_WIDTH);
-            let (first, last) = (self.fit(out, first, width), self.fit(out, last, width));
-            fact(out, "first key", &first)?;
-            fact(out, "last key", &last)?;
+            let keys = [first, last].map(|key| printable(key));
+            let keys =
+                KeyShortener::new(ellipsis(out)).shorten(&[&keys[0], &keys[1]], KeyRoom::of(width));
+            self.is_abridged |= keys.is_lossy;
+            keys.legend.iter().try_for_each(|line| print_wrapped(out, DIM, line))?;
+            fact(out, "first key", &keys.cells[0])?;
+            fact(out, "last key", &keys.cells[1])?;
         }
         let totals = &summary.totals;
         let readable = if totals.damaged > 0 { " readable" } else { "" };
@@ -183,11 +199,7 @@ impl View {
 
     fn print_findings(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
         for found in &summary.findings {
-            let (color, word) =
-                if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
-            let place = found.offset.map_or(String::new(), |at| format!(" at offset {at:#x}"));
-            let keys = self.affected_keys(out, found);
-            let text = format!("{word} {}{place}: {}{keys}", found.code, found.detail());
+            let (color, text) = finding_line(out, found);
             print_wrapped(out, color, &text)?;
             if self.next_step.is_none() && found.is_damage() {
                 self.next_step = finding::next_step(found);
@@ -201,84 +213,48 @@ impl View {
         print_wrapped(out, RED, &format!("and {more} in this SSTable"))
     }
 
-    fn affected_keys(&mut self, out: &Output, found: &Finding) -> String {
-        let Some((first, last)) = &found.keys else { return String::new() };
-        let [first, last] =
-            [first, last].map(|key| self.fit(out, &out.data.key(key), out.view_width() / 2));
-        format!(" (keys {first} .. {last})")
-    }
-
-    fn print_entries(&mut self, out: &mut Output, summary: &TableSummary) -> CliResult<()> {
-        let entries = &summary.entries;
-        if entries.is_empty() {
+    fn print_entries(&mut self, out: &mut Output, summary: &mut TableSummary) -> CliResult<()> {
+        if summary.entries.is_empty() {
             return Ok(());
         }
-        let widest = |heading: &str, cell: fn(&EntryRow) -> &String| {
-            entries.iter().map(|row| display_width(cell(row))).fold(heading.len(), usize::max)
-        };
-        let (seqno, kind) = (widest("seqno", |row| &row.seqno), widest("kind", |row| &row.kind));
-        let (key, value) = (widest("key", |row| &row.key), widest("value", |row| &row.value));
-        let has_expiry = entries.iter().any(|row| !row.expires.is_empty());
-        let expires = has_expiry.then(|| widest("expires (UTC)", |row| &row.expires));
-        let fixed = seqno + kind + 3 * GAP_WIDTH + expires.map_or(0, |width| width + GAP_WIDTH);
-        let room = out.view_width().saturating_sub(fixed);
-        // Keys get at least half of the room if they need it, and all that the values leave.
-        let key_width = key.min(room - value.min(room / 2));
-        let mut columns = vec![
-            ("seqno", Width::Number(seqno)),
-            ("kind", Width::Text(kind)),
-            ("key", Width::Text(key_width)),
-            ("value", Width::Text(value.min(room - key_width))),
-        ];
-        columns.extend(expires.map(|width| ("expires (UTC)", Width::Text(width))));
-        let column_count = columns.len();
-        let rows = Rows::new(out, columns);
+        let omitted = summary.totals.entries.saturating_sub(summary.entries.len() as u64);
         out.line("")?;
-        rows.print_headings(out)?;
-        for row in entries {
-            let cells = [
-                (DIM, row.seqno.as_str()),
-                (PLAIN, row.kind.as_str()),
-                (PLAIN, row.key.as_str()),
-                (PLAIN, row.value.as_str()),
-                (DIM, row.expires.as_str()),
-            ];
-            rows.print(out, &cells[..column_count])?;
-        }
-        let omitted = summary.totals.entries.saturating_sub(entries.len() as u64);
-        self.is_abridged |= omitted > 0 || key + value > room;
+        let mut table = entries::table(out);
+        summary.entries.drain(..).try_for_each(|row| table.row(out, row))?;
+        table.flush(out)?;
+        self.is_abridged |= omitted > 0 || table.is_shortened;
         match omitted {
             0 => Ok(()),
             _ => print_wrapped(out, DIM, &format!("and {}", plural(omitted, "more entry"))),
         }
     }
+}
 
-    /// Shortens text to `width` columns, and records whether anything was omitted.
-    fn fit(&mut self, out: &Output, text: &str, width: usize) -> String {
-        let text = printable(text);
-        self.is_abridged |= display_width(&text) > width;
-        shorten(&text, width, &ellipsis(out)).into_owned()
-    }
+/// Returns the color and the text of a finding. The affected keys are never shortened.
+pub(super) fn finding_line(out: &Output, found: &Finding) -> (&'static str, String) {
+    let (color, word) = if found.is_damage() { (RED, "corruption") } else { (YELLOW, "notice") };
+    let place = found.offset.map_or(String::new(), |at| format!(" at offset {at:#x}"));
+    let keys = found.keys.as_ref().map_or(String::new(), |(first, last)| {
+        format!(" (keys {} .. {})", out.data.compact_key(first), out.data.compact_key(last))
+    });
+    (color, format!("{word} {}{place}: {}{keys}", found.code, found.detail()))
 }
 
 fn print_row(
     out: &mut Output,
-    rows: &Rows,
+    rows: &mut RangeRows,
     (path, level): (&Path, Option<Level>),
     summary: &TableSummary,
 ) -> CliResult<()> {
-    let [first, last] = summary.keys.clone().unwrap_or_default();
     let cells = [
         level.map_or("?".to_owned(), |level| level.to_string()),
         path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         size(summary.size),
         summary.totals.entries.to_string(),
         summary.totals.tombstones.to_string(),
-        first,
-        last,
     ];
     let color = if summary.totals.damaged > 0 { RED } else { PLAIN };
-    rows.print(out, &cells.each_ref().map(|cell| (color, cell.as_str())))
+    rows.print(out, color, &cells, &summary.keys.clone().unwrap_or_default())
 }
 
 fn print_totals(out: &mut Output, totals: &StoreTotals, is_complete: bool) -> CliResult<()> {

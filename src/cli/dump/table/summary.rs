@@ -6,18 +6,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::entries::{family_label, foreign_row, native_row};
 use super::foreign;
-use crate::cli::view::{ellipsis, shorten};
+use crate::SeqNo;
+use crate::cli::view::{PagedRow, date_and_time};
 use crate::cli::{CliResult, CommandError, Dump, Output, plural};
 use crate::inspect::Origin;
-use crate::inspect::foreign::parts::{
-    ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind, read_foreign_table,
-};
-use crate::inspect::table::{EntryReport, TableItem, TableTotals, read_table};
-use crate::inspect::{Filter, Finding, Properties, utc};
-use crate::text::encode::printable;
+use crate::inspect::foreign::parts::{ForeignHandle, ForeignHead, ForeignItem, read_foreign_table};
+use crate::inspect::table::{TableItem, TableTotals, read_table};
+use crate::inspect::{Filter, Finding, Properties};
 use crate::vfs::File;
-use crate::{Attributes, Keyspace, SeqNo, ValueKind};
 
 /// The number of entries that a summary keeps.
 const ENTRIES_KEPT: usize = 10;
@@ -50,23 +48,11 @@ pub(super) struct TableSummary {
     /// A description of why and when the SSTable was written.
     pub(super) origin: Option<String>,
     /// The first entries, if entries were requested.
-    pub(super) entries: Vec<EntryRow>,
+    pub(super) entries: Vec<PagedRow>,
     /// The first findings.
     pub(super) findings: Vec<Finding>,
     /// The number of findings that were not kept.
     pub(super) omitted_findings: u64,
-}
-
-/// An entry, formatted for output.
-#[derive(Debug)]
-pub(super) struct EntryRow {
-    pub(super) seqno: String,
-    pub(super) kind: String,
-    pub(super) key: String,
-    /// The value, or the end of a range tombstone.
-    pub(super) value: String,
-    /// The expiry time in UTC, or an empty string.
-    pub(super) expires: String,
 }
 
 impl TableSummary {
@@ -106,8 +92,10 @@ impl TableSummary {
                 }
                 TableItem::Properties(_, properties) => {
                     let Properties { smallest, largest, .. } = properties;
-                    recorded_keys =
-                        Some([out.data.key(&smallest.user), out.data.key(&largest.user)]);
+                    recorded_keys = Some([
+                        out.data.compact_key(&smallest.user),
+                        out.data.compact_key(&largest.user),
+                    ]);
                     distinct_keys = properties.distinct_keys;
                     self.origin = Some(native_origin(properties));
                 }
@@ -119,7 +107,10 @@ impl TableSummary {
                     let content = block.storage(file)?.map(|(name, size)| (name, u64::from(size)));
                     self.add_block(u64::from(block.handle.size), content);
                     if let Some((first, last)) = &block.bounds {
-                        self.extend_keys(out.data.key(&first.user), out.data.key(&last.user));
+                        self.extend_keys(
+                            out.data.compact_key(&first.user),
+                            out.data.compact_key(&last.user),
+                        );
                     }
                 }
                 TableItem::Entry(entry) => {
@@ -147,8 +138,7 @@ impl TableSummary {
             match item {
                 ForeignItem::Head(head, findings) => {
                     findings.iter().for_each(|found| self.add_finding(found));
-                    let family = head.properties.family_name().filter(|name| name != "default");
-                    prefix = family.map_or(String::new(), |name| format!("[{name}] "));
+                    prefix = family_label(head);
                     metadata = Some(head.clone());
                 }
                 ForeignItem::Block(block) => {
@@ -163,7 +153,8 @@ impl TableSummary {
                     if let Some([first, last]) = &block.bounds
                         && (block.position.is_some() || self.keys.is_none())
                     {
-                        let key = |key: &[u8]| format!("{prefix}{}", out.data.user_key(key));
+                        let key =
+                            |key: &[u8]| format!("{prefix}{}", out.data.compact_user_key(key));
                         self.extend_keys(key(&first.0), key(&last.0));
                     }
                 }
@@ -229,64 +220,13 @@ impl TableSummary {
         self.keys.get_or_insert([first, String::new()])[1] = last;
     }
 
-    fn add_entry(&mut self, seqno: SeqNo, row: &dyn Fn() -> EntryRow) {
+    fn add_entry(&mut self, seqno: SeqNo, row: &dyn Fn() -> PagedRow) {
         let (low, high) = self.seqnos.unwrap_or((seqno, seqno));
         self.seqnos = Some((low.min(seqno), high.max(seqno)));
         if self.entries.len() < ENTRIES_KEPT {
             self.entries.push(row());
         }
     }
-}
-
-fn native_row(out: &Output, entry: &EntryReport<'_>) -> EntryRow {
-    let (kind, value, attributes) = match entry.trailer.kind() {
-        Some(kind @ (ValueKind::Put | ValueKind::PutWith)) => {
-            let (attributes, value) = Attributes::of(kind, entry.value);
-            ("put", out.data.value(value), attributes)
-        }
-        Some(ValueKind::DeleteRange) => {
-            let end = Keyspace::split_end(entry.key, entry.value);
-            let end = end.map_or("to the end".to_owned(), |end| range_end(out, end));
-            ("del_range", end, Attributes::default())
-        }
-        Some(ValueKind::Delete) => ("del", String::new(), Attributes::default()),
-        None => ("unknown", String::new(), Attributes::default()),
-    };
-    EntryRow {
-        seqno: entry.trailer.seqno().to_string(),
-        kind: match attributes.tag {
-            0 => kind.to_owned(),
-            tag => format!("{kind} tag {tag}"),
-        },
-        key: cell(out, &out.data.key(entry.key)),
-        value: cell(out, &value),
-        expires: attributes.expires_ms.map_or(String::new(), time),
-    }
-}
-
-/// Formats a foreign entry. `prefix` names its column family.
-fn foreign_row(out: &Output, prefix: &str, entry: &ForeignEntry<'_>) -> EntryRow {
-    let value = match entry.kind {
-        ForeignKind::Deletion => String::new(),
-        ForeignKind::RangeDeletion => range_end(out, entry.value),
-        _ => out.data.value_of(entry.key, entry.value),
-    };
-    EntryRow {
-        seqno: entry.seqno.to_string(),
-        kind: entry.kind.id().to_owned(),
-        key: cell(out, &format!("{prefix}{}", out.data.user_key(entry.key))),
-        value: cell(out, &value),
-        expires: String::new(),
-    }
-}
-
-fn range_end(out: &Output, end: &[u8]) -> String {
-    format!("up to {}", out.data.user_key(end))
-}
-
-/// Escapes a key or a value, and keeps no more of it than a line can show.
-fn cell(out: &Output, text: &str) -> String {
-    shorten(&printable(text), out.view_width(), &ellipsis(out)).into_owned()
 }
 
 fn native_filter(filter: &Filter, key_count: u64) -> String {
@@ -316,7 +256,7 @@ fn native_origin(properties: &Properties) -> String {
         (Origin::Flush, _) | (_, 0) => String::new(),
         (_, count) => format!(" of {}", plural(count as u64, "SSTable")),
     };
-    format!("{origin}{inputs} into {level}, job {job}, {} UTC", time(*created_ms))
+    format!("{origin}{inputs} into {level}, job {job}, {} UTC", date_and_time(*created_ms))
 }
 
 fn foreign_origin(head: &ForeignHead) -> Option<String> {
@@ -325,14 +265,8 @@ fn foreign_origin(head: &ForeignHead) -> Option<String> {
     let facts = [
         properties.ingested().map(|_| "built for ingestion".to_owned()),
         properties.family_name().map(|name| format!("column family {name}")),
-        created.map(|seconds| format!("{} UTC", time(seconds.saturating_mul(1000)))),
+        created.map(|seconds| format!("{} UTC", date_and_time(seconds.saturating_mul(1000)))),
     ];
     let facts: Vec<String> = facts.into_iter().flatten().collect();
     (!facts.is_empty()).then(|| facts.join(", "))
-}
-
-/// Formats a time in UTC, as in `2023-11-14 22:13:20`.
-fn time(time_ms: u64) -> String {
-    let text = utc(time_ms);
-    text[..text.len() - ".000Z".len()].replace('T', " ")
 }

@@ -43,7 +43,7 @@ pub(super) fn follow(
     }
     let (shown, all) = (following.printer.filter.shown(), following.all);
     if let Some(view) = &mut following.printer.view {
-        view.summary(&mut following.dump, &all, false)?;
+        view.summary(&mut following.dump, &all, (false, None))?;
     }
     following.dump.end(fields!(..all, shown))
 }
@@ -58,8 +58,8 @@ struct Following<'a, 'o> {
 }
 
 impl Following<'_, '_> {
-    /// Follows the WAL files of a store, starting with the first live file. Ends only with an error
-    /// or a signal.
+    /// Follows the WAL files of a store, starting with the first live file. Ends only with an error,
+    /// a signal, or `--limit`.
     fn store(&mut self, args: &WalArgs, dir: &Path) -> CliResult<()> {
         let live = live_files::live(&self.dump.vfs, dir)?;
         for found in live.findings.iter().filter(|found| found.is_damage()) {
@@ -71,14 +71,23 @@ impl Following<'_, '_> {
             let detail = "it has no WAL file".to_owned();
             return Err(Error::NoStore { path: dir.to_owned(), detail }.into());
         };
+        self.printer.begin_store(dir, args.wants_old_logs());
+        self.printer.follow_ingests(dir, args.tail);
         if args.wants_old_logs() {
-            let (logs, _) = args.window.logs(dir, &mut self.dump)?;
-            for log in logs.iter().filter(|log| log.number < live_files::number_of(&path)) {
+            let (logs, _) = args.window.logs(dir, true, &mut self.dump)?;
+            for log in logs
+                .iter()
+                .map(|it| &it.log)
+                .filter(|log| log.number < live_files::number_of(&path))
+            {
                 dump_log(&mut self.dump, (&*log.file, &log.expect), self.printer, &mut self.all)?;
             }
         }
         loop {
             let last = self.log(&path, expect, Some(dir))?;
+            if self.printer.filter.quota.is_used_up() {
+                return Ok(());
+            }
             let Some(next) = next_log(&self.dump.vfs, dir, &path)? else {
                 return Err(Error::Moved { path }.into());
             };
@@ -114,6 +123,9 @@ impl Following<'_, '_> {
             }
             let has_new_data = polled?;
             self.dump.out.flush_stdout()?;
+            if self.printer.filter.quota.is_used_up() {
+                break;
+            }
             if has_new_data {
                 continue;
             }
@@ -126,7 +138,11 @@ impl Following<'_, '_> {
             self.dump.out.pause(POLL_INTERVAL)?;
         }
         let (dump, printer) = (&mut self.dump, &mut *self.printer);
-        let finished = follower.finish::<CommandError>(&mut |item| printer.item(dump, &item));
+        // At the limit, the end of the file may be a record that is still being written.
+        let finished = match printer.filter.quota.is_used_up() {
+            true => Ok(()),
+            false => follower.finish::<CommandError>(&mut |item| printer.item(dump, &item)),
+        };
         self.printer.flush(self.dump.out)?;
         finished?;
         let totals = follower.totals();

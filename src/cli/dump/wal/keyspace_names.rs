@@ -48,12 +48,26 @@ impl KeyspaceNames {
         if keyspace == Keyspace::SYSTEM {
             return Some(view::INTERNAL.to_owned());
         }
-        if !self.names.contains_key(&keyspace) && !self.has_read_store {
-            self.has_read_store = true;
-            let names = self.read_store().unwrap_or_default();
-            self.names.extend(names);
+        if !self.names.contains_key(&keyspace) {
+            self.read_store_once();
         }
         Some(self.names.get(&keyspace).cloned().unwrap_or_else(|| keyspace.to_string()))
+    }
+
+    /// Returns the keyspace with this name.
+    pub(super) fn number_of(&mut self, name: &str) -> Option<Keyspace> {
+        let find =
+            |names: &BTreeMap<_, String>| names.iter().find(|it| it.1 == name).map(|it| *it.0);
+        find(&self.names).or_else(|| {
+            self.read_store_once();
+            find(&self.names)
+        })
+    }
+
+    fn read_store_once(&mut self) {
+        if !std::mem::replace(&mut self.has_read_store, true) {
+            self.names.extend(self.read_store().unwrap_or_default());
+        }
     }
 
     /// Returns `None` if the directory holds no readable store, or the WAL is from another store.

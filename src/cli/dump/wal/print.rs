@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use super::window::LogWindow;
-use crate::Keyspace;
+use super::filter::{RecordFilter, Shown};
 use crate::SeqNo;
 use crate::cli::dump::verdict;
 #[cfg(all(feature = "server", unix))]
 use crate::cli::raft_log;
 use crate::cli::{CliResult, Dump, fields, finding, plural};
+use crate::inspect::ingests::Ingest;
 use crate::inspect::table::EntryReport;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
-use crate::inspect::{Op, Period, Trailer, utc};
+use crate::inspect::{Op, Trailer, utc};
 
 /// Prints one item of a WAL file. In NDJSON mode, also prints the item's finding, if it has one.
 pub(super) fn item(
@@ -19,25 +19,59 @@ pub(super) fn item(
     item: &LogItem<'_>,
     filter: &mut RecordFilter,
 ) -> CliResult<()> {
+    let shown = filter.item(item);
     match item {
         LogItem::Header(header) => dump.header(header)?,
         LogItem::Hole(hole) => dump.hole(hole)?,
         LogItem::Unused { offset, size } => dump.unused(*offset, *size)?,
-        LogItem::Frame(frame) if filter.shows(frame) => {
-            match dump.out.is_json() {
-                true => report_frame(dump, frame)?,
-                false => dump.out.line(frame_line(frame, filter.shown().is_some()))?,
+        LogItem::Frame(_) if shown == Shown::No => {}
+        LogItem::Frame(frame) => {
+            let mut is_announced = shown == Shown::Yes;
+            if is_announced {
+                announce(dump, frame, filter)?;
             }
-            let ops = frame.content.ops().filter(|_| filter.with_ops);
-            for (seqno, op) in ops.filter(|(seqno, op)| filter.shows_op(*seqno, op)) {
-                print_op(dump, seqno, op)?;
-                #[cfg(all(feature = "server", unix))]
-                print_raft_entry(dump, op)?;
+            for (seqno, op) in frame.content.ops() {
+                if !filter.takes_op(seqno, &op) {
+                    continue;
+                }
+                if !std::mem::replace(&mut is_announced, true) {
+                    announce(dump, frame, filter)?;
+                }
+                if filter.with_ops {
+                    print_op(dump, seqno, op)?;
+                    #[cfg(all(feature = "server", unix))]
+                    print_raft_entry(dump, op)?;
+                }
             }
         }
-        LogItem::Frame(_) => {}
     }
     dump.finding(item.finding())
+}
+
+/// Prints a frame without its operations.
+fn announce(dump: &mut Dump<'_>, frame: &LogFrame<'_>, filter: &mut RecordFilter) -> CliResult<()> {
+    filter.shown += u64::from(matches!(frame.content, LogRecord::Batch(..)));
+    match dump.out.is_json() {
+        true => report_frame(dump, frame),
+        false => dump.out.line(frame_line(frame, filter.is_active())),
+    }
+}
+
+pub(super) fn ingest(dump: &mut Dump<'_>, ingest: &Ingest) -> CliResult<()> {
+    let Ingest { time_ms, seqno, smallest, largest, .. } = ingest;
+    let entries = ingest.sum(|it| it.entries);
+    let size = ingest.sum(|it| it.size);
+    let time = utc(*time_ms);
+    let tables = ingest.tables.len() as u64;
+    dump.out.report(
+        fields!("ingest", seqno, time_ms, time: &time, tables, entries, size, smallest, largest),
+    )?;
+    let first = dump.quoted_key(&smallest.user);
+    let last = dump.quoted_key(&largest.user);
+    let entries = plural(entries, "entry");
+    let tables = plural(tables, "SSTable");
+    dump.out
+        .line(format!("ingest  seqno {seqno}, {time}, {entries} in {tables}, {first} .. {last}"))
 }
 
 /// Prints the summary line for a WAL file.
@@ -146,71 +180,4 @@ fn report_frame(dump: &mut Dump<'_>, frame: &LogFrame<'_>) -> CliResult<()> {
         ops_missing: gap.and(frame.ops_missing()),
         ..damage: finding::damage(frame.damage()),
     ))
-}
-
-/// Whether an operation changes the key, in any keyspace.
-fn affects_key(op: &Op<'_>, key: &[u8]) -> bool {
-    let first = Keyspace::split(op.key()).1;
-    match *op {
-        Op::Put { .. } | Op::PutWith { .. } | Op::Delete { .. } => first == key,
-        Op::DeleteRange { from, to } => {
-            first <= key && Keyspace::split_end(from, to).is_none_or(|end| key < end)
-        }
-    }
-}
-
-/// Selects WAL records by a window of times and sequence numbers, by key, or by both. Corruption
-/// and gaps are always shown.
-#[derive(Debug)]
-pub(super) struct RecordFilter {
-    pub(super) window: LogWindow,
-    pub(super) key: Option<Vec<u8>>,
-    /// Whether the operations of a shown record are listed.
-    pub(super) with_ops: bool,
-    /// Whether the last record was in the window.
-    is_in_window: bool,
-    /// The number of batches shown.
-    pub(super) shown: u64,
-}
-
-impl RecordFilter {
-    pub(super) fn new(window: LogWindow, key: Option<Vec<u8>>, with_ops: bool) -> RecordFilter {
-        let is_in_window = window.from_seq.is_none() && window.since.is_none();
-        RecordFilter { window, key, with_ops, is_in_window, shown: 0 }
-    }
-
-    /// Returns the number of batches shown, or `None` if no filter is active.
-    pub(super) fn shown(&self) -> Option<u64> {
-        (self.window != LogWindow::default() || self.key.is_some()).then_some(self.shown)
-    }
-
-    /// Whether a frame is shown.
-    pub(super) fn shows(&mut self, frame: &LogFrame<'_>) -> bool {
-        let is_record = match &frame.content {
-            LogRecord::Batch(payload, count) => {
-                let last = SeqNo((payload.first.0 + count).saturating_sub(1));
-                self.is_in_window = self.window.overlaps(payload.first, last, frame.written);
-                self.is_in_window && self.has_key(frame)
-            }
-            LogRecord::Time(mark) => {
-                let period = Some(Period::of_mark(mark.time_ms));
-                self.key.is_none() && self.window.overlaps(mark.first, mark.first, period)
-            }
-            LogRecord::Gap(_) => return true,
-            _ => self.is_in_window && self.key.is_none(),
-        };
-        let shown = is_record || frame.finding.is_some();
-        self.shown += u64::from(shown && matches!(frame.content, LogRecord::Batch(..)));
-        shown
-    }
-
-    /// Whether to show this operation of a batch that passed the filter.
-    pub(super) fn shows_op(&self, seqno: SeqNo, op: &Op<'_>) -> bool {
-        self.window.overlaps_seqnos(seqno, seqno)
-            && self.key.as_deref().is_none_or(|key| affects_key(op, key))
-    }
-
-    fn has_key(&self, frame: &LogFrame<'_>) -> bool {
-        self.key.is_none() || frame.content.ops().any(|(seqno, op)| self.shows_op(seqno, &op))
-    }
 }

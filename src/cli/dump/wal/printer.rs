@@ -1,12 +1,18 @@
 //! Sends the parts of a WAL to the view that the command line selects.
 
-use std::path::Path;
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
 
 use super::WalArgs;
-use super::print::{self, RecordFilter};
+use super::filter::RecordFilter;
+use super::print;
 use super::terminal::TerminalView;
+use crate::SeqNo;
+use crate::cli::view::HAS_TERMINAL_VIEW;
 use crate::cli::{CliResult, Dump, Output};
-use crate::inspect::wal::{LogItem, LogTotals};
+use crate::inspect::ingests::{Ingest, ingests};
+use crate::inspect::wal::{LogItem, LogRecord, LogTotals};
+use crate::vfs::os::OsVfs;
 
 /// Selects the records of WALs and prints them.
 #[derive(Debug)]
@@ -14,23 +20,73 @@ pub(super) struct LogPrinter {
     pub(super) filter: RecordFilter,
     /// The terminal view, or `None` for the physical view and for JSON.
     pub(super) view: Option<TerminalView>,
+    /// The ingests of the current store that are newer than the records so far.
+    ingests: VecDeque<Ingest>,
+    /// The store that is being followed, and the newest of its ingests so far.
+    followed: Option<(PathBuf, SeqNo)>,
+    /// The sequence number after the last batch.
+    next_seqno: SeqNo,
 }
 
 impl LogPrinter {
-    pub(super) fn new(args: &WalArgs, key: Option<Vec<u8>>, out: &Output) -> LogPrinter {
-        let with_ops = args.ops || args.has_default_view(out);
-        let is_pretty = !args.ops && args.view.is_pretty(out);
+    pub(super) fn new(args: &WalArgs, filter: RecordFilter, out: &Output) -> LogPrinter {
+        let is_pretty = match args.stats {
+            true => HAS_TERMINAL_VIEW && !out.is_json(),
+            false => !args.ops && args.view.is_pretty(out),
+        };
+        let is_following = args.follow || args.tail;
+        let is_filtered = filter.is_active();
+        let view = is_pretty.then(|| TerminalView::new(out, is_following, is_filtered));
         LogPrinter {
-            filter: RecordFilter::new(args.window, key, with_ops),
-            view: is_pretty.then(|| TerminalView::new(out, args.follow || args.tail)),
+            filter,
+            view,
+            ingests: VecDeque::new(),
+            followed: None,
+            next_seqno: SeqNo::ZERO,
         }
     }
 
+    /// Starts a store, whose ingests are then shown between the batches.
+    pub(super) fn begin_store(&mut self, dir: &Path, with_old: bool) {
+        self.ingests = read_ingests(dir).into_iter().filter(|it| with_old || !it.is_old).collect();
+    }
+
+    /// Also shows the ingests that happen later. Such an ingest appears before the next write.
+    pub(super) fn follow_ingests(&mut self, dir: &Path, skips_existing: bool) {
+        let newest = read_ingests(dir).last().map_or(SeqNo::ZERO, |it| it.seqno);
+        self.followed = Some((dir.to_owned(), self.ingests.back().map_or(newest, |it| it.seqno)));
+        self.ingests.retain(|_| !skips_existing);
+    }
+
     pub(super) fn item(&mut self, dump: &mut Dump<'_>, item: &LogItem<'_>) -> CliResult<()> {
+        if let LogItem::Frame(frame) = item
+            && let LogRecord::Batch(payload, count) = &frame.content
+        {
+            let expected = std::mem::replace(&mut self.next_seqno, payload.first.plus(*count));
+            if let Some((dir, newest)) =
+                self.followed.as_mut().filter(|_| payload.first != expected)
+            {
+                self.ingests.extend(read_ingests(dir).into_iter().filter(|it| it.seqno > *newest));
+                *newest = self.ingests.back().map_or(*newest, |it| it.seqno);
+            }
+            self.ingests_before(dump, payload.first)?;
+        }
         match &mut self.view {
             Some(view) => view.item(dump.out, item, &mut self.filter),
             None => print::item(dump, item, &mut self.filter),
         }
+    }
+
+    /// Shows the ingests that are older than a sequence number.
+    pub(super) fn ingests_before(&mut self, dump: &mut Dump<'_>, seqno: SeqNo) -> CliResult<()> {
+        while let Some(ingest) = self.ingests.pop_front_if(|it| it.seqno < seqno) {
+            match &mut self.view {
+                _ if !self.filter.takes_ingest(&ingest) => {}
+                Some(view) => view.ingest(dump.out, &ingest, &mut self.filter.names)?,
+                None => print::ingest(dump, &ingest)?,
+            }
+        }
+        Ok(())
     }
 
     /// Prints the lines that the terminal view has held back. Call this before an error is
@@ -49,4 +105,9 @@ impl LogPrinter {
         view.flush(dump.out)?;
         dump.report_corrupt_file(path, totals.damaged)
     }
+}
+
+/// The dump reports problems of the manifest when it lists the WALs, so they are ignored here.
+fn read_ingests(dir: &Path) -> Vec<Ingest> {
+    ingests(&OsVfs, dir).unwrap_or_default()
 }

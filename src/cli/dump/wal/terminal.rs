@@ -1,13 +1,15 @@
 //! The terminal view of WALs: one row per operation, with corruption in place, and a summary.
 
+use super::filter::{RecordFilter, Shown};
 use super::keyspace_names::KeyspaceNames;
-use super::print::RecordFilter;
-use super::rows::{OpTable, Row};
+use super::rows::{self, Row};
+use super::stats::OpStats;
 use crate::cli::dump::attributes_text;
 use crate::cli::output::{BOLD, PLAIN, RED, YELLOW};
-use crate::cli::view::print_wrapped;
+use crate::cli::view::{PagedTable, print_wrapped};
 use crate::cli::{CliResult, Dump, Output, Status, finding, plural};
 use crate::inspect::frames::{Hole, HoleClass};
+use crate::inspect::ingests::Ingest;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord, LogTotals};
 use crate::inspect::{Finding, Op};
 use crate::{Attributes, Keyspace};
@@ -15,22 +17,32 @@ use crate::{Attributes, Keyspace};
 /// The state of the terminal view, over all files of a dump.
 #[derive(Debug)]
 pub(super) struct TerminalView {
-    table: OpTable,
-    names: KeyspaceNames,
+    table: PagedTable,
+    brackets: [&'static str; 4],
+    is_following: bool,
+    /// Whether a file that contributes no line is omitted.
+    omits_empty_files: bool,
+    /// The title of the current file, until it is printed.
+    title: Option<String>,
     has_title: bool,
     has_hinted: bool,
     ops_shown: u64,
+    ingests_shown: u64,
     torn_tails: u64,
 }
 
 impl TerminalView {
-    pub(super) fn new(out: &Output, is_following: bool) -> TerminalView {
+    pub(super) fn new(out: &Output, is_following: bool, is_filtered: bool) -> TerminalView {
         TerminalView {
-            table: OpTable::new(out, is_following),
-            names: KeyspaceNames::default(),
+            table: rows::table(out),
+            is_following,
+            brackets: rows::brackets(out),
+            omits_empty_files: is_filtered && !is_following,
+            title: None,
             has_title: false,
             has_hinted: false,
             ops_shown: 0,
+            ingests_shown: 0,
             torn_tails: 0,
         }
     }
@@ -42,25 +54,31 @@ impl TerminalView {
         item: &LogItem<'_>,
         filter: &mut RecordFilter,
     ) -> CliResult<()> {
+        let shown = filter.item(item);
         match item {
             LogItem::Header(header) => {
-                self.names.begin_file(header);
-                self.title(out, &header.path.display().to_string())?;
+                self.title(out, header.path.display().to_string())?;
                 header.damage.as_ref().map_or(Ok(()), |found| self.finding(out, found))
             }
-            LogItem::Frame(frame) => self.frame(out, frame, filter),
+            LogItem::Frame(frame) if shown != Shown::No => self.frame(out, frame, filter),
             LogItem::Hole(hole) => self.hole(out, hole),
-            LogItem::Unused { .. } => Ok(()),
+            LogItem::Frame(_) | LogItem::Unused { .. } => Ok(()),
         }
     }
 
     /// Starts a file.
-    pub(super) fn title(&mut self, out: &mut Output, title: &str) -> CliResult<()> {
-        self.table.restart(out)?;
+    pub(super) fn title(&mut self, out: &mut Output, title: String) -> CliResult<()> {
+        self.title = Some(title);
+        if self.omits_empty_files { Ok(()) } else { self.print_title(out) }
+    }
+
+    fn print_title(&mut self, out: &mut Output) -> CliResult<()> {
+        let Some(title) = self.title.take() else { return Ok(()) };
+        self.table.restart(out, self.is_following)?;
         if std::mem::replace(&mut self.has_title, true) {
             out.line("")?;
         }
-        print_wrapped(out, BOLD, title)
+        print_wrapped(out, BOLD, &title)
     }
 
     fn frame(
@@ -73,27 +91,52 @@ impl TerminalView {
             let label = if matches!(frame.content, LogRecord::Gap(_)) { "Gap" } else { "Notice" };
             self.describe(out, label, found, "")?;
         }
-        let is_shown = filter.shows(frame);
         let LogRecord::Batch(_, count) = frame.content else { return Ok(()) };
         let written_ms = frame.written.map(|period| period.from_ms);
         for (position, (seqno, op)) in (1..=count).zip(frame.content.ops()) {
-            self.names.learn(op);
-            if is_shown && filter.shows_op(seqno, &op) {
+            if filter.takes_op(seqno, &op) {
                 let batch_edges = (position == 1, position == count);
-                let row = self.row_of(out, op, written_ms);
-                self.operation(out, &Row { batch_edges, seqno: Some(seqno), ..row })?;
+                let row = Self::row_of(out, op, written_ms, &mut filter.names);
+                self.operation(out, Row { batch_edges, seqno: Some(seqno), ..row })?;
             }
         }
         Ok(())
     }
 
-    fn row_of(&mut self, out: &Output, op: Op<'_>, written_ms: Option<u64>) -> Row {
+    pub(super) fn ingest(
+        &mut self,
+        out: &mut Output,
+        ingest: &Ingest,
+        names: &mut KeyspaceNames,
+    ) -> CliResult<()> {
+        let [(keyspace, first), (last_keyspace, last)] =
+            [&ingest.smallest, &ingest.largest].map(|key| Keyspace::split(&key.user));
+        let label = names.name(last_keyspace).filter(|_| last_keyspace != keyspace);
+        let label = label.map_or(String::new(), |name| format!("[{name}] "));
+        self.ingests_shown += 1;
+        let row = Row {
+            batch_edges: (true, true),
+            seqno: Some(ingest.seqno),
+            written_ms: Some(ingest.time_ms),
+            op: "ingest",
+            keyspace: names.name(keyspace),
+            key: key_text(out, first),
+            value: plural(ingest.sum(|it| it.entries), "entry"),
+            range_end: Some(("through", label + &key_text(out, last))),
+            ..Row::default()
+        };
+        self.row(out, row)
+    }
+
+    fn row_of(out: &Output, op: Op<'_>, written_ms: Option<u64>, names: &mut KeyspaceNames) -> Row {
         let (keyspace, key) = Keyspace::split(op.key());
+        let mut range_end = None;
         let mut ttl = String::new();
         let (name, value) = match op {
             Op::Delete { .. } => ("del", String::new()),
             Op::DeleteRange { from, to } => {
-                ("del range", range_end(out, Keyspace::split_end(from, to)))
+                range_end = Keyspace::split_end(from, to).map(|end| up_to(out, end));
+                ("del range", if range_end.is_some() { "" } else { "to the end" }.to_owned())
             }
             Op::Put { .. } | Op::PutWith { .. } => {
                 let (mut attributes, value) = Attributes::of(op.kind(), op.value());
@@ -114,9 +157,10 @@ impl TerminalView {
         Row {
             written_ms,
             op: name,
-            keyspace: self.names.name(keyspace),
-            key: or_empty(out.data.user_key(key)),
+            keyspace: names.name(keyspace),
+            key: key_text(out, key),
             value,
+            range_end,
             ttl,
             is_secondary: keyspace == Keyspace::SYSTEM,
             ..Row::default()
@@ -124,14 +168,15 @@ impl TerminalView {
     }
 
     /// Shows an operation, and counts it for the summary.
-    pub(super) fn operation(&mut self, out: &mut Output, row: &Row) -> CliResult<()> {
+    pub(super) fn operation(&mut self, out: &mut Output, row: Row) -> CliResult<()> {
         self.ops_shown += 1;
-        self.table.row(out, row)
+        self.row(out, row)
     }
 
-    /// Shows an item of a batch that is not an operation.
-    pub(super) fn marker(&mut self, out: &mut Output, row: &Row) -> CliResult<()> {
-        self.table.row(out, row)
+    /// Shows a row without counting it as an operation.
+    pub(super) fn row(&mut self, out: &mut Output, row: Row) -> CliResult<()> {
+        self.print_title(out)?;
+        self.table.row(out, row.into_cells(self.brackets))
     }
 
     pub(super) fn hole(&mut self, out: &mut Output, hole: &Hole) -> CliResult<()> {
@@ -161,6 +206,7 @@ impl TerminalView {
         let size = size.map_or(String::new(), |size| format!(" ({})", plural(size, "byte")));
         let (code, offset, detail) = (found.code, found.offset.unwrap_or(0), found.detail());
         let text = format!("{label} {code} at offset {offset:#x}{size}: {detail}{suffix}");
+        self.print_title(out)?;
         self.table.text(out, color, text)
     }
 
@@ -178,37 +224,40 @@ impl TerminalView {
         Ok(())
     }
 
-    /// Prints the summary line. `is_live_only` is whether the dump read just the live WALs of
-    /// stores.
+    /// Prints the statistics, if any, and the summary line. `is_live_only` is whether the dump read
+    /// just the live WALs of stores.
     pub(super) fn summary(
         &mut self,
         dump: &mut Dump<'_>,
         all: &LogTotals,
-        is_live_only: bool,
+        (is_live_only, stats): (bool, Option<&OpStats>),
     ) -> CliResult<()> {
-        if dump.is_incomplete && !self.has_title {
+        if dump.is_incomplete && !self.has_title && self.title.is_none() {
             return Ok(());
         }
         let counts =
             format!("{} in {}", plural(all.ops, "operation"), plural(all.batches, "batch"));
+        let (verb, selected) =
+            stats.map_or(("Showing", self.ops_shown), |it| ("Counted", it.ops()));
         let mut parts = vec![match all.ops {
             _ if dump.is_incomplete => {
                 format!("The dump is incomplete: {} shown", plural(self.ops_shown, "operation"))
             }
             0 if is_live_only => "The live WALs have no operations".to_owned(),
             0 => "No operations".to_owned(),
-            ops if ops == self.ops_shown => counts,
-            _ => format!("Showing {} of {counts}", self.ops_shown),
+            ops if ops == selected => counts,
+            _ => format!("{verb} {selected} of {counts}"),
         }];
-        let problems = [
+        let others = [
+            (self.ingests_shown, "ingest"),
             (all.damaged, "corrupt region"),
             (all.ops_missing, "missing operation"),
             (all.gaps, "gap"),
             (self.torn_tails, "torn tail"),
             (all.torn.saturating_sub(self.torn_tails), "hole"),
         ];
-        let problems = problems.into_iter().filter(|(count, _)| *count > 0);
-        parts.extend(problems.map(|(count, word)| plural(count, word)));
+        let others = others.into_iter().filter(|(count, _)| *count > 0);
+        parts.extend(others.map(|(count, word)| plural(count, word)));
         let is_corrupt = matches!(dump.status, Status::Damage);
         if is_corrupt && all.damaged == 0 {
             parts.push("corruption elsewhere in the store".to_owned());
@@ -218,6 +267,7 @@ impl TerminalView {
         if self.has_title {
             dump.out.line("")?;
         }
+        stats.map_or(Ok(()), |stats| stats.print(dump.out))?;
         let color = if is_corrupt { RED } else { PLAIN };
         print_wrapped(dump.out, color, &format!("{}.", parts.join(", ")))?;
         self.hint_if_shortened(dump.out)
@@ -229,12 +279,13 @@ pub(super) fn or_empty(text: String) -> String {
     if text.is_empty() { "\"\"".to_owned() } else { text }
 }
 
+pub(super) fn key_text(out: &Output, key: &[u8]) -> String {
+    or_empty(out.data.compact_user_key(key))
+}
+
 /// Describes the exclusive end of a range delete.
-pub(super) fn range_end(out: &Output, end: Option<&[u8]>) -> String {
-    match end {
-        Some(end) => format!("up to {}", or_empty(out.data.user_key(end))),
-        None => "to the end".to_owned(),
-    }
+pub(super) fn up_to(out: &Output, end: &[u8]) -> (&'static str, String) {
+    ("up to", key_text(out, end))
 }
 
 /// If this operation stores a Raft log entry, describes the writes in that entry.

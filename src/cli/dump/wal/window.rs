@@ -1,12 +1,14 @@
 //! Selects a part of a store's history by sequence number and by time.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use crate::SeqNo;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
+use crate::inspect::ingests::ingests;
 use crate::inspect::log_history::{LogHistory, PastLog};
-use crate::inspect::view::{StoreLog, StoreView};
-use crate::inspect::{Period, utc};
+use crate::inspect::view::StoreView;
+use crate::inspect::{Period, Timeline, utc};
 use crate::text::datetime;
 use crate::vfs::os::OsVfs;
 
@@ -47,12 +49,13 @@ impl LogWindow {
 
     /// Returns the live and retained WAL files that may overlap the window. If some operations in
     /// the window are in no WAL file, prints a warning and also returns the sequence number of the
-    /// last such operation.
+    /// last such operation. Without `needs_oldest`, the oldest operations are of no interest.
     pub(super) fn logs(
         &self,
         dir: &Path,
+        needs_oldest: bool,
         dump: &mut Dump<'_>,
-    ) -> CliResult<(Vec<StoreLog>, Option<SeqNo>)> {
+    ) -> CliResult<(Vec<PastLog>, Option<SeqNo>)> {
         let (view, history) = waiting::retry_while_moved(|| {
             let view = StoreView::take(&OsVfs, dir)?;
             LogHistory::of(&OsVfs, &view).map(|history| (view, history))
@@ -63,12 +66,15 @@ impl LogWindow {
             dump.finding(Some(found))?;
         }
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
-        let missing = self.last_missing(&history, in_tables);
-        self.report_coverage(
-            &history,
-            missing.and(LogWindow::default().last_missing(&history, in_tables)),
-            dump.out,
-        );
+        let ingests = ingests(&OsVfs, dir).unwrap_or_default();
+        let logged = history.logs.iter().filter_map(|log| log.seqnos.clone());
+        let mut known: Vec<_> =
+            logged.chain(ingests.iter().map(|it| it.seqno..=it.seqno)).collect();
+        known.sort_by_key(|seqnos| *seqnos.start());
+        let missing_in =
+            |window: &LogWindow| window.last_missing(&history.timeline, &known, in_tables);
+        let missing = missing_in(self).filter(|_| needs_oldest);
+        self.report_coverage(&history, missing.and(missing_in(&LogWindow::default())), dump.out);
         let is_wanted = |PastLog { seqnos, is_whole, .. }: &PastLog| {
             let Some(seqnos) = seqnos.as_ref().filter(|_| *is_whole) else { return true };
             let (first, last) = (*seqnos.start(), *seqnos.end());
@@ -77,8 +83,13 @@ impl LogWindow {
                 .period_over(first, last)
                 .is_none_or(|it| self.overlaps(first, last, Some(it)))
         };
-        let logs =
-            history.logs.iter().filter(|log| is_wanted(log)).map(|it| it.log.clone()).collect();
+        let wanted: Vec<bool> = history.logs.iter().map(is_wanted).collect();
+        let logs = history
+            .logs
+            .into_iter()
+            .zip(wanted)
+            .filter_map(|(log, it)| it.then_some(log))
+            .collect();
         Ok((logs, missing))
     }
 
@@ -118,18 +129,22 @@ impl LogWindow {
     }
 
     /// Some flushed operations are no longer in any WAL file. Returns the sequence number of the
-    /// last such operation that may be in the window. `in_tables` is the last flushed sequence
-    /// number.
-    fn last_missing(&self, history: &LogHistory, in_tables: SeqNo) -> Option<SeqNo> {
-        let since =
-            self.since.map(|since| history.timeline.last_at(since.saturating_sub(1)).0.plus(1));
-        let until = self.until.map(|until| history.timeline.last_at(until).1);
+    /// last such operation that may be in the window. `known` are the sorted sequence numbers of the WALs
+    /// and ingests, and `in_tables` is the last flushed sequence number.
+    fn last_missing(
+        &self,
+        timeline: &Timeline,
+        known: &[RangeInclusive<SeqNo>],
+        in_tables: SeqNo,
+    ) -> Option<SeqNo> {
+        let since = self.since.map(|since| timeline.last_at(since.saturating_sub(1)).0.plus(1));
+        let until = self.until.map(|until| timeline.last_at(until).1);
         let first = SeqNo(self.from_seq.unwrap_or(0).max(1)).max(since.unwrap_or_default());
         let mut last =
             in_tables.min(until.unwrap_or(SeqNo::MAX)).min(SeqNo(self.to_seq.unwrap_or(u64::MAX)));
-        for seqnos in history.logs.iter().rev().filter_map(|log| log.seqnos.as_ref()) {
+        for seqnos in known.iter().rev() {
             if seqnos.contains(&last) {
-                last = SeqNo(seqnos.start().0 - 1);
+                last = SeqNo(seqnos.start().0.saturating_sub(1));
             }
         }
         (first <= last).then_some(last)

@@ -28,7 +28,8 @@ impl RemoteStore {
         let mut server = RemoteStore { client, dir: dir.to_owned(), dialect: Dialect::Current };
         let Listing { from, to, count, is_reverse } = listing;
         let count = count.min(COUNT_MAX + 1).to_string();
-        let (keyspace, to) = (keyspace_name(args), to.unwrap_or_default());
+        let keyspace = keyspace_name(args);
+        let to = to.unwrap_or_default();
         let mut request = vec![&b"APPLY"[..], b"SCAN", keyspace, from, to, count.as_bytes()];
         request.extend(is_reverse.then_some(&b"REV"[..]));
         let RespValue::List(Some(pairs)) = server.client.call(&request).ok()? else { return None };

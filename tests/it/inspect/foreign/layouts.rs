@@ -103,7 +103,7 @@ fn a_wal_or_sstable_with_an_unexpected_name_is_reported() {
         let (check, scan) = (store.beach("check"), store.beach("scan"));
         assert_eq!((check.0, check.1.contains(name)), (status, is_reported), "{name}");
         assert_eq!((scan.0, scan.2.contains(name)), (status, is_reported), "{name}");
-        assert_eq!(check.1.contains("sound"), status == 0, "{name}");
+        assert_eq!(check.1.contains("no corruption:"), status == 0, "{name}");
     }
 }
 

@@ -226,11 +226,11 @@ fn corruption_is_reported_and_the_rest_is_read() {
         ),
         ("000005.ldb", |it| it.truncate(6802), 3, 291, "BT011"),
         ("000005.ldb", |it| it[7300..7400].fill(7), 3, 291, "BT004"),
-        ("000005.ldb", |it| it.extend([7; 100]), 0, 291, "sound"),
+        ("000005.ldb", |it| it.extend([7; 100]), 0, 291, "no corruption"),
         ("000009.ldb", Vec::clear, 3, 301, "BT011"),
         ("000010.log", |it| it[200] ^= 4, 3, 291, "BW002 damage db/000010.log@0xbe+38"),
         ("000010.log", |it| it.truncate(601), 0, 290, "BW011"),
-        ("000010.log", |it| it.extend([0; 40_000]), 0, 291, "sound"),
+        ("000010.log", |it| it.extend([0; 40_000]), 0, 291, "no corruption"),
         ("MANIFEST-000008", |it| it[20] ^= 5, 3, 291, "BM004"),
         ("MANIFEST-000008", |it| it.truncate(112), 3, 291, "BM007"),
     ];

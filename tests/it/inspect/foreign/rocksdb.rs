@@ -182,7 +182,7 @@ fn column_families_are_recovered_from_the_sstables_alone() {
     let mut shell = Command::new("sh");
     shell.args(["-c", script, env!("CARGO_BIN_EXE_beach")]).env("BEACH_DB", store.path(""));
     let printed = String::from_utf8(shell.output().expect("it runs").stdout).expect("text");
-    let expected = format!("default\nblobs\nreverse\ndictionary\n{sound}damaged: ");
+    let expected = format!("default\nblobs\nreverse\ndictionary\n{sound}corruption: ");
     assert!(printed.starts_with(&expected) && printed.contains(" in 203 files"), "{printed}");
 }
 

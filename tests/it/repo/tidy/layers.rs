@@ -81,7 +81,7 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
     let library = Library::read(tree);
     let mut found = Vec::new();
     for (file, text) in tree.under("src/") {
-        if library.is_test(file) {
+        if !file.ends_with(".rs") || library.is_test(file) {
             continue;
         }
         let source = source::read(text);

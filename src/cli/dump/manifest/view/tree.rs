@@ -1,17 +1,15 @@
 //! The tree at the end of the terminal view: a row per SSTable, or per level if the tree is large.
 
-use super::{ManifestView, fits, half_of_rest};
+use super::ManifestView;
 use crate::cli::dump::manifest::tree::StoreVersion;
 use crate::cli::output::{BOLD, DIM, PLAIN, YELLOW};
-use crate::cli::view::{Rows, Width, print_wrapped};
+use crate::cli::view::{RangeRows, Width, print_wrapped};
 use crate::cli::{CliResult, Output, plural, size};
+use crate::inspect::foreign::KeyOrder;
 use crate::inspect::foreign::journal::ForeignState;
 
 /// A tree with more SSTables than this has one row per level.
 const TABLE_ROWS_MAX: usize = 20;
-
-/// The comparator of other engines that orders keys by their bytes.
-const BYTEWISE: &str = "leveldb.BytewiseComparator";
 
 /// An SSTable, or all SSTables of a level.
 struct TreeRow<'a> {
@@ -81,7 +79,7 @@ impl ManifestView {
                 1 => format!("Tree after edit {edit}"),
                 _ => format!("Column family {} after edit {edit}", family.name),
             };
-            let is_bytewise = family.comparator.as_deref() == Some(BYTEWISE);
+            let is_bytewise = KeyOrder::is_plain(family.comparator.as_deref());
             let kind = if is_bytewise { KeyKind::Bytewise } else { KeyKind::Custom };
             self.print_tree(out, &title, tables.collect(), kind)?;
             let blobs = family.blobs().count() as u64;
@@ -117,28 +115,24 @@ impl ManifestView {
             let levels = tables.chunk_by(|a, b| a.level == b.level);
             tables = levels.filter_map(|level| level_row(level, kind)).collect();
         }
-        let widths: &[usize] = if kind == KeyKind::Stored { &[5, 11, 10, 9] } else { &[5, 11, 10] };
-        let key_width = half_of_rest(out, widths);
         let mut columns = vec![
-            ("level", Width::Text(widths[0])),
-            ("SSTable", Width::Text(widths[1])),
-            ("size", Width::Number(widths[2])),
+            ("level", Width::Text(5)),
+            ("SSTable", Width::Text(11)),
+            ("size", Width::Number(10)),
         ];
-        columns.extend(widths.get(3).map(|width| ("entries", Width::Number(*width))));
-        columns.extend([("first key", Width::Key), ("last key", Width::Key)]);
-        let rows = Rows::new(out, columns);
+        columns.extend((kind == KeyKind::Stored).then_some(("entries", Width::Number(9))));
+        let mut rows = RangeRows::new(out, columns);
         rows.print_headings(out)?;
         for table in tables {
-            let keys = [table.keys.0, table.keys.1].map(|key| {
-                if kind == KeyKind::Stored { out.data.key(key) } else { out.data.user_key(key) }
+            let keys = [table.keys.0, table.keys.1].map(|key| match kind {
+                KeyKind::Stored => out.data.compact_key(key),
+                KeyKind::Bytewise | KeyKind::Custom => out.data.compact_user_key(key),
             });
-            self.is_shortened |= keys.iter().any(|key| !fits(key, key_width));
-            let mut texts = vec![format!("L{}", table.level), table.name, size(table.size)];
-            texts.extend(table.entries.map(|count| count.to_string()));
-            texts.extend(keys);
-            let cells: Vec<_> = texts.iter().map(|text| (PLAIN, text.as_str())).collect();
-            rows.print(out, &cells)?;
+            let mut cells = vec![format!("L{}", table.level), table.name, size(table.size)];
+            cells.extend(table.entries.map(|count| count.to_string()));
+            rows.print(out, PLAIN, &cells, &keys)?;
         }
+        self.is_shortened |= rows.is_shortened;
         Ok(())
     }
 }

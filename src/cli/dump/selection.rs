@@ -1,0 +1,155 @@
+//! The options that select keys in the dump programs. They mean the same as in `beach scan`.
+
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::path::Path;
+
+use crate::Keyspace;
+use crate::cli::args::{RangeArgs, parse_keyspace};
+use crate::cli::{CliResult, CommandError, Common, Decoder, Output, range, view};
+use crate::inspect::foreign::journal::ForeignState;
+use crate::inspect::foreign::keyspace_of_family;
+use crate::inspect::selection::KeySelection;
+use crate::inspect::versions::KeyRange;
+use crate::text::glob;
+
+/// The options that select keys.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct SelectArgs {
+    /// Select the keys with this prefix
+    #[arg(long, allow_hyphen_values = true)]
+    prefix: Option<OsString>,
+    #[command(flatten)]
+    range: RangeArgs,
+    /// Select the keys that match a pattern like 'a*'
+    ///
+    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. A range tombstone, an
+    /// ingest or an edit is selected if it overlaps the part of the pattern before these characters.
+    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
+    pattern: Option<OsString>,
+    /// Select one keyspace or column family, by its name or by a number like `#2` [default: all]
+    #[arg(long, visible_alias = "in", alias = "cf", value_name = "NAME")]
+    #[arg(value_parser = parse_keyspace)]
+    pub keyspace: Option<String>,
+    /// Show only the first N of the selected operations, entries or edits
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+}
+
+impl SelectArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.has_more_than_keyspace() || self.keyspace.is_some()
+    }
+
+    pub(super) fn has_more_than_keyspace(&self) -> bool {
+        let keys = [&self.prefix, &self.range.from, &self.range.to, &self.pattern];
+        keys.iter().any(|it| it.is_some()) || self.limit.is_some()
+    }
+
+    /// Fails if any option is given. `what` names the part of the command line that excludes them.
+    pub(super) fn refuse(&self, what: &str) -> CliResult<()> {
+        let options = "--prefix, --from, --to, --match, --keyspace and --limit";
+        match self.is_given() {
+            true => Err(CommandError::Usage(format!("{options} cannot be combined with {what}"))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn selection(&self, common: &Common, out: &mut Output) -> CliResult<Selection> {
+        let mut range = range::of(common, &self.range, self.prefix.as_ref())?;
+        let pattern = range::pattern(common, self.pattern.as_ref(), out)?;
+        let decoder = out.data.key_decoder();
+        // A pattern may match the decoded form of a key, which says nothing about the key's bytes.
+        if let Some(pattern) = pattern.as_ref().filter(|_| decoder.is_none()) {
+            range = range::intersect(range, range::of_pattern(pattern));
+        }
+        let prefix = self.prefix.as_ref().map(|it| common.decode("--prefix", it)).transpose()?;
+        Ok(Selection {
+            is_given: self.is_given(),
+            keyspace: self.keyspace.clone(),
+            range,
+            pattern,
+            decoder,
+            prefix_size: prefix.map_or(0, |prefix| prefix.len()),
+            limit: self.limit,
+            is_keyspace_known: Cell::new(false),
+        })
+    }
+}
+
+/// The keys that the command line selects.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Selection {
+    /// Whether any option was given.
+    pub(super) is_given: bool,
+    keyspace: Option<String>,
+    pub(super) range: KeyRange,
+    pattern: Option<Vec<u8>>,
+    decoder: Option<Decoder>,
+    /// The length of `--prefix`.
+    pub(super) prefix_size: usize,
+    pub(super) limit: Option<u64>,
+    is_keyspace_known: Cell<bool>,
+}
+
+impl Selection {
+    /// Returns the selected keys of one store. `number_of` looks up the name of a keyspace.
+    pub(super) fn keys(
+        &self,
+        number_of: impl FnOnce(&str) -> Option<Keyspace>,
+    ) -> KeySelection<'_> {
+        let keyspace = self.keyspace.as_deref().map(|name| {
+            // Parsing any other name would only build an error message.
+            let is_number = name.starts_with('#') || name == view::DEFAULT_KEYSPACE;
+            let found = if is_number { name.parse().ok() } else { number_of(name) };
+            self.is_keyspace_known.set(self.is_keyspace_known.get() || found.is_some());
+            found.unwrap_or(Keyspace::NONEXISTENT)
+        });
+        KeySelection { keyspace, range: &self.range }
+    }
+
+    /// Returns the selected keys of the store that is, or contains, the path.
+    pub(super) fn keys_at(&self, path: &Path) -> KeySelection<'_> {
+        self.keys(|name| {
+            let names = view::keyspace_names(view::store_of(path));
+            names.into_iter().find(|(_, other)| other == name).map(|(keyspace, _)| keyspace)
+        })
+    }
+
+    /// Returns the selected keys of another engine's store.
+    pub(super) fn foreign_keys(&self, state: Option<&ForeignState>) -> KeySelection<'_> {
+        self.keys(|name| {
+            let family = state?.families.iter().find(|(_, family)| family.name == name)?;
+            Some(keyspace_of_family(*family.0))
+        })
+    }
+
+    /// Whether a user key is selected, provided that its keyspace is.
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        self.range.contains(key)
+            && self.pattern.as_ref().is_none_or(|it| glob::matches_key(it, key, self.decoder))
+    }
+
+    /// Whether the selection overlaps the user keys from `first` to just before `end`.
+    pub(super) fn overlaps(&self, first: &[u8], end: Option<&[u8]>) -> bool {
+        KeySelection { keyspace: None, range: &self.range }.overlaps(first, end)
+    }
+
+    /// Whether any option but `--limit` was given.
+    pub(super) fn selects_keys(&self) -> bool {
+        self.keyspace.is_some() || self.pattern.is_some() || self.range != KeyRange::default()
+    }
+
+    /// Warns if no store had a keyspace of the selected name.
+    pub(super) fn warn_if_keyspace_is_unknown(&self, out: &mut Output) -> CliResult<()> {
+        let has_number = |name: &&String| name.parse::<Keyspace>().is_ok();
+        let name = self.keyspace.as_ref().filter(|name| !has_number(name));
+        if let Some(name) = name.filter(|_| !self.is_keyspace_known.get()) {
+            out.flush_stdout()?;
+            out.warn(format_args!(
+                "found no keyspace named {name}; for a file outside its store, give the number that the dump shows, like '#2'"
+            ));
+        }
+        Ok(())
+    }
+}

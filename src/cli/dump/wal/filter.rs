@@ -1,0 +1,325 @@
+//! Decides which records and operations of a WAL are shown. Corruption and gaps are always shown.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use super::keyspace_names::KeyspaceNames;
+use super::stats::OpStats;
+use super::window::LogWindow;
+use crate::cli::dump::selection::Selection;
+use crate::cli::{CliResult, Output};
+use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
+use crate::inspect::foreign::resolve::{Resolved, ResolvedItem, ResolvedOp};
+use crate::inspect::ingests::Ingest;
+use crate::inspect::selection::KeySelection;
+use crate::inspect::versions::KeyRange;
+use crate::inspect::wal::{LogFrame, LogItem, LogRecord};
+use crate::inspect::{Op, Period};
+use crate::{Keyspace, SeqNo};
+
+/// A kind of operation, for `--op` and `--stats`.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, strum::IntoStaticStr,
+)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum OpKind {
+    Put,
+    #[value(alias = "delete")]
+    Del,
+    #[value(alias = "del_range")]
+    DelRange,
+    Merge,
+    Ingest,
+}
+
+/// An operation of any engine.
+#[derive(Debug)]
+pub(super) struct LoggedOp<'a> {
+    pub(super) kind: OpKind,
+    pub(super) keyspace: Keyspace,
+    pub(super) key: &'a [u8],
+    /// The start and the exclusive end of a range delete. Without an end, it reaches the end of the
+    /// keyspace.
+    range: Option<(&'a [u8], Option<&'a [u8]>)>,
+    /// The size of the key and the value in bytes.
+    pub(super) size: u64,
+}
+
+impl<'a> LoggedOp<'a> {
+    fn of(op: &Op<'a>) -> LoggedOp<'a> {
+        let (keyspace, key) = Keyspace::split(op.key());
+        let (kind, range) = match *op {
+            Op::Put { .. } | Op::PutWith { .. } => (OpKind::Put, None),
+            Op::Delete { .. } => (OpKind::Del, None),
+            Op::DeleteRange { from, to } => {
+                (OpKind::DelRange, Some((key, Keyspace::split_end(from, to))))
+            }
+        };
+        LoggedOp { kind, keyspace, key, range, size: (key.len() + op.value().len()) as u64 }
+    }
+
+    fn of_foreign(resolved: &ResolvedOp<'a>) -> LoggedOp<'a> {
+        let ResolvedOp { op, keyspace, key, range_end, .. } = *resolved;
+        let kind = match op.kind {
+            ForeignKind::Deletion => OpKind::Del,
+            ForeignKind::RangeDeletion => OpKind::DelRange,
+            ForeignKind::Merge => OpKind::Merge,
+            _ => OpKind::Put,
+        };
+        let range = range_end.map_or((&[][..], None), |end| (key, Some(end)));
+        let range = (kind == OpKind::DelRange).then_some(range);
+        LoggedOp { kind, keyspace, key, range, size: (op.key.len() + op.value.len()) as u64 }
+    }
+
+    fn affects(&self, key: &[u8]) -> bool {
+        self.key == key
+            || self.range.is_some_and(|(from, to)| from <= key && to.is_none_or(|to| key < to))
+    }
+}
+
+/// Whether a frame is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shown {
+    No,
+    /// The frame is a batch that is shown if any of its operations is.
+    WithItsOps,
+    Yes,
+}
+
+/// Applies `--limit` and `--last` to the selected operations.
+#[derive(Debug, Default)]
+pub(super) struct Quota {
+    /// The number of selected operations to skip in each file.
+    pub(super) skips: HashMap<PathBuf, u64>,
+    /// The same number for the rest of the current file.
+    skip: u64,
+    /// The number of operations that may still be shown, if that is limited.
+    left: Option<u64>,
+    /// The number of operations that were selected, including the skipped ones.
+    pub(super) selected: u64,
+    /// Whether operations were skipped, and none was shown since.
+    pub(super) is_skipping: bool,
+}
+
+impl Quota {
+    /// Returns the name of a WAL in [`Quota::skips`]. A flush may rename the file meanwhile.
+    pub(super) fn name_of(path: &Path) -> PathBuf {
+        let is_retained = path.extension().is_some_and(|it| it == "old");
+        if is_retained { path.with_extension("") } else { path.to_owned() }
+    }
+
+    pub(super) fn limit(&mut self, count: u64) {
+        self.left = Some(self.left.map_or(count, |left| left.min(count)));
+    }
+
+    pub(super) fn is_used_up(&self) -> bool {
+        self.left == Some(0)
+    }
+
+    fn take(&mut self) -> bool {
+        self.selected += 1;
+        if let Some(skip) = self.skip.checked_sub(1) {
+            self.skip = skip;
+            return false;
+        }
+        self.is_skipping = false;
+        let is_free = !self.is_used_up();
+        self.left = self.left.map(|left| left.saturating_sub(1));
+        is_free
+    }
+}
+
+/// The conditions of the command line that an operation must meet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Criteria {
+    pub(super) window: LogWindow,
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) kinds: Vec<OpKind>,
+    pub(super) selection: Selection,
+}
+
+impl Criteria {
+    fn has_kind(&self, kind: OpKind) -> bool {
+        let includes = |it: &OpKind| *it == kind || (*it, kind) == (OpKind::Del, OpKind::DelRange);
+        self.kinds.is_empty() || self.kinds.iter().any(includes)
+    }
+}
+
+/// Selects the records and operations of WALs.
+#[derive(Debug, Default)]
+pub(super) struct RecordFilter {
+    pub(super) criteria: Criteria,
+    pub(super) quota: Quota,
+    pub(super) names: KeyspaceNames,
+    /// With `--stats`, the selected operations are counted here instead of being shown.
+    pub(super) stats: Option<OpStats>,
+    /// Whether the operations of a shown record are listed.
+    pub(super) with_ops: bool,
+    /// The number of batches shown.
+    pub(super) shown: u64,
+    /// Whether the last batch was in the window. It is `None` before the first batch.
+    is_in_window: Option<bool>,
+    /// Whether the current file has an unreadable region, which may have held a write time.
+    has_hole: bool,
+}
+
+impl RecordFilter {
+    pub(super) fn new(criteria: Criteria) -> RecordFilter {
+        let quota = Quota { left: criteria.selection.limit, ..Quota::default() };
+        RecordFilter { criteria, quota, ..RecordFilter::default() }
+    }
+
+    /// Whether anything but the window decides which operations are shown.
+    fn selects_ops(&self) -> bool {
+        let Criteria { key, kinds, selection, .. } = &self.criteria;
+        let is_counted = self.quota.left.is_some() || self.stats.is_some();
+        key.is_some() || !kinds.is_empty() || selection.is_given || is_counted
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.criteria.window != LogWindow::default() || self.selects_ops()
+    }
+
+    /// Returns the number of batches shown, or `None` if no filter is active.
+    pub(super) fn shown(&self) -> Option<u64> {
+        self.is_active().then_some(self.shown)
+    }
+
+    /// Warns if no file had the selected keyspace.
+    pub(super) fn warn_if_keyspace_is_unknown(&mut self, out: &mut Output) -> CliResult<()> {
+        // A WAL without operations has not looked the name up yet.
+        self.criteria.selection.keys(|name| self.names.number_of(name));
+        self.criteria.selection.warn_if_keyspace_is_unknown(out)
+    }
+
+    pub(super) fn begin_file(&mut self, path: &Path) {
+        self.has_hole = false;
+        self.quota.skip = self.quota.skips.get(&Quota::name_of(path)).copied().unwrap_or(0);
+    }
+
+    /// Takes note of an item of a BeachDB WAL, and returns whether it is shown.
+    pub(super) fn item(&mut self, item: &LogItem<'_>) -> Shown {
+        match item {
+            LogItem::Header(header) => {
+                self.names.begin_file(header);
+                self.begin_file(&header.path);
+            }
+            LogItem::Hole(_) => self.has_hole = true,
+            LogItem::Unused { .. } => {}
+            LogItem::Frame(frame) => {
+                let shown = self.frame(frame);
+                return if frame.finding.is_some() { Shown::Yes } else { shown };
+            }
+        }
+        Shown::Yes
+    }
+
+    fn frame(&mut self, frame: &LogFrame<'_>) -> Shown {
+        let window = self.criteria.window;
+        let is_in_window = match &frame.content {
+            LogRecord::Batch(payload, count) => {
+                frame.content.ops().for_each(|(_, op)| self.names.learn(op));
+                let last = SeqNo((payload.first.0 + count).saturating_sub(1));
+                let is_in_window = match frame.written {
+                    // The time is lost, so the batch may be from any time.
+                    None if self.has_hole => window.overlaps_seqnos(payload.first, last),
+                    written => window.overlaps(payload.first, last, written),
+                };
+                self.is_in_window = Some(is_in_window);
+                if is_in_window && self.selects_ops() {
+                    return Shown::WithItsOps;
+                }
+                is_in_window
+            }
+            LogRecord::Time(mark) => {
+                window.overlaps(mark.first, mark.first, Some(Period::of_mark(mark.time_ms)))
+            }
+            LogRecord::Gap(_) => {
+                self.has_hole = true;
+                return Shown::Yes;
+            }
+            _ => self.is_in_window.unwrap_or(window.from_seq.is_none() && window.since.is_none()),
+        };
+        if is_in_window && !self.selects_ops() { Shown::Yes } else { Shown::No }
+    }
+
+    /// Whether to show an operation of a batch that passed [`RecordFilter::item`].
+    pub(super) fn takes_op(&mut self, seqno: SeqNo, op: &Op<'_>) -> bool {
+        if !self.criteria.window.overlaps_seqnos(seqno, seqno) {
+            return false;
+        }
+        let op = LoggedOp::of(op);
+        let keyspace = self.criteria.selection.keys(|name| self.names.number_of(name)).keyspace;
+        let has_key = self.criteria.key.as_ref().is_none_or(|key| op.affects(key));
+        has_key && self.accepts(&op, keyspace) && self.take(&op, |it| it.names.name(op.keyspace))
+    }
+
+    /// Returns whether an item of a foreign batch meets the criteria apart from the window, and
+    /// whether it is shown.
+    pub(super) fn takes_foreign(
+        &mut self,
+        item: &ResolvedItem<'_>,
+        state: Option<&ForeignState>,
+    ) -> (bool, bool) {
+        let is_in_window = self.criteria.window.overlaps_seqnos(item.place.0, item.place.1);
+        let resolved = match &item.content {
+            Resolved::Op(resolved) => resolved,
+            Resolved::Marker { is_selected, .. } => {
+                let is_counted = self.stats.is_some() || self.quota.is_skipping;
+                let is_shown = !self.selects_ops() || *is_selected && !is_counted;
+                return (*is_selected, is_in_window && is_shown && !self.quota.is_used_up());
+            }
+        };
+        let op = LoggedOp::of_foreign(resolved);
+        let has_key = |key: &Vec<u8>| op.affects(key) || resolved.op.key == key;
+        let is_selected = self.criteria.key.as_ref().is_none_or(has_key)
+            && self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
+        (is_selected, is_selected && is_in_window && self.take(&op, |_| family_name(resolved)))
+    }
+
+    /// Whether to show an ingest. It does not count towards the quota.
+    pub(super) fn takes_ingest(&mut self, ingest: &Ingest) -> bool {
+        let Criteria { window, key, selection, .. } = &self.criteria;
+        let keys = selection.keys(|name| self.names.number_of(name));
+        let range = key.as_deref().map(KeyRange::key);
+        let of_key = range.as_ref().map(|range| KeySelection { range, ..keys });
+        let written = Period { from_ms: ingest.time_ms, to_ms: ingest.time_ms };
+        let is_selected = self.criteria.has_kind(OpKind::Ingest)
+            && window.overlaps(ingest.seqno, ingest.seqno, Some(written))
+            && ingest
+                .tables
+                .iter()
+                .any(|it| keys.touches(it) && of_key.is_none_or(|key| key.touches(it)));
+        let is_cut = selection.limit.is_some() && self.quota.is_used_up();
+        is_selected && !is_cut && !self.quota.is_skipping
+    }
+
+    /// Whether an operation has a selected kind and key. `keyspace` is the selected keyspace.
+    fn accepts(&self, op: &LoggedOp<'_>, keyspace: Option<Keyspace>) -> bool {
+        let selection = &self.criteria.selection;
+        self.criteria.has_kind(op.kind)
+            && keyspace.is_none_or(|keyspace| keyspace == op.keyspace)
+            && match op.range {
+                Some((from, to)) => selection.overlaps(from, to),
+                None => selection.has_key(op.key),
+            }
+    }
+
+    /// Counts a selected operation, and returns whether it is shown.
+    fn take(&mut self, op: &LoggedOp<'_>, name: impl FnOnce(&mut Self) -> Option<String>) -> bool {
+        if !self.quota.take() {
+            return false;
+        }
+        let Some(mut stats) = self.stats.take() else { return true };
+        stats.add(op, || name(self));
+        self.stats = Some(stats);
+        false
+    }
+}
+
+/// Returns the name of an operation's column family, or `None` for the default family.
+pub(super) fn family_name(resolved: &ResolvedOp<'_>) -> Option<String> {
+    let number = resolved.op.family;
+    let name = || resolved.family.map_or_else(|| format!("family {number}"), |it| it.name.clone());
+    (number > 0).then(name)
+}

@@ -1,0 +1,111 @@
+//! `beach-walDump --last N`: counts the selected operations first, so that the dump can skip the
+//! earlier ones without holding any in memory.
+
+use std::path::{Path, PathBuf};
+
+use super::filter::{Quota, RecordFilter, Shown};
+use crate::inspect::foreign::journal::{ForeignBatch, ForeignJournals};
+use crate::inspect::foreign::records::ForeignPart;
+use crate::inspect::foreign::resolve::{LogResolver, OpenTransactions};
+use crate::inspect::frames::FileExpectation;
+use crate::inspect::live_files;
+use crate::inspect::log_history::old_logs;
+use crate::inspect::view::StoreView;
+use crate::inspect::wal::{LogItem, read_log};
+use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, File, Vfs};
+use crate::{Error, Result};
+
+/// Makes the filter show only the last `count` operations that it selects. Returns the number of
+/// selected operations in each file.
+pub(super) fn keep_last(
+    filter: &mut RecordFilter,
+    paths: &[PathBuf],
+    count: u64,
+) -> Vec<(PathBuf, u64)> {
+    let mut criteria = filter.criteria.clone();
+    criteria.selection.limit = None;
+    let mut counter = Counter { filter: RecordFilter::new(criteria), files: Vec::new() };
+    for path in paths {
+        // The dump meets the same error, and reports it.
+        let _ = counter.path(path);
+    }
+    let mut surplus = counter.filter.quota.selected.saturating_sub(count);
+    filter.quota.is_skipping = surplus > 0;
+    filter.quota.limit(count);
+    for (name, selected) in &counter.files {
+        let skip = surplus.min(*selected);
+        filter.quota.skips.insert(name.clone(), skip);
+        surplus -= skip;
+    }
+    counter.files
+}
+
+struct Counter {
+    filter: RecordFilter,
+    files: Vec<(PathBuf, u64)>,
+}
+
+impl Counter {
+    fn path(&mut self, path: &Path) -> Result<()> {
+        if let Some(store) = ForeignJournals::of(&OsVfs, path)? {
+            return self.foreign(&store);
+        }
+        if !live_files::is_dir(&OsVfs, path) {
+            return self.native(&*OsVfs.open(path, Access::Read)?, &FileExpectation::default());
+        }
+        let view = StoreView::take(&OsVfs, path)?;
+        let logs = old_logs(&OsVfs, &view)?;
+        logs.iter().chain(&view.logs).try_for_each(|log| self.native(&*log.file, &log.expect))
+    }
+
+    /// Counts the operations that `read` passes to the filter.
+    fn file(
+        &mut self,
+        path: &Path,
+        read: impl FnOnce(&mut RecordFilter) -> Result<()>,
+    ) -> Result<()> {
+        let before = self.filter.quota.selected;
+        let result = read(&mut self.filter);
+        self.files.push((Quota::name_of(path), self.filter.quota.selected - before));
+        result
+    }
+
+    fn native(&mut self, file: &dyn File, expect: &FileExpectation) -> Result<()> {
+        self.file(file.path(), |filter| {
+            let read = read_log::<Error>(file, expect, &mut |item| {
+                if let (Shown::Yes | Shown::WithItsOps, LogItem::Frame(frame)) =
+                    (filter.item(&item), &item)
+                {
+                    frame.content.ops().for_each(|(seqno, op)| _ = filter.takes_op(seqno, &op));
+                }
+                Ok(())
+            });
+            read.map(drop)
+        })
+    }
+
+    fn foreign(&mut self, store: &ForeignJournals) -> Result<()> {
+        let state = store.state.as_ref();
+        let mut open = OpenTransactions::default();
+        for journal in store.files.iter().filter(|it| it.source.is_log) {
+            let file = &*journal.file;
+            let mut resolver = LogResolver::new(journal, state, &mut open);
+            self.file(file.path(), |filter| {
+                journal.source.walk::<Error>(file, file.size()?, &mut |part| match part {
+                    ForeignPart::Record(record) => {
+                        let batch = journal.decode(|it| ForeignBatch::decode(it, record.bytes))?;
+                        let Some(batch) = batch else { return Ok(()) };
+                        resolver.batch(batch, &mut |item| Ok(filter.takes_foreign(&item, state).0))
+                    }
+                    ForeignPart::Remark(role, record) => {
+                        resolver.control_record(role, record.bytes);
+                        Ok(())
+                    }
+                    _ => Ok(()),
+                })
+            })?;
+        }
+        Ok(())
+    }
+}

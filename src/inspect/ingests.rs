@@ -1,0 +1,56 @@
+//! The ingests of a store. An ingest bypasses the WAL, so only the manifest records it.
+
+use std::path::Path;
+
+use super::manifest::history::{HistoryEvent, ManifestHistory};
+use crate::error::{Error, Result};
+use crate::format::edit::Reason;
+use crate::format::key::InternalKey;
+use crate::format::table::TableMeta;
+use crate::types::SeqNo;
+use crate::vfs::Vfs;
+
+/// An ingest, such as a sorted bulk load.
+#[derive(Clone, Debug)]
+pub(crate) struct Ingest {
+    pub(crate) time_ms: u64,
+    /// The sequence number of all its entries.
+    pub(crate) seqno: SeqNo,
+    pub(crate) smallest: InternalKey,
+    pub(crate) largest: InternalKey,
+    pub(crate) tables: Vec<TableMeta>,
+    /// Whether later writes were flushed, so that the ingest is older than the live WALs.
+    pub(crate) is_old: bool,
+}
+
+impl Ingest {
+    fn of(time_ms: u64, tables: Vec<TableMeta>) -> Option<Ingest> {
+        let seqno = tables.iter().map(|it| it.max_seqno).max()?;
+        let smallest = tables.iter().map(|it| &it.smallest).min_by_key(|it| &it.user)?.clone();
+        let largest = tables.iter().map(|it| &it.largest).max_by_key(|it| &it.user)?.clone();
+        Some(Ingest { time_ms, seqno, smallest, largest, tables, is_old: false })
+    }
+
+    /// Adds up a number over the SSTables.
+    pub(crate) fn sum(&self, number: fn(&TableMeta) -> u64) -> u64 {
+        self.tables.iter().map(number).fold(0, u64::saturating_add)
+    }
+}
+
+/// Returns the ingests that the store's manifests still record, oldest first.
+pub(crate) fn ingests(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Ingest>> {
+    let mut ingests = Vec::new();
+    let mut flushed = SeqNo::ZERO;
+    ManifestHistory::of_store(vfs, dir)?.read::<Error>(&mut |event| {
+        let HistoryEvent::Edit(applied) = event else { return Ok(()) };
+        if applied.edit.reason == Reason::Ingest {
+            let tables = applied.edit.tables_added.iter().map(|(_, table)| table.clone());
+            ingests.extend(Ingest::of(applied.edit.time_ms, tables.collect()));
+        } else {
+            flushed = flushed.max(applied.edit.last_seqno.unwrap_or_default());
+        }
+        Ok(())
+    })?;
+    ingests.iter_mut().for_each(|it: &mut Ingest| it.is_old = it.seqno < flushed);
+    Ok(ingests)
+}

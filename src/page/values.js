@@ -1,0 +1,77 @@
+// The panel for a key's value, and the address that opens it.
+
+import {bytes, count, html, inKeyspace, keyspaceName, name, partsOf, percentEncoded} from './words.js';
+
+/**
+ * @typedef {object} ShownValue
+ * @property {string} text The value as text, or its beginning.
+ * @property {boolean} isWhole
+ * @property {number | null} size The size in bytes, if it is known.
+ * @property {number | null} expiresMs The expiry time, if the key has a TTL.
+ */
+
+/**
+ * Returns the fragment of the address that shows a key's value.
+ * @param {string} key
+ */
+export function linkTo(key) {
+  const parts = partsOf(key);
+  const keyspace = parts.keyspace === null ? '' : `in=${encodeURIComponent(keyspaceName(parts.keyspace))}&`;
+  return `#${keyspace}key=${percentEncoded(parts.bytes).replace(/%2f/g, '/').replace(/%3a/g, ':')}`;
+}
+
+/**
+ * Returns the key that the fragment of an address names, or null.
+ * @param {string} fragment
+ */
+export function linkedKey(fragment) {
+  const match = /^#(?:in=([^&]*)&)?key=(.*)$/.exec(fragment);
+  if (!match) return null;
+  const key = match[2].replace(/%([0-9a-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
+  return inKeyspace(new URLSearchParams(`in=${match[1] ?? 'default'}`).get('in'), key);
+}
+
+/**
+ * Indents a JSON object or array. Numbers and strings keep their spelling, and any other text stays as it is.
+ * @param {string} text
+ */
+export function indentedJson(text) {
+  try {
+    if (typeof JSON.parse(text) !== 'object') return text;
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  const newLine = () => `\n${'  '.repeat(Math.min(depth, 20))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|[{[]\s*[}\]]|\s+|[{}[\],:]/g, (token) => {
+    if (token[0] === '"') return token;
+    if (token.length > 1 || !token.trim()) return token.replace(/\s/g, '');
+    if (token === '{' || token === '[') depth++;
+    if (token === '}' || token === ']') depth--;
+    return token === ':' ? ': ' : token === '}' || token === ']' ? newLine() + token : token + newLine();
+  });
+}
+
+/**
+ * Describes the time that is left until a key expires.
+ * @param {number | null} expiresMs
+ */
+function ttlText(expiresMs) {
+  if (expiresMs === null) return 'none';
+  const seconds = Math.max(0, Math.round((expiresMs - Date.now()) / 1000));
+  /** @type {[number, string][]} */
+  const units = [[86400, 'day'], [3600, 'hour'], [60, 'minute']];
+  const [length, unit] = units.find(([it]) => seconds >= 2 * it) ?? [1, 'second'];
+  const end = new Date(expiresMs);
+  return `${count(Math.round(seconds / length), unit)}${Number.isNaN(+end) ? '' : `, until ${end.toISOString().replace(/T(.*)\..*/, ' $1 UTC')}`}`;
+}
+
+/**
+ * Returns the panel for a key's value.
+ * @param {{key: string, value: ShownValue}} shown
+ */
+export function valuePage({key, value: {text, isWhole, size, expiresMs}}) {
+  const exact = size !== null && size >= 1024 && ` (${count(size, 'byte')})`;
+  return html`<h2>${name(key)}</h2><dl>${size !== null && html`<dt>size</dt><dd>${bytes(size)}${exact}</dd>`}<dt>TTL</dt><dd>${ttlText(expiresMs)}</dd></dl>
+    <p class="value">${isWhole ? indentedJson(text) : `${text} …`}</p><p><a href="${linkTo(key)}">Link to this key</a></p>`;
+}
