@@ -117,7 +117,7 @@ function words(p, view) {
   if (p.slim) return;
   const side = (id, x, y, content) => put(one(id), `transform:translate(${x}px,${y}px)`, 'side', content);
   if (!p.s.down) {
-    if (view.canAsk && keys.length) side('ask', 250, 5, html`click to get`);
+    if (view.canAsk && keys.length) side('ask', 250, 5, html`click to ${keys[0].key === undefined ? 'list' : 'get'}`);
     side('above', p.left, p.water - 19, html`<b>Memory</b> is gone when the process dies`);
     side('below', p.left, p.water + 4, html`<b>Disk</b> stays`);
   }

@@ -128,7 +128,7 @@ impl<'a> LogResolver<'a> {
         let time = self.timestamp_sizes.get(&op.family).copied().unwrap_or(0);
         let [key, end] = [op.key, op.value].map(|key| &key[..key.len().saturating_sub(time)]);
         let is_bytewise_range = op.kind == ForeignKind::RangeDeletion
-            && key <= end
+            && key < end
             && KeyOrder::of(family.and_then(|it| it.comparator.as_deref())) == KeyOrder::Bytes;
         let is_old = self.state.is_some_and(|state| {
             family.is_none_or(|it| {

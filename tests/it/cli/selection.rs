@@ -265,6 +265,11 @@ fn the_files_of_another_engine_have_the_same_selection() {
             );
         }
     }
+    // This WAL was written before its column family had timestamps.
+    for options in ["--ops", "--prefix customer:00003"] {
+        let ops = objects(&dir, &format!("beach-walDump --old {options} timestamps-on-wal"), "op");
+        assert!(ops.iter().any(|op| op["kind"] == "del_range"), "{options}");
+    }
     assert_eq!(seqnos(&objects(&dir, "beach-walDump --last 2 base", "op")), [436, 437]);
     assert_valid("wal-foreign", run(&dir, "beach-walDump --stats --json base").expect(0).text());
     let edits = objects(&dir, "beach-manifest --in blobs base", "edit");

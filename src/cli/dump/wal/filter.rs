@@ -38,6 +38,8 @@ pub(super) struct LoggedOp<'a> {
     pub(super) kind: OpKind,
     pub(super) keyspace: Keyspace,
     pub(super) key: &'a [u8],
+    /// The key including what may be its timestamp. A WAL can predate its family's timestamps.
+    whole_key: &'a [u8],
     /// The start and the exclusive end of a range delete. Without an end, it reaches the end of the
     /// keyspace.
     range: Option<(&'a [u8], Option<&'a [u8]>)>,
@@ -55,7 +57,14 @@ impl<'a> LoggedOp<'a> {
                 (OpKind::DelRange, Some((key, Keyspace::split_end(from, to))))
             }
         };
-        LoggedOp { kind, keyspace, key, range, size: (key.len() + op.value().len()) as u64 }
+        LoggedOp {
+            kind,
+            keyspace,
+            key,
+            whole_key: key,
+            range,
+            size: (key.len() + op.value().len()) as u64,
+        }
     }
 
     fn of_foreign(resolved: &ResolvedOp<'a>) -> LoggedOp<'a> {
@@ -68,11 +77,18 @@ impl<'a> LoggedOp<'a> {
         };
         let range = range_end.map_or((&[][..], None), |end| (key, Some(end)));
         let range = (kind == OpKind::DelRange).then_some(range);
-        LoggedOp { kind, keyspace, key, range, size: (op.key.len() + op.value.len()) as u64 }
+        LoggedOp {
+            kind,
+            keyspace,
+            key,
+            whole_key: op.key,
+            range,
+            size: (op.key.len() + op.value.len()) as u64,
+        }
     }
 
     fn affects(&self, key: &[u8]) -> bool {
-        self.key == key
+        [self.key, self.whole_key].contains(&key)
             || self.range.is_some_and(|(from, to)| from <= key && to.is_none_or(|to| key < to))
     }
 }
@@ -271,7 +287,7 @@ impl RecordFilter {
             }
         };
         let op = LoggedOp::of_foreign(resolved);
-        let has_key = |key: &Vec<u8>| op.affects(key) || resolved.op.key == key;
+        let has_key = |key: &Vec<u8>| op.affects(key);
         let is_selected = self.criteria.key.as_ref().is_none_or(has_key)
             && self.accepts(&op, self.criteria.selection.foreign_keys(state).keyspace);
         (is_selected, is_selected && is_in_window && self.take(&op, |_| family_name(resolved)))
@@ -300,8 +316,9 @@ impl RecordFilter {
         self.criteria.has_kind(op.kind)
             && keyspace.is_none_or(|keyspace| keyspace == op.keyspace)
             && match op.range {
+                _ if !selection.selects_keys() => true,
                 Some((from, to)) => selection.overlaps(from, to),
-                None => selection.has_key(op.key),
+                None => selection.has_key(op.key) || selection.has_key(op.whole_key),
             }
     }
 
