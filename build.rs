@@ -11,7 +11,7 @@ use std::process::Command;
 /// The linker script that places the functions of a short command next to each other.
 const FUNCTION_ORDER: &str = "src/bin/startup.ld";
 
-/// The trial program unwinds, because both groups of arguments could break that.
+/// The trial program unwinds, because some of the arguments could break that.
 const TRIAL: &str = "fn main() { assert!(std::panic::catch_unwind(|| panic!()).is_err()) }";
 
 fn main() {
@@ -27,15 +27,26 @@ fn main() {
     let function_order = format!("-T{}", script.display());
     // This links the unwinder into the program, so that it does not load libgcc_s.
     let static_unwinder = ["-Wl,--whole-archive", "-lgcc_eh", "-Wl,--no-whole-archive"];
-    for arguments in [&[function_order.as_str()][..], &static_unwinder] {
-        if try_linking(arguments).is_some() {
-            arguments.iter().for_each(|it| println!("cargo::rustc-link-arg-bin=beach={it}"));
-        }
+    // This shrinks the table of relocations from 500 KiB to 5. It needs glibc 2.36.
+    let packed_relocations = ["-Wl,-z,pack-relative-relocs"];
+    // GNU ld would take many minutes to match the script's patterns.
+    let is_from_lld = |program: &Vec<u8>| program.windows(11).any(|it| it == b"Linker: LLD");
+    if try_linking(&[]).as_ref().is_some_and(is_from_lld) {
+        use_if_they_work(&[&function_order]);
+    }
+    use_if_they_work(&static_unwinder);
+    use_if_they_work(&packed_relocations);
+}
+
+fn use_if_they_work(arguments: &[&str]) {
+    if try_linking(arguments).is_some() {
+        arguments.iter().for_each(|it| println!("cargo::rustc-link-arg-bin=beach={it}"));
     }
 }
 
-/// Builds and runs the trial program with these linker arguments. Returns `None` if either fails.
-fn try_linking(arguments: &[&str]) -> Option<()> {
+/// Builds and runs the trial program with these linker arguments, and returns the program's bytes.
+/// Returns `None` if either step fails.
+fn try_linking(arguments: &[&str]) -> Option<Vec<u8>> {
     let program = PathBuf::from(env::var_os("OUT_DIR")?).join("trial");
     let source = program.with_extension("rs");
     fs::write(&source, TRIAL).ok()?;
@@ -46,5 +57,6 @@ fn try_linking(arguments: &[&str]) -> Option<()> {
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
     rustc.args(arguments.iter().map(|argument| format!("-Clink-arg={argument}")));
     let succeeds = |command: &mut Command| command.output().is_ok_and(|it| it.status.success());
-    (succeeds(&mut rustc) && succeeds(&mut Command::new(program))).then_some(())
+    let works = succeeds(&mut rustc) && succeeds(&mut Command::new(&program));
+    fs::read(program).ok().filter(|_| works)
 }

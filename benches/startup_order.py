@@ -3,7 +3,8 @@
 
 usage: benches/startup_order.py
 
-Needs `cargo build --release` (or the program in BEACH), and Valgrind. An outdated list is harmless: the linker skips the
+Needs Valgrind, and `cargo build --release` with the flags of .cargo/config.toml (or that program in BEACH).
+An outdated list is harmless: the linker skips the
 names that no longer exist, and a function that is missing only costs a page fault.
 """
 
@@ -29,37 +30,43 @@ def functions(store: Path, command: list[str]) -> set[str]:
     profile = store.parent / "profile"
     options = ["--tool=callgrind", "--demangle=no", "--compress-strings=no", f"--callgrind-out-file={profile}"]
     subprocess.run(["valgrind", "-q", *options, BEACH, "--db", str(store), *command], check=True, stdout=subprocess.DEVNULL)
-    return set(re.findall(r"^fn=((?:_ZN|_R)[^'\n]+|main$)", profile.read_text(), re.MULTILINE))
+    return set(re.findall(r"^fn=(_R[^'\n]+|main$)", profile.read_text(), re.MULTILINE))
 
 
 def pattern(symbol: str) -> str:
-    """Replaces the parts of a symbol that differ from build to build."""
+    """Replaces the parts of a symbol that differ from build to build: hashes and back references."""
     symbol = re.sub(r"\.llvm\.\d+$", "", symbol)
-    if symbol.startswith("_ZN"):
-        return re.sub(r"17h[0-9a-f]{16}E.*", "17h*", symbol)
-    return re.sub(r"Cs[0-9A-Za-z]+_|B[0-9A-Za-z]*_", "*", symbol) + ("*" if symbol != "main" else "")
+    return re.sub(r"(?:Cs[0-9A-Za-z]+_|B[0-9A-Za-z]{0,3}_)+", "*", symbol).rstrip("*") + ("*" if symbol != "main" else "")
 
 
-def profile_all(store: Path) -> set[str]:
+def profile_all(store: Path) -> list[set[str]]:
+    """Returns the functions of each command, alone and beside a server."""
     rows = "".join(f"tenant/acme/orders/{number * 7919 % 100_000:08}\tstatus=paid;total={number}\n" for number in range(100_000))
     subprocess.run([BEACH, "-q", "--db", str(store), "load"], input=rows.encode(), check=True)
     # The second round finds a write in the WAL.
-    symbols = {symbol for command in COMMANDS * 2 for symbol in functions(store, command)}
+    first, second = ([functions(store, command) for command in COMMANDS] for _ in range(2))
     serve = [BEACH, "-q", "--db", str(store), "serve", "--listen", "127.0.0.1:0"]
     with subprocess.Popen(serve, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
         while server.poll() is None and not any(path.is_socket() for path in store.iterdir()):
             time.sleep(0.05)
         try:
-            return symbols.union(*(functions(store, command) for command in COMMANDS))
+            return [*map(set.union, first, second), *(functions(store, command) for command in COMMANDS)]
         finally:
             server.send_signal(signal.SIGTERM)
 
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
-        patterns = sorted({pattern(symbol) for symbol in profile_all(Path(directory) / "store")})
-    lines = "".join(f"    .text*.{first} .text*.{second}\n" for first, second in zip(patterns[::2], [*patterns[1::2], "main"]))
-    script = f"{HEADER}SECTIONS {{\n  .text.startup : {{ *(\n{lines}  ) }}\n}} INSERT BEFORE .text;\n"
+        profiles = profile_all(Path(directory) / "store")
+    # Each command's own functions form a group, so that a get touches only the first group.
+    placed: set[str] = set()
+    groups = ""
+    for symbols in profiles:
+        patterns = sorted({pattern(symbol) for symbol in symbols} - placed)
+        placed.update(patterns)
+        lines = (" ".join(f".text*.{it}" for it in patterns[start : start + 2]) for start in range(0, len(patterns), 2))
+        groups += "    *(\n" + "".join(f"      {line}\n" for line in lines) + "    )\n" if patterns else ""
+    script = f"{HEADER}SECTIONS {{\n  .text.startup : {{\n{groups}  }}\n}} INSERT BEFORE .text;\n"
     (ROOT / "src/bin/startup.ld").write_text(script)
 
 

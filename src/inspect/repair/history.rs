@@ -32,9 +32,12 @@ pub(super) struct EditHistory {
     pub(super) has_lost_compaction: bool,
     /// All operations up to this sequence number are in SSTables.
     pub(super) last_seqno: SeqNo,
-    /// WALs up to this number are not needed.
+    /// WALs up to this number are not needed, unless they are in `logs_kept`.
     pub(super) logs_dropped_upto: FileNumber,
     logs_dropped: BTreeSet<FileNumber>,
+    /// The WALs that were live after the last readable edit. An empty WAL can be dropped before an
+    /// older one, and the next manifest's first edit then lists a live WAL below its `logs_dropped_upto`.
+    logs_kept: BTreeSet<FileNumber>,
     /// The end offsets of WALs, as determined by recovery.
     pub(super) log_ends: BTreeMap<FileNumber, u64>,
     pub(super) counters: Counters,
@@ -69,7 +72,8 @@ impl EditHistory {
 
     /// Whether all operations in this WAL have been flushed.
     pub(super) fn is_dropped(&self, log: FileNumber) -> bool {
-        log <= self.logs_dropped_upto || self.logs_dropped.contains(&log)
+        log <= self.logs_dropped_upto && !self.logs_kept.contains(&log)
+            || self.logs_dropped.contains(&log)
     }
 
     fn manifest(&mut self, vfs: &dyn Vfs, path: &Path) -> Result<()> {
@@ -107,6 +111,7 @@ impl EditHistory {
         if edit.store.is_some() {
             self.store = self.store.or(edit.store.as_ref().map(|store| store.id));
             self.alive.clear();
+            self.logs_kept.clear();
         }
         for (_, number) in &edit.tables_removed {
             self.has_lost_compaction |=
@@ -121,6 +126,8 @@ impl EditHistory {
         self.logs_dropped.extend(&edit.logs_dropped);
         let upto = edit.logs_dropped_upto.unwrap_or_default();
         self.logs_dropped_upto = self.logs_dropped_upto.max(upto);
+        self.logs_kept.retain(|log| *log > upto);
+        self.logs_kept.extend(edit.logs_added.iter().map(|log| log.number));
         self.counters = edit.counters.unwrap_or(self.counters);
     }
 }

@@ -361,6 +361,14 @@ mod tests {
     use super::*;
     use crate::support::by_tier;
 
+    /// In this history, an empty WAL is dropped while an older WAL with unflushed writes stays live.
+    #[test]
+    fn a_repair_replays_a_live_wal_that_is_older_than_a_dropped_one() {
+        if let Err(violation) = sweep_with_fills(&TestCase::churning(291)) {
+            panic!("{violation:#?}");
+        }
+    }
+
     /// For several histories, no repair hides a loss or restores deleted data, and every kind of
     /// result occurs.
     #[test]
