@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::admin;
 use crate::cli::args::LoadArgs;
 use crate::cli::bulk::{DumpReader, InputError, Operation, Record, check_sizes};
 use crate::cli::input;
@@ -50,8 +51,13 @@ pub(super) fn load(args: &Args, options: &LoadArgs, out: &mut Output) -> CliResu
         // Write without fsync: closing the store syncs all batches at once, even after an error.
         let mut writer = Executor::new(args, Durability::Buffered)?;
         let ended = loader.write_batches(&mut writer, out);
+        let dir = args.store.dir()?;
+        let compacted = match store::kept(dir).filter(|_| ended.is_ok() && !options.no_sync) {
+            Some(db) => admin::finish_after_load(&db, dir, &loader.signals, out),
+            None => Ok(()),
+        };
         let closed = writer.close(ended.is_err(), options.no_sync, out);
-        (ended, closed)
+        (ended, compacted.and(closed))
     };
     let Loader { loaded: records, skipped, reader, progress, signals, .. } = loader;
     drop(progress);

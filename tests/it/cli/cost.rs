@@ -126,3 +126,26 @@ fn a_producer_that_pauses_often_does_not_reopen_the_store_each_time() {
     });
     applying.wait().expect(0);
 }
+
+/// The store starts with more compaction debt than closing works off.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_large_load_leaves_few_sstables_for_a_read_to_search() -> beachdb::Result<()> {
+    let place = TestDir::new();
+    let noise = |number: u64| format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let value = |number: u64| (0..64).map(|part| noise(number * 64 + part)).collect::<String>();
+    let never_compacts = beachdb::Strategy::Fifo { size_max: u64::MAX };
+    let db = beachdb::Options::new().strategy(never_compacts).open(place.db())?;
+    for table in 0..8 {
+        let mut batch = beachdb::WriteBatch::new();
+        (0..6000).map(|it| it * 8 + table).for_each(|it| _ = batch.put(noise(it), value(it)));
+        db.write(batch, beachdb::Durability::Buffered)?;
+        db.flush()?;
+    }
+    db.close()?;
+    let lines: String = (0..24_000).map(|it| format!("{}\t{}\n", noise(it), value(it))).collect();
+    place.feed(&["load"], lines).expect(0);
+    let stats = beachdb::Db::open_read_only(place.db())?.stats();
+    assert!(stats.debt_bytes == 0 && stats.read_amplification <= 3, "{stats:?}");
+    Ok(())
+}

@@ -1,5 +1,6 @@
 //! `compact`: compacts a range of keys and reports the result.
 
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use crate::cli::{
 };
 use crate::cli::{range, store};
 use crate::inspect::versions::KeyRange;
+use crate::vfs::Vfs;
+use crate::vfs::os::OsVfs;
 use crate::{Db, Error, LevelStats};
 
 /// How often the progress bar is updated and signals are checked.
@@ -42,7 +45,8 @@ pub(in crate::cli::commands) fn compact(
     let shutdown = ShutdownGuard::begin();
     let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
     if !range::is_empty(&range) {
-        run(&db, &range, &shutdown, out)?;
+        let work = || db.compact(range::bounds(&range));
+        run(&db, estimated_input_bytes(&db, &range), &work, &shutdown, out)?;
     }
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
     store::close(db, false)?;
@@ -75,14 +79,45 @@ fn compact_via_server(args: &Args, range: &KeyRange, out: &mut Output) -> CliRes
     print(&before, &after, flushed, counters, out).map(|()| Status::Done)
 }
 
-/// Compacts in a separate thread while this one shows progress and checks for signals.
-fn run(db: &Db, range: &KeyRange, shutdown: &ShutdownGuard, out: &Output) -> CliResult<()> {
-    let mut progress = out.bytes_bar("compact", Some(estimated_input_bytes(db, range)));
+/// Finishes the compactions that a large load has made necessary. The processes of a script end too
+/// soon to run them, so each later read would have to search many SSTables.
+pub(in crate::cli::commands) fn finish_after_load(
+    db: &Db,
+    dir: &Path,
+    shutdown: &ShutdownGuard,
+    out: &Output,
+) -> CliResult<()> {
+    const LOADED_MIN: u64 = 4 << 20;
+    const RUNS_MAX: u64 = 3;
+
+    let stats = db.stats();
+    let loaded = stats.flushes * stats.memory.memtable_size + stats.memtable_bytes;
+    let work = stats.debt_bytes + stats.memtable_bytes;
+    // The wait stays in proportion to the load, and a lack of space must not fail a complete load.
+    let is_affordable =
+        work <= 4 * loaded && OsVfs.space(dir).is_none_or(|(free, _)| free >= 4 * work);
+    if loaded < LOADED_MIN || stats.read_amplification <= RUNS_MAX || !is_affordable {
+        return Ok(());
+    }
+    db.sync()?;
+    let finish = || db.flush().and_then(|()| db.wait_for_compactions());
+    run(db, stats.compacted_bytes_in + work, &finish, shutdown, out)
+}
+
+/// Runs `work` in a separate thread while this one shows progress and checks for signals.
+fn run(
+    db: &Db,
+    input_bytes: u64,
+    work: &(dyn Fn() -> crate::Result<()> + Sync),
+    shutdown: &ShutdownGuard,
+    out: &Output,
+) -> CliResult<()> {
+    let mut progress = out.bytes_bar("compact", Some(input_bytes));
     let (sender, ended) = mpsc::channel();
     let done = std::thread::scope(|scope| {
         scope.spawn(move || {
             // Cannot fail: the receiver waits for this message.
-            let _ = sender.send(db.compact(range::bounds(range)));
+            let _ = sender.send(work());
         });
         loop {
             match ended.recv_timeout(TICK) {
