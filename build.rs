@@ -2,6 +2,7 @@
 //! command, so its page faults and shared libraries take more time than its work.
 //!
 //! Linkers differ, so each group of arguments is used only if a trial program works with it.
+#![allow(clippy::disallowed_methods, reason = "the trial program is not part of a store")]
 
 use std::env;
 use std::fs;
