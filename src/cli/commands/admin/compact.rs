@@ -45,8 +45,9 @@ pub(in crate::cli::commands) fn compact(
     let shutdown = ShutdownGuard::begin();
     let (before, flushed) = (lsm::total(&db.tables()), db.stats().memtable_entries);
     if !range::is_empty(&range) {
+        let db: &Db = &db;
         let work = || db.compact(range::bounds(&range));
-        run(&db, estimated_input_bytes(&db, &range), &work, &shutdown, out)?;
+        run(db, estimated_input_bytes(db, &range), &work, &shutdown, out)?;
     }
     let (after, stats) = (lsm::total(&db.tables()), db.stats());
     store::close(db, false)?;
