@@ -159,7 +159,7 @@ fn outcome(step: &TraceStep) -> String {
             format!("tombstone #{seqno}")
         }
         TraceOutcome::Found { seqno, value_size, .. } => {
-            format!("value #{seqno}, {}", plural(value_size as u64, "byte"))
+            format!("value #{seqno}, {}", plural(value_size, "byte"))
         }
         TraceOutcome::Failed => "could not be read".to_owned(),
     };
