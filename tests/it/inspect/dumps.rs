@@ -239,7 +239,7 @@ fn one_corrupt_byte_loses_one_record_and_is_reported() {
         let dump = beach.run(WAL, &["--ops", "--json", "sand"]);
         beach.damage(&log, |bytes| bytes[offset as usize + at] ^= byte | 3);
         assert_eq!(dump.code, 3, "{}", dump.err);
-        assert!(dump.err.contains("damaged place"), "{}", dump.err);
+        assert!(dump.err.contains("corrupt place"), "{}", dump.err);
         assert_eq!(dump.of_kind("op").len(), 2999);
         let holes = dump.of_kind("hole");
         assert_eq!(holes.len(), 1);
