@@ -9,6 +9,10 @@
 //!   full state again.
 //! - Without observers, a write costs a single check.
 
+#[cfg_attr(
+    not(any(all(feature = "server", unix), feature = "browser")),
+    allow(dead_code, reason = "only a live store has indexes to sample")
+)]
 mod axis;
 #[cfg(any(all(feature = "server", unix), feature = "browser"))]
 mod bytes;
