@@ -52,6 +52,7 @@ const IMPURE: &[&str] =
 
 /// Where `unsafe` is allowed.
 const UNSAFE: &[&str] = &[
+    "src/bin/beach.rs",
     "src/browser/mod.rs",
     "src/engine/memtable.rs",
     "src/engine/memtable/",
