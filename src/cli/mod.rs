@@ -17,8 +17,6 @@ pub(crate) mod exit;
 pub(crate) mod finding;
 mod input;
 mod inspection;
-#[cfg(all(feature = "server", unix))]
-pub(crate) mod local_cluster;
 #[cfg(target_family = "wasm")]
 mod no_progress;
 pub(crate) mod output;
@@ -34,7 +32,6 @@ pub(crate) mod signals;
 mod store;
 mod table;
 mod text_table;
-mod units;
 pub(crate) mod view;
 pub(crate) mod waiting;
 mod wildcards;
@@ -46,8 +43,9 @@ use crate::runtime::limits;
 
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
+pub(crate) use crate::text::units::{counted, plural, size};
 pub(crate) use crate::text::{
-    ByteString, Decoder, Encoding, ValueDecoder, encode, expiry, fields, parse_duration,
+    ByteString, Decoder, Encoding, ValueDecoder, encode, fields, parse_duration,
 };
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
@@ -59,7 +57,6 @@ pub(crate) use output::Output;
 pub(crate) use progress::ProgressBar;
 pub(crate) use signals::ShutdownGuard;
 pub(crate) use text_table::TextTable;
-pub(crate) use units::{counted, plural, size};
 
 /// Runs `beach` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {

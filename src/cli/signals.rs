@@ -102,10 +102,12 @@ impl ShutdownGuard {
 
 /// Fails with [`CommandError::Signal`] if a [`ShutdownGuard`] has deferred a signal.
 pub(crate) fn check() -> CliResult<()> {
-    match CAUGHT.load(SeqCst) {
-        0 => Ok(()),
-        signal => Err(CommandError::Signal(signal as i32)),
-    }
+    caught().map_or(Ok(()), |signal| Err(CommandError::Signal(signal)))
+}
+
+/// Returns the signal that a [`ShutdownGuard`] has deferred, if there is one.
+pub(crate) fn caught() -> Option<i32> {
+    Some(CAUGHT.load(SeqCst) as i32).filter(|signal| *signal != 0)
 }
 
 impl Drop for ShutdownGuard {

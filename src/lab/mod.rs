@@ -13,7 +13,14 @@
 //! The store itself stays as the kill left it. The next worker recovers it, and may be killed
 //! during recovery. The `power`, `faults` and `metamorphic` campaigns run similar checks on a
 //! simulated disk, for one history (a generated list of steps) at a time.
+//!
+//! `server_kill` and `cluster` kill real servers. `program` tests the user's own program, and
+//! `power_loss` is its model of a disk.
 
+#[cfg(all(feature = "server", unix))]
+pub(crate) mod cluster;
+#[cfg(feature = "cli")]
+pub(crate) mod error;
 pub mod fuzz;
 pub mod kill;
 pub mod model;
@@ -22,6 +29,10 @@ pub mod mutants;
 pub(crate) mod name_mask;
 #[cfg(all(feature = "cli", target_os = "linux"))]
 pub(crate) mod power_loss;
+#[cfg(feature = "cli")]
+pub(crate) mod program;
+#[cfg(all(feature = "server", unix))]
+pub(crate) mod server_kill;
 pub mod sim;
 
 pub use kill::controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};

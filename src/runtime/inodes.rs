@@ -1,11 +1,13 @@
-//! Two operations on Linux files that the standard library lacks.
+//! Operations on Linux files that the standard library lacks.
 
 use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags, SeekFrom, open, seek};
+use rustix::fs::{
+    AtFlags, CWD, Mode, OFlags, SeekFrom, Timespec, Timestamps, open, seek, utimensat,
+};
 use rustix::io::Errno;
 
 /// Opens anything that has a name with `O_PATH`, and does not follow a final symbolic link. This
@@ -22,4 +24,16 @@ pub(crate) fn next_data(file: &impl AsFd, offset: u64) -> Option<Range<u64>> {
         Err(Errno::NXIO) => None,
         Err(_) => Some(offset..u64::MAX),
     }
+}
+
+/// Sets the modification and access times, in nanoseconds since 1970. Does not follow a final
+/// symbolic link.
+pub(crate) fn set_times(path: &Path, time_ns: i64) -> io::Result<()> {
+    const SECOND_NS: i64 = 1_000_000_000;
+    let time = Timespec {
+        tv_sec: time_ns.div_euclid(SECOND_NS),
+        tv_nsec: time_ns.rem_euclid(SECOND_NS) as _,
+    };
+    let times = Timestamps { last_access: time, last_modification: time };
+    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -25,6 +25,8 @@ mod process_group;
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod processes;
+#[cfg(feature = "cli")]
+pub(crate) mod scratch;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod signals;
@@ -44,6 +46,8 @@ pub(crate) mod trace;
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod usage;
+#[cfg(feature = "cli")]
+pub(crate) mod waiting;
 #[cfg(windows)]
 mod windows;
 

@@ -46,6 +46,17 @@ pub fn signal_process(id: u32, order: ProcessSignal) {
     }
 }
 
+/// Returns the number that a shell gives for a status: 128 plus the signal, if a signal has ended
+/// the process.
+#[cfg(feature = "cli")]
+pub(crate) fn exit_code(status: ExitStatus) -> i32 {
+    #[cfg(unix)]
+    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
+        return 128 + signal;
+    }
+    status.code().unwrap_or(1)
+}
+
 /// A child process whose standard input and output are piped to this process. The child is killed
 /// on drop.
 #[derive(Debug)]

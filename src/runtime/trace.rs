@@ -11,6 +11,7 @@
 pub(crate) mod calls;
 pub(super) mod kill_points;
 pub(super) mod ptrace;
+mod short_write;
 pub(crate) mod tracee;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,6 +24,7 @@ use rustix::process::{self, Pid, Signal, WaitOptions, WaitStatus};
 
 use calls::RawCall;
 use ptrace::CallStop;
+use short_write::ShortWrite;
 use tracee::Tracee;
 
 /// What happens to a thread that has stopped at the entry to a system call.
@@ -34,6 +36,8 @@ pub(crate) enum Action {
     Hold,
     /// The call does not run, and fails with this error number.
     Fail(i32),
+    /// The call is a write, and transfers at most this many bytes.
+    Shorten(u64),
     /// The call does not run, and all traced processes are killed.
     Kill,
 }
@@ -72,6 +76,7 @@ pub(super) fn follow(root: Pid, observer: &mut dyn Observer) -> io::Result<ExitS
         threads: BTreeSet::new(),
         held: VecDeque::new(),
         failing: BTreeMap::new(),
+        shortened: BTreeMap::new(),
         is_over: false,
     };
     tracer.add(Tracee(root.as_raw_pid()));
@@ -137,6 +142,7 @@ struct Tracer<'o> {
     held: VecDeque<RawCall>,
     /// The error number for each thread whose current call must fail.
     failing: BTreeMap<Tracee, i32>,
+    shortened: BTreeMap<Tracee, ShortWrite>,
     /// Whether the threads have been killed. A thread that appears later is killed at its first stop.
     is_over: bool,
 }
@@ -152,6 +158,7 @@ impl Tracer<'_> {
         self.threads.remove(&thread);
         self.held.retain(|call| call.thread != thread);
         self.failing.remove(&thread);
+        self.shortened.remove(&thread);
         self.observer.on_end(thread);
     }
 
@@ -209,6 +216,11 @@ impl Tracer<'_> {
                 ptrace::skip_call(call.thread);
                 ptrace::resume(call.thread, 0);
             }
+            Action::Shorten(size) => {
+                let thread = call.thread;
+                self.shortened.extend(ShortWrite::begin(call, size).map(|write| (thread, write)));
+                ptrace::resume(thread, 0);
+            }
             Action::Kill => self.kill_all(),
         }
     }
@@ -217,6 +229,9 @@ impl Tracer<'_> {
         if let Some(error_number) = self.failing.remove(&thread) {
             result = -i64::from(error_number);
             ptrace::set_result(thread, result);
+        }
+        if let Some(write) = self.shortened.remove(&thread) {
+            write.end(result);
         }
         match self.observer.on_exit(thread, result) {
             true => ptrace::resume(thread, 0),

@@ -12,6 +12,7 @@ mod body_memory;
 mod checkpoint;
 mod client;
 mod client_socket;
+pub(crate) mod cluster_client;
 mod commands;
 mod commit;
 mod connection;

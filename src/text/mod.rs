@@ -10,6 +10,7 @@ pub(crate) mod expiry;
 pub(crate) mod glob;
 pub(crate) mod json;
 mod typed_key;
+pub(crate) mod units;
 
 use std::time::Duration;
 

@@ -1,16 +1,15 @@
 //! `cluster`: shows and changes the members of a cluster, and recovers a store when a majority is lost.
 
 mod demo;
-pub(crate) mod progress;
 
 use std::io;
 use std::sync::Arc;
 
 use crate::cli::demo_server::DemoServerArgs;
-use crate::cli::local_cluster::parse_status;
 use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::cluster::{DetailedStatus, leave};
+use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespClient, RespValue};
 use crate::shell::ShellCommand;
 use crate::{Clock, Options};
@@ -116,7 +115,7 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
     let local = fetch_status(args)?;
     let (is_good, status) = if !needs_caught_up {
         (local.leader.is_some(), local)
-    } else if let Some(status) = progress::from_leader(args.store.dir()?, &local) {
+    } else if let Some(status) = status_from_leader(args.store.dir()?, &local) {
         (status.is_caught_up(), status)
     } else {
         out.hint("no leader responds, so the members' progress is unknown");

@@ -1,45 +1,23 @@
-//! `beach-crash cluster`: kills, pauses, stops and isolates the servers of a cluster while clients send requests to any of
-//! them.
-//!
-//! The test checks that:
-//! - the clients' history of each key is linearizable;
-//! - transfers between accounts never change the total;
-//! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
-//! - metrics, status, readiness and change feed report an outage of the majority, and its end;
-//! - a server that needs a snapshot catches up, and a removed server exits;
-//! - all servers hold the same data at the end.
+//! The arguments and the report of `beach-crash cluster`, whose test is in `lab::cluster`.
 #![allow(
     clippy::disallowed_methods,
-    reason = "the clients' history is saved in a file that is not part of a store"
+    reason = "reads the clients' history, which is not part of a store"
 )]
 
-mod clients;
-mod network;
-mod reports;
-mod scenarios;
-mod servers;
-
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use indicatif::HumanCount;
 
-use super::campaign;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::{
-    CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields, waiting,
-};
-use crate::lab::SeededRng;
+use super::{INTERRUPT, campaign};
+use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields};
+use crate::cluster::{NodeOptions, NodeStart};
+use crate::lab::cluster::servers::TestMember;
+use crate::lab::cluster::{self, ClusterReport, ClusterTest, InjectedFaults};
 use crate::lab::model::linearizability::{ClientAction, is_linearizable};
-use crate::runtime::processes::ProcessSignal;
-use crate::shell::ShellCommand;
-use clients::{ClientWorkload, RoundKey};
-use network::ServerNetworks;
-use servers::{DiskFault, compare, set_disk_fault, start_cluster};
-pub(super) use servers::{MemberArgs, run_member};
 
-/// `cluster`.
+/// The arguments of `beach-crash cluster`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ClusterKillArgs {
     /// The directory for the stores; it must be absent or empty
@@ -62,44 +40,27 @@ pub(crate) struct ClusterKillArgs {
     pub history: Option<PathBuf>,
 }
 
-/// Once all servers are back, the cluster must have a leader within this time.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Each round of requests uses its own keys. Clients may still use the keys of this many recent
-/// rounds; the histories of earlier rounds are checked and dropped.
-const OPEN_ROUNDS: u64 = 40;
-
-/// Every cycle of this many faults includes one server that needs a snapshot, and one outage of the
-/// majority. The other faults are random.
-const FAULT_CYCLE: u64 = 16;
-/// The position in each cycle of the server that needs a snapshot.
-const LAG_POSITION: u64 = 1;
-/// The position in each cycle of the outage.
-const OUTAGE_POSITION: u64 = 2;
-
-/// A run of at least this many seconds does not end before its first outage, even on a slow machine.
-const COMPLETE_RUN_SECS: u64 = 10;
-
-/// The error of a cluster test: a guarantee was violated, or a server failed.
-type ClusterTestError = Box<dyn std::error::Error>;
-
-/// The number of injected faults of each kind.
-#[derive(Debug, Default, serde::Serialize)]
-struct InjectedFaults {
-    kills: u64,
-    pauses: u64,
-    ends: u64,
-    cuts: u64,
-    slow_disks: u64,
-    full_disks: u64,
-    /// Servers that lost their disk, and were replaced by new servers.
-    replaced: u64,
-    /// Outages of the majority, during which the servers' reports were checked.
-    outages: u64,
-    /// Servers that were kept down until they needed a snapshot to catch up.
-    snapshots: u64,
-    /// The longest time until the cluster had a leader again, once all servers were back.
-    healed_ms: u64,
+/// The arguments of one server in the cluster test.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct MemberArgs {
+    /// The directory of the server's store
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// The server's node number
+    #[arg(long)]
+    pub node: u64,
+    /// The address to listen on for clients
+    #[arg(long)]
+    pub listen: SocketAddr,
+    /// The address to listen on for the other servers
+    #[arg(long)]
+    pub peer_listen: SocketAddr,
+    /// Join the cluster through the member at this address
+    #[arg(long)]
+    pub join: Option<String>,
+    /// Start a new cluster, with this server as its first member
+    #[arg(long)]
+    pub bootstrap: bool,
 }
 
 /// Runs clients while injecting faults into the servers.
@@ -110,51 +71,18 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
     let dir = args.dir.as_deref().unwrap_or(Path::new("."));
     campaign::expect_empty(dir)?;
     let seed = campaign::seed_or_random(args.seed);
-    let shutdown = ShutdownGuard::begin();
-    let failed = CommandError::trying("run the servers");
-    let networks = args.networks.then(|| ServerNetworks::create(args.servers)).transpose();
-    let mut networks =
-        networks.map_err(CommandError::trying("create network namespaces for the servers"))?;
-    let cluster = start_cluster(dir, args.servers, networks.as_ref()).map_err(&failed)?;
-    let workload = ClientWorkload::new(cluster.addresses());
-    let mut faults = InjectedFaults::default();
-    let opened = workload.open_accounts();
-    let began = waiting::now();
-    let mut progress = out.count_bar("seconds", Some(args.duration));
-    let mut inject_and_check = || -> Result<(), ClusterTestError> {
-        let mut rng = SeededRng::new(seed, 0);
-        for index in 0..u64::MAX {
-            let is_required = args.duration >= COMPLETE_RUN_SECS && index <= OUTAGE_POSITION;
-            let is_over = began.elapsed().as_secs() >= args.duration && !is_required;
-            if is_over || shutdown.check().is_err() {
-                break;
-            }
-            progress.set(began.elapsed().as_secs().min(args.duration));
-            inject_fault(index, (&cluster, networks.as_mut()), &mut rng, &mut faults, &workload)?;
-            workload.take_violation().map_or(Ok(()), Err)?;
-            check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
-        }
-        Ok(())
+    let _shutdown = ShutdownGuard::begin();
+    let test = ClusterTest {
+        dir,
+        duration_secs: args.duration,
+        server_count: args.servers,
+        has_networks: args.networks,
+        seed,
+        interrupt: INTERRUPT,
     };
-    let played = std::thread::scope(|scope| {
-        for client in 0..clients::CLIENTS {
-            let workload = &workload;
-            scope.spawn(move || workload.run_client(client, SeededRng::new(seed, client + 1)));
-        }
-        let played = opened.and_then(|()| inject_and_check());
-        workload.end();
-        played
-    });
-    drop(progress);
-    // Check for a signal before judging the result, because the signal may have stopped the servers
-    // too.
-    shutdown.check()?;
-    let played = played.and_then(|()| Ok(workload.take_violation().map_or(Ok(()), Err)?));
-    let wrong = played
-        .and_then(|()| check(dir, u64::MAX, &workload))
-        .and_then(|()| compare(&cluster))
-        .err();
-    let (actions, unknown) = workload.counts();
+    let mut progress = out.count_bar("seconds", Some(args.duration));
+    let report = cluster::run(&test, move |seconds| progress.set(seconds))?;
+    let ClusterReport { faults, actions, unknown, violation: wrong } = report;
     print_faults(&faults, seed, out)?;
     out.line(format_args!(
         "the clients made {}; as faults allow, {} had an unknown outcome",
@@ -188,146 +116,6 @@ fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResu
     out.line(format_args!("the longest wait for a leader after a fault was {healed_ms} ms"))
 }
 
-/// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.
-fn inject_fault(
-    index: u64,
-    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
-    rng: &mut SeededRng,
-    faults: &mut InjectedFaults,
-    workload: &ClientWorkload,
-) -> Result<(), ClusterTestError> {
-    match index % FAULT_CYCLE {
-        LAG_POSITION if cluster.count() >= 3 => {
-            faults.snapshots += 1;
-            scenarios::lag_behind_raft_log(cluster, workload, rng)?;
-        }
-        OUTAGE_POSITION if cluster.count() >= 2 => {
-            faults.outages += 1;
-            scenarios::lose_majority(cluster, workload, rng)?;
-        }
-        _ => inject_random_fault((cluster, networks), rng, faults, workload)?,
-    }
-    let began = waiting::now();
-    workload.wait_for_leader()?;
-    faults.healed_ms = faults.healed_ms.max(began.elapsed().as_millis() as u64);
-    // After a random fault, the next fault may begin while the cluster is still recovering.
-    if matches!(index % FAULT_CYCLE, LAG_POSITION | OUTAGE_POSITION) {
-        reports::expect_health(cluster)?;
-    }
-    sleep_random_ms(1500, rng);
-    Ok(())
-}
-
-/// Injects one random fault, and heals it.
-fn inject_random_fault(
-    (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
-    rng: &mut SeededRng,
-    faults: &mut InjectedFaults,
-    workload: &ClientWorkload,
-) -> Result<(), ClusterTestError> {
-    let count = cluster.count();
-    let victim = rng.below(count);
-    match rng.below(if networks.is_some() { 11 } else { 8 }) {
-        0 | 1 => {
-            // Sometimes this kills all servers at once.
-            let victims: Vec<u64> =
-                (0..count).filter(|it| *it == victim || rng.below(3) == 0).collect();
-            victims.iter().for_each(|victim| cluster.kill(*victim));
-            faults.kills += victims.len() as u64;
-            for victim in victims {
-                sleep_random_ms(1000, rng);
-                cluster.restart(victim)?;
-            }
-        }
-        2 => {
-            cluster.send_signal(victim, ProcessSignal::Pause);
-            sleep_random_ms(3000, rng);
-            cluster.send_signal(victim, ProcessSignal::Continue);
-            faults.pauses += 1;
-        }
-        3 => {
-            cluster.shut_down(victim)?;
-            faults.ends += 1;
-            sleep_random_ms(500, rng);
-            cluster.restart(victim)?;
-        }
-        4 => {
-            faults.cuts += 1;
-            workload.send_to(victim, &["RAFT", "ISOLATE", "ON"]);
-            sleep_random_ms(4000, rng);
-            workload.send_to(victim, &["RAFT", "ISOLATE", "OFF"]);
-        }
-        5 => {
-            faults.slow_disks += 1;
-            set_disk_fault(cluster.dir(victim), Some(DiskFault::Slow))?;
-            sleep_random_ms(5000, rng);
-            set_disk_fault(cluster.dir(victim), None)?;
-        }
-        6 => {
-            faults.full_disks += 1;
-            set_disk_fault(cluster.dir(victim), Some(DiskFault::Full))?;
-            sleep_random_ms(5000, rng);
-            set_disk_fault(cluster.dir(victim), None)?;
-            // The server may have shut down by itself. Restart it either way.
-            let _ = cluster.shut_down(victim);
-            cluster.restart(victim)?;
-        }
-        // A smaller cluster has no majority that could remove a dead server.
-        7 if count < 3 => {}
-        7 => {
-            faults.replaced += 1;
-            scenarios::replace_server(cluster, workload, rng, (victim, count + faults.replaced))?;
-        }
-        _ => {
-            faults.cuts += 1;
-            let is_one_way = rng.below(2) == 0;
-            let networks = networks.ok_or("cannot partition the network without --networks")?;
-            // Partition the victim from each other server with a probability of two thirds.
-            for other in (0..count).filter(|it| *it != victim) {
-                if rng.below(3) > 0 {
-                    networks.partition(victim, other)?;
-                    if !is_one_way {
-                        networks.partition(other, victim)?;
-                    }
-                }
-            }
-            sleep_random_ms(5000, rng);
-            networks.heal()?;
-        }
-    }
-    Ok(())
-}
-
-fn sleep_random_ms(ms: u64, rng: &mut SeededRng) {
-    waiting::pause(Duration::from_millis(rng.below(ms)));
-}
-
-type Histories = BTreeMap<RoundKey, Vec<ClientAction>>;
-
-/// Checks the keys of all rounds before `round`: reads each key's final value, and verifies that
-/// the key's history is linearizable.
-fn check(dir: &Path, round: u64, workload: &ClientWorkload) -> Result<(), ClusterTestError> {
-    let histories = workload.take_before(round);
-    let keys: Vec<RoundKey> = histories.keys().copied().collect();
-    let last = workload.read_all(&keys)?;
-    for ((key, mut history), last) in histories.into_iter().zip(last) {
-        history.push(last);
-        if !is_linearizable(&history) {
-            let file = dir.join("history.json");
-            let kept = match std::fs::write(&file, serde_json::to_vec_pretty(&history)?) {
-                Ok(()) => {
-                    ShellCommand::new("beach-crash cluster").option("--history", &file).to_string()
-                }
-                Err(error) => format!("the history could not be saved: {error}"),
-            };
-            return Err(
-                format!("the clients' history of key {key} is not linearizable ({kept})").into()
-            );
-        }
-    }
-    Ok(())
-}
-
 fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
     let text = std::fs::read(file).map_err(CommandError::file("read", file))?;
     let history: Vec<ClientAction> = serde_json::from_slice(&text)
@@ -341,4 +129,21 @@ fn recheck_history(file: &Path, out: &mut Output) -> CliResult {
     out.line(verdict)?;
     let status = if is_sound { Status::Done } else { Status::Violated };
     out.end(status, fields!(actions: history.len(), is_sound))
+}
+
+/// Runs one server of the cluster until it receives a signal.
+pub(super) fn run_member(args: &MemberArgs) -> CliResult {
+    let start = match &args.join {
+        Some(other) => NodeStart::Join(other.clone()),
+        None if args.bootstrap => NodeStart::Bootstrap,
+        None => NodeStart::Again,
+    };
+    let node = NodeOptions { number: Some(args.node), ..NodeOptions::new(args.peer_listen, start) };
+    let member = TestMember::bind(&args.dir, args.listen, node)?;
+    let server = &member.server;
+    spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
+    stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
+    let _shutdown = ShutdownGuard::begin();
+    println!("{}", server.address());
+    Ok(if member.run()? { Status::Done } else { Status::Failure })
 }

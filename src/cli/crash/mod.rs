@@ -9,11 +9,12 @@ mod damage;
 #[cfg(unix)]
 mod mutants;
 mod power;
-mod power_loss;
 mod program;
 mod run;
 #[cfg(all(feature = "server", unix))]
 mod server;
+mod trial;
+mod user_commands;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -21,13 +22,33 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::cli::{Common, run_program};
+use crate::cli::{CommandError, Common, run_program, signals};
+use crate::lab::error::{Interrupt, TestError};
 use artifacts::ArtifactArgs;
 use campaign::{CampaignArgs, ExtentArgs};
 #[cfg(unix)]
 use mutants::MutantsArgs;
-use power_loss::PowerLossArgs;
 use run::{BankArgs, RunArgs};
+use trial::{DiskFullArgs, PowerLossArgs};
+use user_commands::WithServerArgs;
+
+/// Tells a test about the signal that a `ShutdownGuard` has deferred.
+const INTERRUPT: Interrupt = Interrupt(signals::caught);
+
+impl From<TestError> for CommandError {
+    fn from(error: TestError) -> CommandError {
+        match error {
+            TestError::Usage(message) => CommandError::Usage(message),
+            TestError::NoVerdict(reason) => CommandError::Vacuous(format!("no verdict: {reason}")),
+            TestError::Io(action, error) => CommandError::trying(action)(error),
+            TestError::Engine(error) => error.into(),
+            TestError::NotAStore(error) => {
+                CommandError::during("--db (for another database, see --dump)")(error)
+            }
+            TestError::Signal(signal) => CommandError::Signal(signal),
+        }
+    }
+}
 
 /// Crash-test your own program or BeachDB itself, and check that no acknowledged write is lost
 #[derive(Clone, Debug, Parser)]
@@ -84,7 +105,7 @@ pub(crate) enum CrashVerb {
         override_usage = "beach-crash power [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>...
        beach-crash power [OPTIONS]",
         mut_arg("profile", |it| it.hide_possible_values(true).help("The size of the test of BeachDB itself: ci takes about a minute, and full is the complete test")),
-        mut_arg("duration", |it| it.help("Stop checking new states of a program after SECS seconds [default: 60]. Without a program, stop starting new histories"))
+        mut_arg("duration", |it| it.help("Start no further check of a program's states after SECS seconds [default: 60]. Without a program, stop starting new histories"))
     )]
     Power {
         #[command(flatten)]
@@ -96,6 +117,19 @@ pub(crate) enum CrashVerb {
         #[command(flatten)]
         own: PowerLossArgs,
     },
+    /// Simulate a full disk for your own program; exit 7 if it destroys data or the program hangs
+    ///
+    /// Put the program's command after `--`. The program runs once with enough space, and then again
+    /// for each kind of call that needs space in --dir. That write is shortened, and later calls fail
+    /// with ENOSPC, for good or only for a moment. The program may fail, but --check must accept the
+    /// files that it leaves. The check finds the program's exit status in BEACH_STATUS.
+    ///
+    /// The setup, the program and the check all run in --dir, as for `power`. No real disk is filled.
+    /// The test needs Linux and ptrace, but not root. See docs/crash-testing.md.
+    #[command(
+        override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>..."
+    )]
+    DiskFull(DiskFullArgs),
     /// Make each call to a simulated file system fail, once or permanently; exit 7 if a result is
     /// wrong
     Faults(CampaignArgs),
@@ -158,6 +192,9 @@ pub(crate) enum CrashVerb {
         #[arg(long)]
         dir: PathBuf,
     },
+    /// Start the server of --server, and then run the program or a check
+    #[command(hide = true)]
+    WithServer(WithServerArgs),
     /// Run the worker process that `run` and `bank` kill
     #[command(hide = true)]
     Worker {
@@ -176,10 +213,12 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         words,
         |args| &args.common,
         |args, out| match &args.verb {
-            CrashVerb::Power { campaign, own, .. } if !own.program.is_empty() => {
-                power_loss::run(own, campaign.extent.duration, out)
+            CrashVerb::Power { campaign, own, .. } if !own.trial.program.is_empty() => {
+                trial::power(own, campaign.extent.duration, out)
             }
             CrashVerb::Power { campaign, length, .. } => power::power(campaign, *length, out),
+            CrashVerb::DiskFull(options) => trial::disk_full(options, out),
+            CrashVerb::WithServer(options) => user_commands::with_server(options),
             CrashVerb::Faults(options) => power::faults(options, out),
             CrashVerb::Variants(options) => power::variants(options, out),
             CrashVerb::Mixed(options) => power::mixed(options, out),

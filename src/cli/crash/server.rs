@@ -1,27 +1,13 @@
-//! `beach-crash server`: kills a server under load, restarts it, and checks that every acknowledged
-//! write survived.
-//!
-//! Each client records which writes to its own keys were acknowledged, and which were only sent.
-//! After a kill:
-//! - a key holds its last acknowledged `SET`, or a later `SET` of the same client;
-//! - the counter is at least its highest acknowledged value, and at most the number of increments
-//!   sent;
-//! - a `MULTI` took effect completely or not at all;
-//! - the key of an answered `SET NX` exists.
+//! The arguments and the report of `beach-crash server`, whose test is in `lab::server_kill`.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
-use super::campaign;
-use crate::cli::{
-    CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields, waiting,
-};
-use crate::lab::{SeededRng, tiny_options};
-use crate::runtime::processes::ChildProcess;
-use crate::server::{RespClient, RespValue, Server, ServerOptions};
+use super::{INTERRUPT, campaign};
+use crate::cli::{CliResult, Output, ShutdownGuard, Status, counted, fields};
+use crate::lab::server_kill::{self, ServerReport, ServerTest};
+use crate::lab::tiny_options;
+use crate::server::{Server, ServerOptions};
 
 /// The arguments of `beach-crash server`.
 #[derive(Clone, Debug, clap::Args)]
@@ -40,15 +26,6 @@ pub(crate) struct ServerKillArgs {
     pub seed: Option<u64>,
 }
 
-/// The number of clients that write concurrently.
-const CLIENTS: u64 = 6;
-
-/// Keys per client.
-const KEYS: u64 = 40;
-
-/// The maximum number of requests that a client sends before it reads the first reply.
-const PIPELINE: u64 = 8;
-
 /// Runs the server that is killed; prints its address.
 pub(super) fn serve(dir: &Path) -> CliResult {
     let options = ServerOptions::new(SocketAddr::from(([127, 0, 0, 1], 0)));
@@ -58,226 +35,16 @@ pub(super) fn serve(dir: &Path) -> CliResult {
     Ok(Status::Done)
 }
 
-/// One client's record of its writes.
-#[derive(Clone, Debug, Default)]
-struct ClientRecord {
-    /// For each key, the numbers of the last acknowledged write and the last sent write. 0 means
-    /// none.
-    keys: Vec<(u64, u64)>,
-    /// The numbers of the last acknowledged write and the last sent write to the pair of keys that
-    /// is always written in one `MULTI`.
-    pair: (u64, u64),
-    /// The highest value that `INCR` returned to this client.
-    counter: i64,
-    /// The number of `INCR` requests that this client sent.
-    added: i64,
-    /// The write number of this client's last `SET NX` that got a reply. The number is also part of
-    /// the name of that key.
-    race: u64,
-    number: u64,
-    answered: u64,
-}
-
-/// A request in flight.
-#[derive(Clone, Copy, Debug)]
-enum Sent {
-    Set {
-        key: u64,
-        number: u64,
-    },
-    Pair {
-        number: u64,
-    },
-    /// A command of a `MULTI` before its `EXEC`.
-    Begun,
-    Add,
-    Race {
-        number: u64,
-    },
-}
-
-fn key(client: u64, key: u64) -> String {
-    format!("client{client}:key{key:03}")
-}
-
-/// Returns a value that starts with `number`. It is padded, so that memtables fill up quickly.
-fn value(number: u64) -> String {
-    format!("{number} {}", "x".repeat((number % 7 * 60) as usize))
-}
-
-fn number(bytes: &[u8]) -> u64 {
-    let digits = bytes.split(|byte| *byte == b' ').next().unwrap_or_default();
-    str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok()).unwrap_or(u64::MAX)
-}
-
-/// A description of a violated guarantee.
-type ViolationMessage = String;
-
-/// Sends writes until the connection to the server fails.
-fn write(
-    client: u64,
-    address: SocketAddr,
-    records: &mut ClientRecord,
-    rng: &mut SeededRng,
-) -> Result<(), ViolationMessage> {
-    records.keys.resize(KEYS as usize, (0, 0));
-    let Ok(mut connection) = RespClient::connect(address) else { return Ok(()) };
-    loop {
-        let mut sent = Vec::new();
-        for _ in 0..1 + rng.below(PIPELINE) {
-            records.number += 1;
-            let number = records.number;
-            match rng.below(10) {
-                0 | 1 => {
-                    connection.add(&["MULTI"]);
-                    for half in ["left", "right"] {
-                        connection.add(&["SET", &format!("client{client}:{half}"), &value(number)]);
-                    }
-                    connection.add(&["EXEC"]);
-                    records.pair.1 = number;
-                    sent.extend([Sent::Begun; 3]);
-                    sent.push(Sent::Pair { number });
-                }
-                2 | 3 => {
-                    connection.add(&["INCR", "counter"]);
-                    records.added += 1;
-                    sent.push(Sent::Add);
-                }
-                4 => {
-                    // All clients race for the same keys.
-                    connection.add(&[
-                        "SET",
-                        &format!("race{number:08}"),
-                        &client.to_string(),
-                        "NX",
-                    ]);
-                    sent.push(Sent::Race { number });
-                }
-                _ => {
-                    let at = rng.below(KEYS);
-                    connection.add(&["SET", &key(client, at), &value(number)]);
-                    records.keys[at as usize].1 = number;
-                    sent.push(Sent::Set { key: at, number });
-                }
-            }
-        }
-        if connection.send().is_err() {
-            return Ok(());
-        }
-        for sent in sent {
-            let Ok(reply) = connection.answer() else { return Ok(()) };
-            records.answered += 1;
-            let is_ok = reply == RespValue::Word("OK".to_owned());
-            match (sent, &reply) {
-                (Sent::Begun, RespValue::Word(_)) => {}
-                (Sent::Set { key, number }, _) if is_ok => records.keys[key as usize].0 = number,
-                (Sent::Pair { number }, RespValue::List(Some(_))) => records.pair.0 = number,
-                (Sent::Add, RespValue::Number(sum)) if *sum > records.counter => {
-                    records.counter = *sum
-                }
-                (Sent::Race { number }, RespValue::Bytes(None) | RespValue::Word(_)) => {
-                    records.race = number;
-                }
-                _ => return Err(format!("unexpected reply to {sent:?}: {reply:?}")),
-            }
-        }
-    }
-}
-
-/// Checks a restarted server against all clients' records.
-fn check(address: SocketAddr, records: &mut [ClientRecord]) -> Result<(), ViolationMessage> {
-    let mut connection = RespClient::connect(address).map_err(|error| error.to_string())?;
-    let mut get = |key: &str| match connection.call(&["GET", key]) {
-        Ok(RespValue::Bytes(value)) => Ok(value),
-        other => Err(format!("unexpected reply to GET {key}: {other:?}")),
-    };
-    let fits = |what: &str, found: u64, (answered, sent): (u64, u64)| {
-        let is_kept = (answered..=sent).contains(&found);
-        is_kept.then_some(()).ok_or_else(|| {
-            format!("{what}: write {answered} was acknowledged and write {sent} was sent, but write {found} was found")
-        })
-    };
-    for (client, records) in (0..).zip(&mut *records) {
-        for (at, known) in (0..).zip(&mut records.keys) {
-            let key = key(client, at);
-            let found = get(&key)?.map_or(0, |value| number(&value));
-            fits(&key, found, *known)?;
-            *known = (found, found);
-        }
-        let [left, right] = ["left", "right"].map(|half| get(&format!("client{client}:{half}")));
-        let (left, right) = (left?, right?);
-        if left != right {
-            return Err(format!("a MULTI of client {client} was only partially applied"));
-        }
-        let found = left.map_or(0, |value| number(&value));
-        fits(&format!("the pair of client {client}"), found, records.pair)?;
-        records.pair = (found, found);
-        if records.race > 0 && get(&format!("race{:08}", records.race))?.is_none() {
-            return Err(format!(
-                "the key of SET NX number {} is missing, although that request got a reply",
-                records.race
-            ));
-        }
-    }
-    let counter = get("counter")?.map_or(0, |value| number(&value) as i64);
-    let acknowledged = records.iter().map(|records| records.counter).max().unwrap_or(0);
-    let added = records.iter().map(|records| records.added).sum::<i64>();
-    if !(acknowledged..=added).contains(&counter) {
-        return Err(format!(
-            "the counter is {counter}, but {acknowledged} was acknowledged and {added} increments were sent"
-        ));
-    }
-    // The value just read must survive later kills, too.
-    records.iter_mut().for_each(|records| records.counter = counter);
-    Ok(())
-}
-
-/// Starts a server in its own process, and returns the process and its address.
-fn start(dir: &Path) -> io::Result<(ChildProcess, SocketAddr)> {
-    let mut command = Command::new(std::env::current_exe()?);
-    let mut process = ChildProcess::start(command.args(["serve", "--dir"]).arg(dir))?;
-    let address = process.line()?.parse().map_err(io::Error::other)?;
-    Ok((process, address))
-}
-
 /// Repeatedly kills and restarts a server, and checks its data each time.
 pub(super) fn kill_servers(args: &ServerKillArgs, out: &mut Output) -> CliResult {
     campaign::expect_empty(&args.dir)?;
     let seed = campaign::seed_or_random(args.seed);
-    let mut records = vec![ClientRecord::default(); CLIENTS as usize];
-    let (shutdown, began) = (ShutdownGuard::begin(), waiting::now());
-    let mut progress = out.count_bar("servers", Some(args.cycles));
-    let mut kills = 0;
-    let wrong = loop {
-        let is_late = args.duration.is_some_and(|seconds| began.elapsed().as_secs() >= seconds);
-        let started = start(&args.dir);
-        // Ctrl-C also stops the server. Do not report that as a server failure.
-        shutdown.check()?;
-        let (server, address) = started.map_err(CommandError::trying("run the server"))?;
-        let wrong = check(address, &mut records).err();
-        if wrong.is_some() || kills == args.cycles || is_late {
-            break wrong;
-        }
-        let delay = Duration::from_micros(SeededRng::new(seed, kills).below(60_000));
-        let broken = std::thread::scope(|scope| {
-            let mut clients = Vec::new();
-            for (client, records) in (0..).zip(&mut records) {
-                let mut rng = SeededRng::new(seed, (kills + 1) * 1000 + client);
-                clients.push(scope.spawn(move || write(client, address, records, &mut rng).err()));
-            }
-            waiting::pause(delay);
-            drop(server);
-            clients.into_iter().find_map(|client| client.join().ok().flatten())
-        });
-        kills += 1;
-        progress.set(kills);
-        if broken.is_some() {
-            break broken;
-        }
-    };
-    drop(progress);
-    shutdown.check()?;
-    let answered: u64 = records.iter().map(|records| records.answered).sum();
+    let _shutdown = ShutdownGuard::begin();
+    let ServerKillArgs { ref dir, cycles, duration, .. } = *args;
+    let test = ServerTest { dir, cycles, duration_secs: duration, seed, interrupt: INTERRUPT };
+    let mut progress = out.count_bar("servers", Some(cycles));
+    let report = server_kill::run(&test, move |kills| progress.set(kills))?;
+    let ServerReport { kills, answered, violation: wrong } = report;
     let (killed, requests) = (counted(kills, "time"), counted(answered, "request"));
     out.line(format_args!(
         "the server answered {requests} and was killed {killed}, with seed {seed}"

@@ -146,10 +146,15 @@ impl Selection {
         let name = self.keyspace.as_ref().filter(|name| !has_number(name));
         if let Some(name) = name.filter(|_| !self.is_keyspace_known.get()) {
             out.flush_stdout()?;
-            out.warn(format_args!(
-                "found no keyspace named {name}; for a file outside its store, give the number that the dump shows, like '#2'"
-            ));
+            out.warn(unknown_keyspace(name));
         }
         Ok(())
     }
+}
+
+/// Returns the message for a keyspace name that no store has.
+pub(super) fn unknown_keyspace(name: &str) -> String {
+    format!(
+        "found no keyspace named {name}; for a file outside its store, give the number that the dump shows, like '#2'"
+    )
 }

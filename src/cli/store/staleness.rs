@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::Db;
-use crate::cli::local_cluster::query_status;
 use crate::cli::{CliResult, CommandError, Output, waiting};
 use crate::cluster::{
     AWAITS_SNAPSHOT, CUT_OFF, DetailedStatus, Staleness, awaits_snapshot, is_of_cluster,
 };
+use crate::server::cluster_client::query_status;
 use crate::server::{RespClient, RespValue};
 
 /// How long the member's server may take to reply. A server that hangs must not block a backup.

@@ -50,8 +50,8 @@ pub(crate) struct PagedRow {
     pub(crate) cells: Vec<(&'static str, String)>,
     /// A text above the row's optional cell, such as a date. It is printed only when it changes.
     pub(crate) caption: String,
-    /// The words that introduce the end of the row's key range, and that end. They take the place
-    /// of the value, or follow on a line of their own.
+    /// A label, such as "to", and the last key of the row's range. Both replace the value, or follow
+    /// on a line of their own.
     pub(crate) range_end: Option<(&'static str, String)>,
 }
 

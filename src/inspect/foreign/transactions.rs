@@ -14,7 +14,7 @@ pub(crate) struct Transactions<T> {
     preparing: Vec<T>,
 }
 
-/// What a marker does to a transaction.
+/// The effect of a marker on a transaction.
 #[derive(Debug)]
 pub(super) enum Outcome<'t, T> {
     /// The marker changes no transaction.

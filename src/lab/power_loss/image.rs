@@ -1,13 +1,15 @@
 //! Builds the contents that a power cut leaves in the recorded directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::record::{Effect, Node, NodeId, NodeKind, ROOT, Record};
+use super::model::Rules;
+use super::record::{Attributes, Call, Effect, Node, NodeId, NodeKind, ROOT, Record};
 use crate::vfs::sim::FileContent;
 
 /// The number of snapshots of the run that are kept, so that building a state replays few calls.
@@ -18,18 +20,19 @@ const SNAPSHOT_COUNT: usize = 64;
 pub(super) struct CrashState {
     /// The number of calls that the program had made.
     pub(super) cut: usize,
-    /// The calls before the cut that did not reach the disk, in order.
+    /// The calls before the cut that did not wholly reach the disk, in order.
     pub(super) lost: Vec<usize>,
-    /// How the last call was torn, if it is a write that reached the disk only in part.
-    pub(super) tear: Option<Tear>,
+    /// The parts of lost calls that did reach the disk.
+    pub(super) tears: Vec<Tear>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Tear {
-    /// The bytes of the write that reached the disk, counted from its start.
-    pub(super) kept: Range<usize>,
-    /// Whether the file was extended to the end of the write, with zeros for the missing bytes.
-    pub(super) has_full_size: bool,
+    pub(super) call: usize,
+    /// The ranges of the file whose blocks were written after the call.
+    pub(super) kept: Vec<Range<u64>>,
+    /// The size to which the file was extended, with zeros for the missing bytes.
+    pub(super) size: Option<u64>,
 }
 
 impl CrashState {
@@ -37,13 +40,27 @@ impl CrashState {
     pub(super) fn intact(cut: usize) -> CrashState {
         CrashState { cut, ..CrashState::default() }
     }
+
+    /// Returns the state at an earlier cut, in which the first `skipped` lost calls have survived.
+    pub(super) fn narrowed(&self, skipped: usize, cut: usize) -> CrashState {
+        let lost: Vec<usize> =
+            self.lost[skipped..].iter().copied().take_while(|index| *index < cut).collect();
+        let tears = self.tears.iter().filter(|tear| lost.contains(&tear.call)).cloned().collect();
+        CrashState { cut, lost, tears }
+    }
+
+    fn tear(&self, call: usize) -> Option<&Tear> {
+        self.tears.iter().find(|tear| tear.call == call)
+    }
 }
 
 /// The contents of the directory: everything below it, with each parent before its children.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskState {
     pub(crate) entries: Vec<DiskEntry>,
-    /// A hash of the paths and their contents.
+    /// The attributes of the directory itself.
+    pub(crate) root: Attributes,
+    /// A hash of the paths, their contents and their attributes, except the times of directories.
     pub(crate) hash: u128,
 }
 
@@ -53,7 +70,9 @@ pub(crate) struct DiskEntry {
     pub(crate) path: PathBuf,
     /// Entries with the same node are hard links to one file.
     pub(crate) node: NodeId,
-    pub(crate) mode: u32,
+    pub(crate) attributes: Attributes,
+    /// Whether the file must be written without holes.
+    pub(crate) is_allocated: bool,
     pub(crate) kind: EntryKind,
 }
 
@@ -79,12 +98,15 @@ impl Image {
         }
     }
 
-    fn apply(&mut self, effect: &Effect) {
-        match effect {
-            Effect::Write { bytes, .. } => self.apply_part(effect, 0..bytes.len()),
+    fn apply(&mut self, call: &Call) {
+        match &call.effect {
+            Effect::Write { node, offset, bytes, .. } => {
+                self.change_file(*node, |file| file.write_at(bytes, *offset))
+            }
             Effect::Resize { node, size } => self.change_file(*node, |file| file.set_size(*size)),
             Effect::Names(changes) => {
                 for change in changes {
+                    self.touch(change.directory, call);
                     let directory = Arc::make_mut(&mut self.0[change.directory]);
                     let NodeKind::Directory(entries) = &mut directory.kind else { continue };
                     match change.node {
@@ -93,24 +115,35 @@ impl Image {
                     };
                 }
             }
-            Effect::Sync { .. } | Effect::Print(_) => {}
+            Effect::SetAttributes { node, attributes } => {
+                Arc::make_mut(&mut self.0[*node]).attributes = *attributes
+            }
+            Effect::Sync { .. } | Effect::Writeback { .. } | Effect::NoSpace | Effect::Print(_) => {
+            }
+        }
+        if let Some(node) = call.effect.sync_target() {
+            self.touch(node, call);
         }
     }
 
-    /// Applies some bytes of a write.
-    fn apply_part(&mut self, effect: &Effect, part: Range<usize>) {
-        if let Effect::Write { node, offset, bytes, .. } = effect {
-            let offset = offset + part.start as u64;
-            self.change_file(*node, |file| file.write_at(&bytes[part], offset));
+    /// Gives a node the modification time of a call.
+    fn touch(&mut self, node: NodeId, call: &Call) {
+        if let Some(modified_ns) = call.modified_ns {
+            Arc::make_mut(&mut self.0[node]).attributes.modified_ns = modified_ns;
         }
     }
 
-    fn apply_torn(&mut self, effect: &Effect, tear: &Tear) {
-        self.apply_part(effect, tear.kept.clone());
-        if let (Effect::Write { node, offset, bytes, .. }, true) = (effect, tear.has_full_size) {
-            let end = offset + bytes.len() as u64;
-            self.change_file(*node, |file| file.set_size(file.size().max(end)));
-        }
+    /// Applies the part of a write, or of a truncation's zeros, that lies in this range of the file.
+    fn apply_part(&mut self, node: NodeId, call: &Call, part: Range<u64>) {
+        self.change_file(node, |file| match &call.effect {
+            Effect::Write { offset, bytes, .. } => {
+                file.write_at(
+                    &bytes[(part.start - offset) as usize..(part.end - offset) as usize],
+                    part.start,
+                );
+            }
+            _ => file.write_at(&vec![0; (part.end - part.start) as usize], part.start),
+        });
     }
 
     /// Lists the nodes that can be reached from the root.
@@ -130,12 +163,20 @@ impl Image {
                         EntryKind::Directory
                     }
                 };
-                let entry = DiskEntry { path, node, mode: self.0[node].mode, kind };
+                let entry = DiskEntry {
+                    path,
+                    node,
+                    attributes: self.0[node].attributes,
+                    is_allocated: false,
+                    kind,
+                };
                 entry.add_to(&mut hash);
                 entries.push(entry);
             }
         }
-        DiskState { entries, hash: hash.digest128() }
+        let root = self.0[ROOT].attributes;
+        Attributes { modified_ns: 0, ..root }.hash(&mut hash);
+        DiskState { entries, root, hash: hash.digest128() }
     }
 }
 
@@ -146,6 +187,10 @@ impl DiskEntry {
             hash.update(&[0]);
         };
         add_path(hash, &self.path);
+        // A file that was created and removed again does not make a new state.
+        let is_directory = matches!(self.kind, EntryKind::Directory);
+        let modified_ns = if is_directory { 0 } else { self.attributes.modified_ns };
+        Attributes { modified_ns, ..self.attributes }.hash(hash);
         match &self.kind {
             EntryKind::File(content) => {
                 hash.update(b"f");
@@ -161,10 +206,19 @@ impl DiskEntry {
 }
 
 impl Record {
+    /// The starting contents. Files that had no holes are marked, so that they get none again.
+    pub(crate) fn starting_state(&self) -> DiskState {
+        let mut state = Image::starting(self).disk_state();
+        for entry in &mut state.entries {
+            entry.is_allocated = self.nodes[entry.node].is_allocated;
+        }
+        state
+    }
+
     /// Replays all calls. The result must equal the real directory, or the record is incomplete.
     pub(crate) fn final_state(&self) -> DiskState {
         let mut image = Image::starting(self);
-        self.calls.iter().for_each(|call| image.apply(&call.effect));
+        self.calls.iter().for_each(|call| image.apply(call));
         image.disk_state()
     }
 }
@@ -183,50 +237,75 @@ impl<'r> ImageBuilder<'r> {
         let mut image = Image::starting(record);
         let mut snapshots = vec![image.clone()];
         for calls in record.calls.chunks_exact(interval) {
-            calls.iter().for_each(|call| image.apply(&call.effect));
+            calls.iter().for_each(|call| image.apply(call));
             snapshots.push(image.clone());
         }
         ImageBuilder { record, snapshots, interval }
     }
 
-    pub(super) fn build(&self, state: &CrashState, block_size: u64) -> DiskState {
-        let torn = state.tear.as_ref().map(|tear| (state.cut - 1, tear));
-        let first_changed = state.lost.first().copied().or(torn.map(|(index, _)| index));
-        let snapshot = first_changed.unwrap_or(state.cut) / self.interval;
+    pub(super) fn build(&self, state: &CrashState, rules: &Rules) -> DiskState {
+        let snapshot = state.lost.first().copied().unwrap_or(state.cut) / self.interval;
         let mut image = self.snapshots[snapshot].clone();
-        let mut carried = self.carried_parts(state, block_size);
+        let mut carried = self.carried_parts(state, rules);
+        // The sizes on the disk. Until the end, a file of `image` may also hold bytes beyond its size.
+        let mut sizes = BTreeMap::new();
         for index in snapshot * self.interval..state.cut {
-            let effect = &self.record.calls[index].effect;
-            match torn {
-                Some((torn, tear)) if torn == index => image.apply_torn(effect, tear),
-                _ if state.lost.binary_search(&index).is_err() => image.apply(effect),
-                _ => {
-                    while let Some((_, part)) = carried.pop_if(|(owner, _)| *owner == index) {
-                        image.apply_part(effect, part);
+            let call = &self.record.calls[index];
+            let is_kept = state.lost.binary_search(&index).is_err();
+            if let Effect::Write { node, .. } | Effect::Resize { node, .. } = call.effect {
+                let size = sizes.entry(node).or_insert_with(|| image.0[node].size());
+                match call.effect {
+                    Effect::Resize { size: new_size, .. } if is_kept => *size = new_size,
+                    _ if is_kept && rules.sets_size(index, state.cut) => {
+                        *size = rules.written[index].end.max(*size)
                     }
+                    _ => {}
+                }
+                if let Some(tear) = state.tear(index) {
+                    *size = tear.size.unwrap_or(0).max(*size);
+                    image.touch(node, call);
+                }
+                while let Some((_, part)) = carried.pop_if(|(owner, _)| *owner == index) {
+                    image.apply_part(node, call, part);
                 }
             }
+            if is_kept {
+                image.apply(call);
+            }
+        }
+        for (node, size) in sizes {
+            image.change_file(node, |file| file.set_size(size));
         }
         image.disk_state()
     }
 
-    /// Returns the parts of lost writes that reach the disk anyway, the last write first. The system
-    /// writes whole blocks, so a later write that survives carries the earlier bytes of its blocks.
-    fn carried_parts(&self, state: &CrashState, block_size: u64) -> Vec<(usize, Range<usize>)> {
-        let (mut written, mut carried) = (BTreeSet::new(), Vec::new());
+    /// Returns the parts of lost calls that reach the disk anyway, the last call first. The system
+    /// writes whole blocks, so a block that is written carries all earlier changes of its bytes.
+    fn carried_parts(&self, state: &CrashState, rules: &Rules) -> Vec<(usize, Range<u64>)> {
+        let block_size = rules.model.block_size();
+        let blocks = |range: &Range<u64>| range.start / block_size..range.end.div_ceil(block_size);
+        let target = |index: &usize| self.record.calls[*index].effect.sync_target();
+        let mut written: BTreeMap<NodeId, BTreeSet<u64>> =
+            state.lost.iter().filter_map(target).map(|node| (node, BTreeSet::new())).collect();
+        let mut carried = Vec::new();
         for index in (state.lost.first().copied().unwrap_or(state.cut)..state.cut).rev() {
-            let Effect::Write { node, offset, bytes, .. } = &self.record.calls[index].effect else {
+            let range = &rules.written[index];
+            let Some(written) = target(&index).and_then(|node| written.get_mut(&node)) else {
                 continue;
             };
-            let end = offset + bytes.len() as u64;
-            let blocks = offset / block_size..end.div_ceil(block_size);
             if state.lost.binary_search(&index).is_err() {
-                written.extend(blocks.map(|block| (*node, block)));
-                continue;
-            }
-            for (_, block) in written.range((*node, blocks.start)..(*node, blocks.end)) {
-                let within = |at: u64| (at.clamp(*offset, end) - offset) as usize;
-                carried.push((index, within(block * block_size)..within((block + 1) * block_size)));
+                if matches!(self.record.calls[index].effect, Effect::Write { .. }) {
+                    written.extend(blocks(range));
+                }
+            } else if !range.is_empty() {
+                written
+                    .extend(state.tear(index).iter().flat_map(|tear| &tear.kept).flat_map(blocks));
+                let within = |block: u64| (block * block_size).clamp(range.start, range.end);
+                carried.extend(
+                    written
+                        .range(blocks(range))
+                        .map(|block| (index, within(*block)..within(block + 1))),
+                );
             }
         }
         carried

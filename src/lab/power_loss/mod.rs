@@ -15,6 +15,6 @@ mod tests;
 pub(crate) use image::{DiskEntry, DiskState, EntryKind};
 pub(crate) use model::DiskModel;
 pub(crate) use record::{
-    Call, Effect, NameChange, Node, NodeId, NodeKind, ROOT, Record, SyncScope,
+    Attributes, Call, Effect, NameChange, Node, NodeId, NodeKind, ROOT, Record, SyncScope,
 };
 pub(crate) use search::{Cause, CauseKind, Checker, NoVerdict, SearchReport, search};

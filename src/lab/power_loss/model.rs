@@ -3,12 +3,16 @@
 //! A model answers two questions about each change: after which call it is certainly on the disk,
 //! and which earlier changes must be on the disk if this one is.
 //!
+//! A file's size and its data reach the disk separately in both models. An append that is only
+//! partly on the disk can therefore leave the new size with zeros.
+//!
 //! A *cut* is the number of calls that the program had made when the power failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
+use std::ops::Range;
 
-use super::record::{Effect, NameChange, NodeId, NodeKind, Record, SyncScope};
+use super::record::{Effect, NameChange, Node, NodeId, NodeKind, Record, SyncScope};
 
 /// The rules by which changes reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
@@ -24,7 +28,7 @@ impl DiskModel {
     /// The number of bytes that reach the disk together.
     pub(super) fn block_size(self) -> u64 {
         match self {
-            DiskModel::Ext4 => 4096,
+            DiskModel::Ext4 => PAGE_SIZE,
             DiskModel::Posix => 512,
         }
     }
@@ -36,6 +40,9 @@ pub(super) type AdvisedSyncs = BTreeSet<(usize, NodeId)>;
 
 const NEVER: usize = usize::MAX;
 
+/// The size of a page in the system's cache, and of a block of ext4.
+pub(super) const PAGE_SIZE: u64 = 4096;
+
 /// The answers of one model for each call of a record.
 pub(super) struct Rules {
     pub(super) model: DiskModel,
@@ -45,6 +52,9 @@ pub(super) struct Rules {
     pub(super) needs: Vec<Vec<usize>>,
     /// Whether each call is a write that extends its file.
     pub(super) is_append: Vec<bool>,
+    /// The bytes of its file that each call changes on the disk. A truncation inside a page
+    /// overwrites the rest of that page with zeros.
+    pub(super) written: Vec<Range<u64>>,
 }
 
 impl Rules {
@@ -67,6 +77,12 @@ impl Rules {
     /// Whether this call has happened at `cut`, and a power cut can still undo it.
     pub(super) fn is_pending(&self, index: usize, cut: usize) -> bool {
         index < cut && cut < self.durable_from[index]
+    }
+
+    /// Whether this write, if it survives, also makes its file long enough to hold it. On ext4, an
+    /// unsynced overwrite changes only blocks.
+    pub(super) fn sets_size(&self, index: usize, cut: usize) -> bool {
+        self.is_append[index] || self.model == DiskModel::Posix || !self.is_pending(index, cut)
     }
 
     /// Returns, in order, the changes that are lost at `cut` if the pending changes for which
@@ -93,31 +109,38 @@ impl Rules {
 struct NodeProgress {
     /// The changes that a sync of this node would make durable.
     unsynced: Vec<usize>,
-    /// The steps by which the file reached its size, in ascending order. Each is a size and the
-    /// change that set it, which is `None` for the starting size.
-    growth: Vec<(u64, Option<usize>)>,
+    size: u64,
+    /// The truncations that no later truncation has undercut, each as its size and its call. Both
+    /// numbers ascend.
+    truncations: Vec<(u64, usize)>,
     created_by: Option<usize>,
     /// The last [`Effect::Resize`] of the file.
     resized_by: Option<usize>,
+    /// The last [`Effect::SetAttributes`] of the node.
+    attributes_set_by: Option<usize>,
+    /// The last call that gave the node a name.
+    named_by: Option<usize>,
 }
 
 impl NodeProgress {
-    fn size(&self) -> u64 {
-        self.growth.last().map_or(0, |(size, _)| *size)
-    }
-
-    /// The position in `growth` of the step at which the file first had at least `size` bytes.
-    fn step_to(&self, size: u64) -> usize {
-        self.growth.partition_point(|(grown, _)| *grown < size)
-    }
-
-    fn resize(&mut self, index: usize, size: u64) {
-        let step = self.step_to(size);
-        let grown_by = self.growth.get(step).map_or(Some(index), |(_, change)| *change);
-        self.growth.truncate(step);
-        self.growth.push((size, grown_by));
+    /// Returns the range that the call fills with zeros.
+    fn resize(&mut self, index: usize, size: u64) -> Range<u64> {
+        let old_size = std::mem::replace(&mut self.size, size);
         self.resized_by = Some(index);
         self.unsynced.push(index);
+        if size >= old_size {
+            return 0..0;
+        }
+        self.truncations.retain(|(earlier, _)| *earlier < size);
+        self.truncations.push((size, index));
+        size..size.next_multiple_of(PAGE_SIZE).min(old_size)
+    }
+
+    /// Returns the last truncation that freed a block before the offset `end`.
+    fn freed_by(&self, end: u64) -> Option<usize> {
+        let count =
+            self.truncations.partition_point(|(size, _)| size.next_multiple_of(PAGE_SIZE) < end);
+        self.truncations[..count].last().map(|(_, index)| *index)
     }
 }
 
@@ -125,9 +148,9 @@ struct RulesBuilder<'r> {
     record: &'r Record,
     rules: Rules,
     nodes: Vec<NodeProgress>,
-    /// For each name, whether it exists, and the call that last changed it.
-    names: BTreeMap<(NodeId, &'r OsStr), (bool, Option<usize>)>,
-    /// On ext4, the changes of names and sizes, which reach the disk in this order.
+    /// The call that last changed each name.
+    names: BTreeMap<(NodeId, &'r OsStr), usize>,
+    /// On ext4, the changes of names, sizes and attributes, which reach the disk in this order.
     journal: Vec<usize>,
     /// The number of calls that a sync of everything has covered.
     synced_count: usize,
@@ -135,22 +158,24 @@ struct RulesBuilder<'r> {
 
 impl<'r> RulesBuilder<'r> {
     fn new(record: &'r Record, model: DiskModel) -> RulesBuilder<'r> {
-        let (mut nodes, mut names) = (Vec::new(), BTreeMap::new());
-        for (id, node) in record.nodes.iter().enumerate() {
-            let mut progress = NodeProgress::default();
-            match &node.kind {
-                NodeKind::File(content) => progress.growth.push((content.size(), None)),
-                NodeKind::Directory(entries) => {
-                    names.extend(entries.keys().map(|name| ((id, name.as_os_str()), (true, None))));
-                }
-                NodeKind::Symlink(_) => {}
-            }
-            nodes.push(progress);
-        }
+        let progress = |node: &Node| NodeProgress { size: node.size(), ..NodeProgress::default() };
         let count = record.calls.len();
-        let (needs, is_append) = (vec![Vec::new(); count], vec![false; count]);
-        let rules = Rules { model, durable_from: vec![NEVER; count], needs, is_append };
-        RulesBuilder { record, rules, nodes, names, journal: Vec::new(), synced_count: 0 }
+        let rules = Rules {
+            model,
+            durable_from: vec![NEVER; count],
+            needs: vec![Vec::new(); count],
+            is_append: vec![false; count],
+            written: vec![0..0; count],
+        };
+        let nodes = record.nodes.iter().map(progress).collect();
+        RulesBuilder {
+            record,
+            rules,
+            nodes,
+            names: BTreeMap::new(),
+            journal: Vec::new(),
+            synced_count: 0,
+        }
     }
 
     fn is_ext4(&self) -> bool {
@@ -160,42 +185,61 @@ impl<'r> RulesBuilder<'r> {
     fn add(&mut self, index: usize) {
         match &self.record.calls[index].effect {
             Effect::Write { node, offset, bytes, is_durable } => {
-                self.write(index, *node, offset + bytes.len() as u64, *is_durable);
+                self.write(index, *node, *offset..offset + bytes.len() as u64, *is_durable);
             }
             Effect::Resize { node, size } => {
-                self.nodes[*node].resize(index, *size);
+                self.rules.written[index] = self.nodes[*node].resize(index, *size);
                 self.add_to_journal(index);
             }
             Effect::Names(changes) => {
                 changes.iter().for_each(|change| self.change_name(index, change));
                 self.add_to_journal(index);
             }
+            Effect::SetAttributes { node, .. } => {
+                let progress = &mut self.nodes[*node];
+                self.rules.needs[index].extend(progress.attributes_set_by.replace(index));
+                progress.unsynced.push(index);
+                self.add_to_journal(index);
+            }
+            // The next commit of the journal flushes the device's cache, and so saves these writes.
+            Effect::Writeback { node, range, began } if self.is_ext4() => {
+                let is_covered = |it: &usize| *it < *began && self.is_write_inside(*it, range);
+                let unsynced = self.nodes[*node].unsynced.iter().copied();
+                let covered = unsynced.filter(is_covered).collect();
+                self.rules.needs[index] = covered;
+                self.add_to_journal(index);
+            }
             Effect::Sync { scope, began } => {
                 self.rules.durable_from[index] = 0;
                 self.sync(scope, *began, index + 1);
             }
-            Effect::Print(_) => self.rules.durable_from[index] = 0,
+            Effect::Writeback { .. } | Effect::NoSpace | Effect::Print(_) => {
+                self.rules.durable_from[index] = 0
+            }
         }
     }
 
-    fn write(&mut self, index: usize, node: NodeId, end: u64, is_durable: bool) {
-        let (is_ext4, file) = (self.is_ext4(), &mut self.nodes[node]);
-        let (is_append, needs) = (end > file.size(), &mut self.rules.needs[index]);
+    fn write(&mut self, index: usize, node: NodeId, range: Range<u64>, is_durable: bool) {
+        let is_ext4 = self.is_ext4();
+        let file = &mut self.nodes[node];
+        let needs = &mut self.rules.needs[index];
+        let is_append = range.end > file.size;
         if is_ext4 {
-            // An append follows the earlier appends. An overwrite is visible only once the file has
-            // grown to hold it.
-            let step = file.growth.get(file.step_to(end)).or(file.growth.last());
-            needs.extend(step.and_then(|(_, change)| *change));
-            // The new size of an append goes through the journal.
-            needs.extend(self.journal.last().filter(|_| is_append));
+            // The new size of an append goes through the journal. An overwrite bypasses the journal,
+            // but it cannot appear in blocks that a truncation has freed.
+            needs.extend(if is_append {
+                self.journal.last().copied()
+            } else {
+                file.freed_by(range.end)
+            });
         }
-        if is_append {
-            file.growth.push((end, Some(index)));
-        }
+        file.size = file.size.max(range.end);
         self.rules.is_append[index] = is_append;
+        self.rules.written[index] = range;
         if is_durable {
-            // A synchronous write also flushes the size that is needed to read it back.
+            // A synchronous write also flushes the metadata that is needed to read it back.
             needs.extend(file.resized_by);
+            needs.extend(file.created_by.filter(|_| is_ext4));
             self.make_durable(vec![index], index + 1);
         } else {
             file.unsynced.push(index);
@@ -203,18 +247,13 @@ impl<'r> RulesBuilder<'r> {
     }
 
     fn change_name(&mut self, index: usize, change: &'r NameChange) {
-        let name = (change.directory, change.name.as_os_str());
-        let (existed, previous) =
-            self.names.insert(name, (change.node.is_some(), Some(index))).unwrap_or_default();
+        let previous = self.names.insert((change.directory, change.name.as_os_str()), index);
         self.rules.needs[index].extend(previous.filter(|previous| *previous != index));
         self.nodes[change.directory].unsynced.push(index);
         let Some(node) = change.node else { return };
+        self.nodes[node].named_by = Some(index);
         if self.record.calls[index].to.is_none() {
             self.nodes[node].created_by = Some(index);
-        }
-        if self.is_ext4() && existed && matches!(self.record.nodes[node].kind, NodeKind::File(_)) {
-            // ext4 writes a file's data before a rename that replaces another file with it.
-            self.rules.needs[index].extend(&self.nodes[node].unsynced);
         }
     }
 
@@ -225,45 +264,47 @@ impl<'r> RulesBuilder<'r> {
         }
     }
 
+    fn is_write_inside(&self, index: usize, range: &Range<u64>) -> bool {
+        let written = &self.rules.written[index];
+        matches!(self.record.calls[index].effect, Effect::Write { .. })
+            && range.start <= written.start
+            && written.end <= range.end
+    }
+
     /// Makes the changes in `scope` among the first `began` calls durable from `cut` on.
     fn sync(&mut self, scope: &SyncScope, began: usize, cut: usize) {
         let node = match scope {
-            SyncScope::Node(node) | SyncScope::Range(node, _) => *node,
+            SyncScope::Node(node) | SyncScope::Data(node) | SyncScope::Range(node, _) => *node,
             SyncScope::Everything => {
                 let changes = (self.synced_count..began).collect();
                 self.synced_count = self.synced_count.max(began);
                 return self.make_durable(changes, cut);
             }
         };
-        let record = self.record;
-        let is_covered = |index: &mut usize| match (scope, &record.calls[*index].effect) {
+        let is_fsync = matches!(scope, SyncScope::Node(_));
+        let mut unsynced = std::mem::take(&mut self.nodes[node].unsynced);
+        let is_covered = |index: &mut usize| match (scope, &self.record.calls[*index].effect) {
             _ if *index >= began => false,
-            (SyncScope::Range(_, range), Effect::Write { offset, bytes, .. }) => {
-                range.start <= *offset && offset + bytes.len() as u64 <= range.end
+            (SyncScope::Range(_, range), Effect::Write { .. }) => {
+                self.is_write_inside(*index, range)
             }
+            (_, Effect::SetAttributes { .. }) => is_fsync,
             _ => true,
         };
-        let mut changes: Vec<usize> =
-            self.nodes[node].unsynced.extract_if(.., is_covered).collect();
-        if self.commits_journal(node, &changes, began) {
-            // Each journal entry needs the one before it, so the last stands for all of them.
+        let mut changes: Vec<usize> = unsynced.extract_if(.., is_covered).collect();
+        self.nodes[node].unsynced = unsynced;
+        // Each journal entry needs the one before it, so one entry stands for all earlier entries.
+        if matches!(self.record.nodes[node].kind, NodeKind::Directory(_)) {
             let count = self.journal.partition_point(|index| *index < began);
             changes.extend(self.journal[..count].last());
+        } else if self.is_ext4() {
+            // ext4 commits the transaction that last changed the inode. The periodic commit may have
+            // ended that transaction, so later entries are not certain to be included.
+            let NodeProgress { created_by, named_by, .. } = self.nodes[node];
+            let entries = created_by.into_iter().chain(named_by.filter(|_| is_fsync));
+            changes.extend(entries.filter(|index| *index < began));
         }
         self.make_durable(changes, cut);
-    }
-
-    /// Whether a sync that covers these changes of `node` is the sync of a directory, or of a new
-    /// or resized file.
-    fn commits_journal(&self, node: NodeId, changes: &[usize], began: usize) -> bool {
-        let changes_size = |index: &usize| {
-            self.rules.is_append[*index]
-                || matches!(self.record.calls[*index].effect, Effect::Resize { .. })
-        };
-        let creation = self.nodes[node].created_by.filter(|index| *index < began);
-        let mut reasons = changes.iter().copied().filter(changes_size).chain(creation);
-        matches!(self.record.nodes[node].kind, NodeKind::Directory(_))
-            || reasons.any(|index| self.rules.durable_from[index] == NEVER)
     }
 
     /// Makes these changes durable from `cut` on, with every change that they need. The cuts never

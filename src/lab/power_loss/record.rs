@@ -32,8 +32,30 @@ pub(crate) struct Record {
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) kind: NodeKind,
+    pub(crate) attributes: Attributes,
+    /// Whether the node is a starting file without holes, so that overwriting it needs no space.
+    pub(crate) is_allocated: bool,
+}
+
+impl Node {
+    /// The size of a file, or 0 for any other node.
+    pub(crate) fn size(&self) -> u64 {
+        match &self.kind {
+            NodeKind::File(content) => content.size(),
+            NodeKind::Directory(_) | NodeKind::Symlink(_) => 0,
+        }
+    }
+}
+
+/// The metadata that is restored with a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Attributes {
     /// The permission bits.
     pub(crate) mode: u32,
+    pub(crate) owner: u32,
+    pub(crate) group: u32,
+    /// The modification time, in nanoseconds since 1970.
+    pub(crate) modified_ns: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -54,6 +76,11 @@ pub(crate) struct Call {
     /// The new path of a rename or a link.
     pub(crate) to: Option<String>,
     pub(crate) effect: Effect,
+    /// The modification time that the call gave to its file, or to its directories.
+    pub(crate) modified_ns: Option<i64>,
+    /// Whether this call and the one before it are stores to mapped memory that were found together.
+    /// The order in which the program made such a *group* of stores is unknown.
+    pub(crate) joins_previous: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +95,13 @@ pub(crate) enum Effect {
     /// A sync that has returned successfully. It covers the first `began` calls of the record, which
     /// are those that had finished when it started.
     Sync { scope: SyncScope, began: usize },
+    /// Changes the permissions, the owner or the times of a node.
+    SetAttributes { node: NodeId, attributes: Attributes },
+    /// A `sync_file_range` that has waited until this range was written to the device. It covers the
+    /// first `began` calls, and flushes neither the journal nor the device's cache.
+    Writeback { node: NodeId, range: Range<u64>, began: usize },
+    /// A call that has failed because of a simulated full disk.
+    NoSpace,
     /// Prints one whole line, which is this range of [`Record::printed`].
     Print(Range<usize>),
 }
@@ -82,8 +116,10 @@ pub(crate) struct NameChange {
 
 #[derive(Clone, Debug)]
 pub(crate) enum SyncScope {
-    /// `fsync` or `fdatasync` of a file or a directory.
+    /// `fsync` of a file or a directory.
     Node(NodeId),
+    /// `fdatasync`, which does not cover the attributes.
+    Data(NodeId),
     /// `msync` of these bytes of a file. It covers only the writes that lie wholly inside the range.
     Range(NodeId, Range<u64>),
     /// `sync` or `syncfs`.
@@ -95,14 +131,22 @@ impl Effect {
     /// changes nothing.
     pub(crate) fn sync_target(&self) -> Option<NodeId> {
         match self {
-            Effect::Write { node, .. } | Effect::Resize { node, .. } => Some(*node),
+            Effect::Write { node, .. }
+            | Effect::Resize { node, .. }
+            | Effect::SetAttributes { node, .. } => Some(*node),
             Effect::Names(changes) => changes.last().map(|change| change.directory),
-            Effect::Sync { .. } | Effect::Print(_) => None,
+            Effect::Sync { .. } | Effect::Writeback { .. } | Effect::NoSpace | Effect::Print(_) => {
+                None
+            }
         }
     }
 }
 
 impl Call {
+    pub(crate) fn new(verb: &'static str, path: String, effect: Effect) -> Call {
+        Call { verb, path, to: None, effect, modified_ns: None, joins_previous: false }
+    }
+
     /// The path of [`Effect::sync_target`] at the time of this call.
     pub(crate) fn sync_path(&self) -> &str {
         match self.effect {
@@ -116,9 +160,29 @@ impl Call {
 }
 
 impl Record {
+    /// Returns the calls of the group of stores that this call belongs to. Any other call forms a
+    /// group of its own.
+    pub(super) fn group(&self, index: usize) -> Range<usize> {
+        let start = self.calls[..=index].iter().rposition(|call| !call.joins_previous);
+        let later = self.calls[index + 1..].iter().take_while(|call| call.joins_previous).count();
+        start.unwrap_or(0)..index + 1 + later
+    }
+
+    /// Returns the first cut at or after `cut` that does not split a group of stores.
+    pub(super) fn whole_cut(&self, cut: usize) -> usize {
+        cut + self.calls[cut..].iter().take_while(|call| call.joins_previous).count()
+    }
+
+    /// Returns the line that this call printed, without its line feed.
+    pub(crate) fn printed_line(&self, index: usize) -> Option<&[u8]> {
+        let Effect::Print(range) = &self.calls[index].effect else { return None };
+        let line = &self.printed[range.clone()];
+        Some(line.strip_suffix(b"\n").unwrap_or(line))
+    }
+
     /// Returns a text that is equal for calls of the same kind on files with similar names.
     /// `has_header` holds for a write to a file whose start has a role of its own.
-    pub(super) fn signature(&self, call: &Call, has_header: bool) -> String {
+    pub(crate) fn signature(&self, call: &Call, has_header: bool) -> String {
         let detail = match &call.effect {
             Effect::Write { offset: 0, .. } if has_header => "header".to_owned(),
             Effect::Print(line) => {

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use super::image::{CrashState, DiskState, ImageBuilder};
 use super::model::{AdvisedSyncs, DiskModel, Rules};
-use super::record::{Effect, Record};
+use super::record::{Effect, NodeId, Record};
 use super::selection::{self, Candidate, Loss, Signature};
 
 /// Judges states, and receives the progress of the search.
@@ -24,8 +24,11 @@ pub(crate) trait Checker {
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Self::Error>;
 
     /// Called before each selected state. `checked` counts the states checked so far, and `left`
-    /// the selected states that remain in this model. Returning false ends the search.
-    fn may_continue(&mut self, checked: u64, left: u64) -> Result<bool, Self::Error>;
+    /// the selected states that remain in this model.
+    fn progress(&mut self, _checked: u64, _left: u64) {}
+
+    /// Whether the time is over. The search then starts no further check.
+    fn is_late(&self) -> bool;
 
     /// Receives each cause as soon as it is found, with a state that fails because of it.
     fn found(&mut self, cause: &Cause, disk: &DiskState, printed: &[u8])
@@ -40,6 +43,8 @@ pub(crate) struct Cause {
     pub(crate) model: DiskModel,
     /// The output of the check for the failing state.
     pub(crate) complaint: String,
+    /// Whether a part of the lost call is on the disk in the failing state.
+    pub(crate) is_partial: bool,
     /// The number of similar places in the record, including this one. They are not all checked.
     pub(crate) places: usize,
 }
@@ -49,11 +54,17 @@ pub(crate) enum CauseKind {
     /// The change `lost` may still be missing from the disk after the call `harm`. A sync of
     /// [`Call::sync_path`](super::Call::sync_path) between the two calls prevents that.
     MissingSync { lost: usize, harm: usize },
+    /// Of one group of stores to mapped memory, `kept` can reach the disk without `lost`. The
+    /// program must store `lost`, call `msync`, and only then store `kept`.
+    UnorderedStores { lost: usize, kept: usize },
     /// Only a part of the write `call` reached the disk. No sync prevents that.
-    TornWrite { call: usize },
+    TornWrite { call: usize, is_append: bool },
     /// Every state after the call `after` and before the call `before` fails, even if nothing is
     /// lost. A `kill -9` shows this too.
     Gap { after: usize, before: usize },
+    /// A state after the call `last` fails, but the time ran out before its cause was found. `lost`
+    /// is the first change that the state lacks.
+    Unexplained { lost: Option<usize>, last: usize },
 }
 
 /// Why the check cannot judge this record. Each variant holds the complaint of the check.
@@ -73,6 +84,8 @@ pub(crate) struct SearchReport {
     /// The numbers of selected states that were left when the search was ended early.
     pub(crate) unchecked_ext4: u64,
     pub(crate) unchecked_posix: u64,
+    /// Whether there was time for any of the selected states.
+    pub(crate) has_begun: bool,
     /// Whether the check accepts the starting contents together with the program's whole output.
     /// Such a check cannot notice a lost write.
     pub(crate) is_check_blind: bool,
@@ -85,7 +98,9 @@ pub(crate) fn search<C: Checker>(
 ) -> Result<Result<SearchReport, NoVerdict>, C::Error> {
     let mut search = Search::new(record, checker);
     match search.run() {
-        Ok(()) => Ok(Ok(SearchReport { checked: search.answers.len() as u64, ..search.report })),
+        Ok(()) | Err(Stop::OutOfTime) => {
+            Ok(Ok(SearchReport { checked: search.answers.len() as u64, ..search.report }))
+        }
         Err(Stop::NoVerdict(reason)) => Ok(Err(reason)),
         Err(Stop::Checker(error)) => Err(error),
     }
@@ -94,6 +109,7 @@ pub(crate) fn search<C: Checker>(
 enum Stop<E> {
     NoVerdict(NoVerdict),
     Checker(E),
+    OutOfTime,
 }
 
 type Step<T, C> = Result<T, Stop<<C as Checker>::Error>>;
@@ -107,12 +123,17 @@ struct Search<'s, C> {
     printed_sizes: Vec<usize>,
     /// The answers of the check, by the hash of the disk and the number of printed bytes.
     answers: HashMap<(u128, usize), Option<String>>,
-    model: DiskModel,
+    /// The rules of the model that is being searched, with the advised syncs.
+    rules: Rules,
     advised: AdvisedSyncs,
+    /// Whether the checks so far were those that every search needs, however long they take.
+    is_preparing: bool,
     /// The cuts at which even the intact state fails, so that losses there explain nothing more.
     gaps: Vec<Range<usize>>,
     /// The signatures of the writes whose tearing has been reported.
     torn: BTreeSet<Signature>,
+    /// The files whose unordered stores have been reported.
+    unordered: BTreeSet<Option<NodeId>>,
     report: SearchReport,
 }
 
@@ -132,7 +153,9 @@ impl<'s, C: Checker> Search<'s, C> {
             images: ImageBuilder::new(record),
             printed_sizes,
             answers: HashMap::new(),
-            model: DiskModel::Ext4,
+            rules: Rules::new(record, DiskModel::Ext4, &AdvisedSyncs::new()),
+            is_preparing: true,
+            unordered: BTreeSet::new(),
             advised: AdvisedSyncs::new(),
             gaps: Vec::new(),
             torn: BTreeSet::new(),
@@ -149,9 +172,10 @@ impl<'s, C: Checker> Search<'s, C> {
             return Err(Stop::NoVerdict(NoVerdict::RejectsLastState(complaint)));
         }
         if self.printed_sizes[end] > 0 {
-            let all_lost = CrashState { cut: end, lost: (0..end).collect(), tear: None };
+            let all_lost = CrashState { cut: end, lost: (0..end).collect(), tears: Vec::new() };
             self.report.is_check_blind = !self.fails(&all_lost)?;
         }
+        self.is_preparing = false;
         self.report.unchecked_ext4 = self.search_model(DiskModel::Ext4)?;
         self.report.unchecked_posix = self.search_model(DiskModel::Posix)?;
         Ok(())
@@ -159,21 +183,16 @@ impl<'s, C: Checker> Search<'s, C> {
 
     /// Returns the number of selected states that were left unchecked.
     fn search_model(&mut self, model: DiskModel) -> Step<u64, C> {
-        self.model = model;
         'again: loop {
-            let rules = Rules::new(self.record, model, &self.advised);
-            let candidates = selection::select(self.record, &self.signatures, &rules);
+            self.rules = Rules::new(self.record, model, &self.advised);
+            let candidates = selection::select(self.record, &self.signatures, &self.rules);
+            let advised = self.advised.len();
             for (number, candidate) in candidates.iter().enumerate() {
-                let (checked, left) = (self.answers.len(), (candidates.len() - number) as u64);
-                if !self.checker.may_continue(checked as u64, left).map_err(Stop::Checker)? {
-                    return Ok(left);
-                }
-                if self.is_explained(candidate) {
-                    continue;
-                }
-                let (state, advised) = (candidate.state(self.record, &rules), self.advised.len());
-                if self.fails(&state)? {
-                    self.explain(state, &rules)?;
+                let left = (candidates.len() - number) as u64;
+                self.checker.progress(self.answers.len() as u64, left);
+                match self.try_candidate(candidate) {
+                    Err(Stop::OutOfTime) => return Ok(left),
+                    tried => tried?,
                 }
                 if self.advised.len() > advised {
                     continue 'again;
@@ -183,50 +202,96 @@ impl<'s, C: Checker> Search<'s, C> {
         }
     }
 
+    /// Checks a selected state, and reports its cause if it fails.
+    fn try_candidate(&mut self, candidate: &Candidate) -> Step<(), C> {
+        if self.checker.is_late() {
+            return Err(Stop::OutOfTime);
+        }
+        self.report.has_begun = true;
+        if self.is_explained(candidate) {
+            return Ok(());
+        }
+        let state = candidate.state(self.record, &self.rules);
+        if !self.fails(&state)? {
+            return Ok(());
+        }
+        let explained = self.explain(&state);
+        if let Err(Stop::OutOfTime) = explained {
+            let kind =
+                CauseKind::Unexplained { lost: state.lost.first().copied(), last: state.cut - 1 };
+            self.add_cause(kind, 1, &state)?;
+        }
+        explained
+    }
+
     /// Whether a cause that was already reported would make this state fail.
     fn is_explained(&self, candidate: &Candidate) -> bool {
+        let is_unordered = |call: usize| {
+            self.unordered.contains(&self.record.calls[call].effect.sync_target())
+                && self.record.group(call).len() > 1
+        };
         self.gaps.iter().any(|gap| gap.contains(&candidate.cut))
-            || (matches!(candidate.loss, Loss::Torn(_))
-                && self.torn.contains(&self.signatures[candidate.cut - 1]))
+            || match &candidate.loss {
+                Loss::Torn(tear) => {
+                    self.torn.contains(&self.signatures[tear.call]) || is_unordered(tear.call)
+                }
+                Loss::Change(call) => is_unordered(*call),
+                Loss::Everything | Loss::Nothing | Loss::Node(_) => false,
+            }
     }
 
     /// Finds and reports the cause of a failing state.
-    fn explain(&mut self, state: CrashState, rules: &Rules) -> Step<(), C> {
+    fn explain(&mut self, state: &CrashState) -> Step<(), C> {
         if self.fails(&CrashState::intact(state.cut))? {
             return self.explain_gap(state.cut);
         }
-        if state.tear.is_some() {
-            let call = state.cut - 1;
-            // The write may be the one that ends a gap. A part of it then fails for the same reason.
-            if self.fails(&CrashState::intact(call))? {
-                return self.explain_gap(call);
-            }
-            self.torn.insert(self.signatures[call]);
-            return self.add_cause(CauseKind::TornWrite { call }, self.count_like(call), &state);
-        }
+        let record = self.record;
+        let losing = |from: usize, cut: usize| state.narrowed(from, record.whole_cut(cut));
         // Find the last change that must be lost for the state to fail.
-        let losing = |from: usize, cut: usize| {
-            let lost = state.lost[from..].iter().copied().take_while(|index| *index < cut);
-            CrashState { cut, lost: lost.collect(), tear: None }
-        };
         let from = self.bisect(0, state.lost.len(), |from| losing(from, state.cut))?;
         let lost = state.lost[from];
         if self.fails(&losing(from, lost + 1))? {
-            // Losing the last call is the same as crashing just before it.
-            return self.explain_gap(lost);
+            return self.explain_last_call(&losing(from, lost + 1));
         }
         // Find the first call after which that loss does harm.
-        let cut = self.bisect(state.cut, lost + 1, |cut| losing(from, cut))?;
+        let cut = record.whole_cut(self.bisect(state.cut, lost + 1, |cut| losing(from, cut))?);
         if self.fails(&CrashState::intact(cut))? {
             return self.explain_gap(cut);
         }
         // At this earlier cut, a later loss may be the real cause.
         let fewer = losing(from + 1, cut);
         if self.fails(&fewer)? {
-            return self.explain(fewer, rules);
+            return self.explain(&fewer);
         }
-        let places = self.advise(lost, cut - 1, rules);
-        self.add_cause(CauseKind::MissingSync { lost, harm: cut - 1 }, places, &losing(from, cut))
+        let harm = record.group(cut - 1).start;
+        let places = self.advise(lost, harm);
+        self.add_cause(CauseKind::MissingSync { lost, harm }, places, &losing(from, cut))
+    }
+
+    /// Explains a failing state that lacks only its last call, or a part of its last group of stores.
+    fn explain_last_call(&mut self, state: &CrashState) -> Step<(), C> {
+        let lost = state.lost[0];
+        let group = self.record.group(lost);
+        // Losing the last call is the same as crashing just before it. A torn write may also be the
+        // call that begins or ends a gap, and then fails for the same reason.
+        for cut in [group.start, group.end] {
+            if self.fails(&CrashState::intact(cut))? {
+                return self.explain_gap(cut);
+            }
+        }
+        let kept: Vec<usize> = group.filter(|index| !state.lost.contains(index)).collect();
+        let without = |count: usize| {
+            let lost = state.lost.iter().chain(&kept[..count]).copied();
+            CrashState { lost: Vec::from_iter(BTreeSet::from_iter(lost)), ..state.clone() }
+        };
+        if self.fails(&without(kept.len()))? {
+            self.torn.insert(self.signatures[lost]);
+            let kind = CauseKind::TornWrite { call: lost, is_append: self.rules.is_append[lost] };
+            return self.add_cause(kind, self.count_like(lost), state);
+        }
+        let kept = kept[self.bisect(0, kept.len(), without)?];
+        self.unordered.insert(self.record.calls[lost].effect.sync_target());
+        self.add_cause(CauseKind::UnorderedStores { lost, kept }, 1, state)
     }
 
     /// Reports the run of failing intact states around `cut`, unless a similar gap is known.
@@ -245,7 +310,11 @@ impl<'s, C: Checker> Search<'s, C> {
             return Ok(());
         }
         let kind = CauseKind::Gap { after, before: last };
-        self.add_cause(kind, self.count_like(after), &CrashState::intact(first))
+        self.add_cause(
+            kind,
+            self.count_like(after),
+            &CrashState::intact(self.record.whole_cut(first)),
+        )
     }
 
     /// Goes from the failing cut `from` towards the passing cut `limit`, and returns the last failing
@@ -254,6 +323,8 @@ impl<'s, C: Checker> Search<'s, C> {
     /// The search checks only the 1st, 2nd, 4th and so on among the cuts between similar calls. If
     /// it simply doubled its step, it could jump into the gap of the loop's next iteration.
     fn gap_edge(&mut self, mut from: usize, limit: usize) -> Step<usize, C> {
+        let record = self.record;
+        let intact = |cut: usize| CrashState::intact(record.whole_cut(cut));
         let (mut next, mut counts) = (from, HashMap::<_, usize>::new());
         loop {
             next = if limit < from { next - 1 } else { next + 1 };
@@ -265,8 +336,8 @@ impl<'s, C: Checker> Search<'s, C> {
                     continue;
                 }
             }
-            if !self.fails(&CrashState::intact(next))? {
-                return self.bisect(from, next, CrashState::intact);
+            if !self.fails(&intact(next))? {
+                return self.bisect(from, next, intact);
             }
             from = next;
         }
@@ -288,15 +359,15 @@ impl<'s, C: Checker> Search<'s, C> {
 
     /// Adds a sync between each call like `lost` and the next call like `harm`, wherever one is
     /// missing. Returns the number of added syncs.
-    fn advise(&mut self, lost: usize, harm: usize, rules: &Rules) -> usize {
+    fn advise(&mut self, lost: usize, harm: usize) -> usize {
         let (before, mut next_harm) = (self.advised.len(), None::<usize>);
         for (index, call) in self.record.calls.iter().enumerate().rev() {
             if self.signatures[index] == self.signatures[lost]
-                && let Some(next) = next_harm.filter(|next| rules.is_pending(index, next + 1))
+                && let Some(next) = next_harm.filter(|next| self.rules.is_pending(index, next + 1))
             {
                 self.advised.extend(call.effect.sync_target().map(|node| (next, node)));
             }
-            if self.signatures[index] == self.signatures[harm] {
+            if self.signatures[index] == self.signatures[harm] && !call.joins_previous {
                 next_harm = Some(index);
             }
         }
@@ -307,17 +378,19 @@ impl<'s, C: Checker> Search<'s, C> {
         self.signatures.iter().filter(|signature| **signature == self.signatures[call]).count()
     }
 
-    /// Repeats the check on the failing state, and reports the cause if the check fails again.
+    /// Reports a cause. If there is time, first repeats the check on its state, which must fail again.
     fn add_cause(&mut self, kind: CauseKind, places: usize, state: &CrashState) -> Step<(), C> {
         let complaint = self.complaint(state)?.unwrap_or_default();
         let (disk, printed) = self.contents(state);
-        if self.checker.check(&disk, printed).map_err(Stop::Checker)?.is_none() {
+        if !self.checker.is_late()
+            && self.checker.check(&disk, printed).map_err(Stop::Checker)?.is_none()
+        {
             return Err(Stop::NoVerdict(NoVerdict::Unstable(complaint)));
         }
         // A gap does not depend on the model, although the search may meet it only in the second.
         let model =
-            if matches!(kind, CauseKind::Gap { .. }) { DiskModel::Ext4 } else { self.model };
-        let cause = Cause { kind, model, complaint, places };
+            if matches!(kind, CauseKind::Gap { .. }) { DiskModel::Ext4 } else { self.rules.model };
+        let cause = Cause { kind, model, complaint, is_partial: !state.tears.is_empty(), places };
         self.checker.found(&cause, &disk, printed).map_err(Stop::Checker)?;
         self.report.causes.push(cause);
         Ok(())
@@ -332,6 +405,9 @@ impl<'s, C: Checker> Search<'s, C> {
         if let Some(answer) = self.answers.get(&(disk.hash, printed.len())) {
             return Ok(answer.clone());
         }
+        if !self.is_preparing && self.checker.is_late() {
+            return Err(Stop::OutOfTime);
+        }
         let answer = self.checker.check(&disk, printed).map_err(Stop::Checker)?;
         self.answers.insert((disk.hash, printed.len()), answer.clone());
         Ok(answer)
@@ -339,6 +415,6 @@ impl<'s, C: Checker> Search<'s, C> {
 
     fn contents(&self, state: &CrashState) -> (DiskState, &'s [u8]) {
         let printed = &self.record.printed[..self.printed_sizes[state.cut]];
-        (self.images.build(state, self.model.block_size()), printed)
+        (self.images.build(state, &self.rules), printed)
     }
 }

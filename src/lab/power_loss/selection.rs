@@ -4,8 +4,14 @@
 //! *alike* if the lost call and the calls around the cut have the same signatures. Of the states
 //! that are alike, only the 1st, 2nd, 4th, 8th and so on are selected. Their number therefore grows
 //! with the variety of the program's calls, and hardly with the length of the run.
+//!
+//! A slow check gets through only the start of the list. The list therefore has one state of each
+//! kind before any repetition, and the kinds of loss take turns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem::{Discriminant, discriminant};
+use std::ops::Range;
+use std::slice::from_ref;
 
 use super::image::{CrashState, Tear};
 use super::model::{AdvisedSyncs, DiskModel, Rules};
@@ -52,7 +58,6 @@ pub(super) struct Candidate {
     pub(super) loss: Loss,
 }
 
-/// The variants are in the order in which their states are checked.
 #[derive(Clone, Debug)]
 pub(super) enum Loss {
     /// Every change that is not durable yet is lost.
@@ -62,6 +67,7 @@ pub(super) enum Loss {
     Change(usize),
     /// Every change that a sync of this node would save is lost.
     Node(NodeId),
+    /// Only a part of a change is on the disk. The changes that need it are lost.
     Torn(Tear),
 }
 
@@ -76,57 +82,120 @@ impl Candidate {
                 rules.lost(0, cut, |index| record.calls[index].effect.sync_target() == Some(*node))
             }
             Loss::Torn(tear) => {
-                return CrashState { tear: Some(tear.clone()), ..CrashState::intact(cut) };
+                // A synchronous write is never pending, but the power can fail while it runs.
+                let is_running = tear.call + 1 == cut;
+                let lost = if is_running {
+                    vec![tear.call]
+                } else {
+                    rules.lost(tear.call, cut, |it| it == tear.call)
+                };
+                return CrashState { cut, lost, tears: vec![tear.clone()] };
             }
         };
-        CrashState { cut, lost, tear: None }
+        CrashState { cut, lost, tears: Vec::new() }
     }
 }
 
-/// What makes two states with the same calls around their cuts alike.
-#[derive(PartialEq, Eq, Hash)]
+/// What makes two states with the same calls around their cuts alike. A signature is that of the
+/// lost call, or else that of the last call.
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Likeness {
     Everything(Vec<Signature>),
-    Nothing,
+    Nothing(Signature),
     Change(Signature),
     Node(Signature),
-    Torn,
+    /// The last call is torn.
+    Torn(Signature),
+    /// An earlier write is torn.
+    TornEarlier(Signature),
 }
 
-/// The number of states seen so far of each likeness.
-#[derive(Default)]
-struct Counts(HashMap<(Likeness, [Option<Signature>; 2]), usize>);
+/// The position of a state in the list. Its fields are compared in order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Rank {
+    /// The number of selected states that are alike and come before this one.
+    repetition: u32,
+    /// The number of earlier cuts, between other calls, at which the same loss was selected.
+    variation: usize,
+    /// The number of earlier states with the same kind of loss and the same two numbers above.
+    turn: usize,
+}
 
-impl Counts {
-    /// Counts `count` more states, and returns the positions among them of the selected ones.
-    fn select(
-        &mut self,
-        likeness: Likeness,
-        around: [Option<Signature>; 2],
-        count: usize,
-    ) -> impl Iterator<Item = usize> + use<> {
-        let seen = self.0.entry((likeness, around)).or_default();
-        let before = std::mem::replace(seen, *seen + count);
+/// Collects the selected states.
+#[derive(Default)]
+struct Selection {
+    candidates: Vec<(Rank, Candidate)>,
+    /// The current cut, and the signatures of the calls before and after it.
+    cut: usize,
+    around: [Option<Signature>; 2],
+    /// The number of states seen so far that are alike.
+    seen: HashMap<(Likeness, [Option<Signature>; 2]), usize>,
+    variations: HashMap<(Likeness, u32), usize>,
+    turns: HashMap<(Discriminant<Likeness>, u32, usize), usize>,
+}
+
+impl Selection {
+    /// Counts `count` more states that are alike. `losses` receives the position among them of each
+    /// selected state, and returns the losses to check there.
+    fn offer(&mut self, likeness: Likeness, count: usize, losses: impl Fn(usize) -> Vec<Loss>) {
+        let before =
+            take_numbers(self.seen.entry((likeness.clone(), self.around)).or_default(), count);
         let powers =
             std::iter::successors(Some((before + 1).next_power_of_two()), |it| Some(it * 2));
-        powers.map(move |power| power - before - 1).take_while(move |position| *position < count)
+        for power in powers.take_while(|power| *power <= before + count) {
+            let repetition = power.ilog2();
+            let variation =
+                take_numbers(self.variations.entry((likeness.clone(), repetition)).or_default(), 1);
+            for loss in losses(power - before - 1) {
+                let turns = self.turns.entry((discriminant(&likeness), repetition, variation));
+                let rank =
+                    Rank { repetition, variation, turn: take_numbers(turns.or_default(), 1) };
+                self.candidates.push((rank, Candidate { cut: self.cut, loss }));
+            }
+        }
     }
 
-    fn is_selected(&mut self, likeness: Likeness, around: [Option<Signature>; 2]) -> bool {
-        self.select(likeness, around, 1).next().is_some()
+    /// Offers the states in which the pending changes with one signature are lost or torn.
+    fn offer_pending(
+        &mut self,
+        record: &Record,
+        rules: &Rules,
+        signature: Signature,
+        changes: &BTreeSet<usize>,
+    ) {
+        let Some(&newest) = changes.last() else { return };
+        // The newest change comes first, because a short run most often loses that one.
+        let lose =
+            |position| Vec::from_iter(changes.iter().nth_back(position).copied().map(Loss::Change));
+        self.offer(Likeness::Change(signature), changes.len(), lose);
+        let node = record.calls[newest].effect.sync_target();
+        self.offer(Likeness::Node(signature), 1, |_| Vec::from_iter(node.map(Loss::Node)));
+        let earlier = changes.range(..self.cut - 1);
+        let tear = |position| {
+            earlier
+                .clone()
+                .nth_back(position)
+                .map_or(Vec::new(), |it| tears(record, rules, *it, false))
+        };
+        let count = changes.len() - usize::from(newest + 1 == self.cut);
+        self.offer(Likeness::TornEarlier(signature), count, tear);
     }
+}
+
+/// Adds `count` to a counter, and returns its old value.
+fn take_numbers(counter: &mut usize, count: usize) -> usize {
+    std::mem::replace(counter, *counter + count)
 }
 
 /// Returns the states to check under these rules.
 pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -> Vec<Candidate> {
-    let mut phases: [Vec<Candidate>; 4] = Default::default();
-    let mut counts = Counts::default();
+    let mut selection = Selection::default();
     // The pending changes by signature, and the same changes in the order in which they settle.
     let mut pending = BTreeMap::<Signature, BTreeSet<usize>>::new();
     let mut settling = BTreeSet::new();
     for (last, call) in record.calls.iter().enumerate() {
         let cut = last + 1;
-        if rules.is_pending(last, cut) {
+        if rules.is_pending(last, cut) && call.effect.sync_target().is_some() {
             pending.entry(signatures[last]).or_default().insert(last);
             settling.insert((rules.durable_from(last), last));
         }
@@ -139,64 +208,63 @@ pub(super) fn select(record: &Record, signatures: &[Signature], rules: &Rules) -
             pending.retain(|_, changes| changes.last().copied() != oldest);
         }
 
-        let is_end = cut == record.calls.len();
-        if matches!(call.effect, Effect::Sync { .. }) && !is_end {
-            // Every state after a sync is also a state before it.
+        let next = record.calls.get(cut);
+        // Every state after a sync is also a state before it.
+        let is_sync = matches!(call.effect, Effect::Sync { .. } | Effect::Writeback { .. });
+        if next.is_some_and(|next| is_sync || next.joins_previous) {
             continue;
         }
-        let around = [Some(signatures[last]), signatures.get(cut).copied()];
-        let mut add = |phase: usize, loss| phases[phase].push(Candidate { cut, loss });
-        if (is_end || matches!(call.effect, Effect::Print(_)))
-            && counts.is_selected(Likeness::Everything(pending.keys().copied().collect()), around)
-        {
-            add(0, Loss::Everything);
+        selection.cut = cut;
+        selection.around = [Some(signatures[last]), signatures.get(cut).copied()];
+        if next.is_none() || matches!(call.effect, Effect::Print(_)) {
+            let likeness = Likeness::Everything(pending.keys().copied().collect());
+            selection.offer(likeness, 1, |_| vec![Loss::Everything]);
         }
-        if counts.is_selected(Likeness::Nothing, around) {
-            add(1, Loss::Nothing);
+        selection.offer(Likeness::Nothing(signatures[last]), 1, |_| vec![Loss::Nothing]);
+        for (signature, changes) in &pending {
+            selection.offer_pending(record, rules, *signature, changes);
         }
-        for (&signature, changes) in &pending {
-            // The newest change comes first, because a short run most often loses that one.
-            for position in counts.select(Likeness::Change(signature), around, changes.len()) {
-                if let Some(change) = changes.iter().nth_back(position) {
-                    add(2, Loss::Change(*change));
-                }
-            }
-            let node = changes.last().and_then(|index| record.calls[*index].effect.sync_target());
-            if let Some(node) =
-                node.filter(|_| counts.is_selected(Likeness::Node(signature), around))
-            {
-                add(2, Loss::Node(node));
-            }
-        }
-        let tears = tears(&call.effect, rules.is_append[last], rules.model);
-        if !tears.is_empty() && counts.is_selected(Likeness::Torn, around) {
-            tears.into_iter().for_each(|tear| add(3, Loss::Torn(tear)));
-        }
+        selection.offer(Likeness::Torn(signatures[last]), 1, |_| tears(record, rules, last, true));
     }
-    phases.concat()
+    selection.candidates.sort_by_key(|(rank, _)| *rank);
+    selection.candidates.into_iter().map(|(_, candidate)| candidate).collect()
 }
 
-/// The ways in which a write is torn: at its first, middle and last block boundary.
-fn tears(effect: &Effect, is_append: bool, model: DiskModel) -> Vec<Tear> {
-    let Effect::Write { offset, bytes, .. } = effect else { return Vec::new() };
-    let (block_size, size) = (model.block_size(), bytes.len());
-    let (first, last) = (offset / block_size + 1, (offset + size as u64 - 1) / block_size);
-    let blocks = BTreeSet::from([first, first.midpoint(last), last]);
-    let is_ordered = is_append && model == DiskModel::Ext4;
-    let mut tears = Vec::new();
-    let mut add = |kept, has_full_size| tears.push(Tear { kept, has_full_size });
-    for block in blocks.into_iter().filter(|_| first <= last) {
-        let boundary = (block * block_size - offset) as usize;
-        add(0..boundary, false);
-        if !is_ordered {
-            add(boundary..size, true);
+/// Returns the ways in which a call is torn. The last call before the cut is torn at its first,
+/// middle and last block boundary. An earlier write is torn only at its middle boundary.
+fn tears(record: &Record, rules: &Rules, call: usize, is_last: bool) -> Vec<Loss> {
+    let Range { start, end } = rules.written[call];
+    let is_append = rules.is_append[call];
+    let full_size = is_append.then_some(end);
+    let tear = |kept: &[Range<u64>], size| Loss::Torn(Tear { call, kept: kept.to_vec(), size });
+    match record.calls[call].effect {
+        Effect::Write { .. } => {}
+        // The zeros of a truncation reach the disk before its new size.
+        _ if is_last && start < end => return vec![tear(from_ref(&(start..end)), None)],
+        _ => return Vec::new(),
+    }
+    let mut tears = Vec::from_iter(is_append.then(|| tear(&[], full_size)));
+    let block_size = rules.model.block_size();
+    let first = start / block_size + 1;
+    let last = (end - 1) / block_size;
+    if first > last {
+        return tears;
+    }
+    let middle = first.midpoint(last);
+    let blocks =
+        if is_last { BTreeSet::from([first, middle, last]) } else { BTreeSet::from([middle]) };
+    for boundary in blocks.into_iter().map(|block| block * block_size) {
+        let [head, tail] = [start..boundary, boundary..end];
+        tears.push(tear(from_ref(&head), is_append.then_some(boundary)));
+        if is_last {
+            tears.push(tear(from_ref(&tail), full_size));
         }
-        if is_append && !is_ordered {
-            add(0..boundary, true);
+        if is_append {
+            tears.push(tear(from_ref(&head), full_size));
         }
     }
-    if is_append && !is_ordered {
-        add(0..0, true);
+    if first < last {
+        tears.push(tear(&[start..middle * block_size, (middle + 1) * block_size..end], full_size));
     }
     tears
 }

@@ -2,6 +2,7 @@
 
 mod builder;
 mod causes;
+mod real_file_systems;
 
 use super::image::{CrashState, ImageBuilder};
 use super::model::{AdvisedSyncs, Rules};
@@ -46,7 +47,7 @@ fn lost_with(script: &str, index: usize) -> [Vec<usize>; 2] {
 fn disk_without(script: &str, index: usize) -> [DiskState; 2] {
     let record = record(START, script);
     let images = ImageBuilder::new(&record);
-    MODELS.map(|model| images.build(&losing(&record, model, index), model.block_size()))
+    MODELS.map(|model| images.build(&losing(&record, model, index), &rules_of(&record, model)))
 }
 
 /// The runs of equal bytes in a file, each as its byte and its size.
@@ -64,8 +65,8 @@ fn torn_files(script: &str, path: &str) -> [Vec<Runs>; 2] {
     MODELS.map(|model| {
         let rules = rules_of(&record, model);
         let states = selected(&record, &rules).into_iter().map(|it| it.state(&record, &rules));
-        let torn = states.filter(|state| state.tear.is_some());
-        torn.map(|state| runs(&images.build(&state, model.block_size()), path)).collect()
+        let torn = states.filter(|state| !state.tears.is_empty());
+        torn.map(|state| runs(&images.build(&state, &rules), path)).collect()
     })
 }
 
@@ -83,8 +84,30 @@ fn a_name_is_durable_after_a_sync_of_its_directory_and_on_ext4_after_any_commit(
     assert_eq!(is_durable("create b; sync", 0), [true, true]);
     assert_eq!(is_durable("create b; fsync d", 0), [true, false]);
     assert_eq!(is_durable("create b; fsync b", 0), [true, false]);
-    assert_eq!(is_durable("write empty 0 5; create b; fsync empty", 1), [true, false]);
-    assert_eq!(is_durable("truncate a 5; create b; fsync a", 1), [true, false]);
+    assert_eq!(is_durable("create b; write empty 0 5; fsync empty", 0), [true, false]);
+    assert_eq!(is_durable("create b; truncate a 5; fsync a", 0), [true, false]);
+}
+
+/// The periodic commit may come between the two calls, and the sync then has nothing to commit.
+#[test]
+fn the_sync_of_a_file_commits_no_name_that_changed_after_the_file() {
+    assert_eq!(is_durable("truncate a 5; create b; fsync a", 1), [false, false]);
+    assert_eq!(is_durable("create b; create c; fsync b", 1), [false, false]);
+}
+
+#[test]
+fn only_a_full_fsync_commits_the_rename_and_the_attributes_of_its_file() {
+    assert_eq!(is_durable("rename a b; fsync b", 0), [true, false]);
+    assert_eq!(is_durable("rename a b; fdatasync b", 0), [false, false]);
+    assert_eq!(is_durable("chmod a 493; fsync a", 0), [true, true]);
+    assert_eq!(is_durable("chmod a 493; fdatasync a", 0), [false, false]);
+}
+
+#[test]
+fn a_write_that_was_written_back_is_durable_on_ext4_after_the_next_commit() {
+    assert_eq!(is_durable("write a 0 5; writeback a; create b; fsync b", 0), [true, false]);
+    assert_eq!(is_durable("write a 0 5; writeback a", 0), [false, false]);
+    assert_eq!(is_durable("writeback a; write a 0 5; create b; fsync b", 1), [false, false]);
 }
 
 #[test]
@@ -103,10 +126,10 @@ fn names_and_truncations_arrive_in_one_order_only_on_ext4() {
 }
 
 #[test]
-fn appends_leave_a_prefix_on_ext4_and_can_leave_a_hole_elsewhere() {
-    let disks = disk_without("write empty 0 512; write empty 512 512; write empty 1024 512", 1);
+fn a_lost_append_can_leave_a_hole() {
+    let disks = disk_without("write empty 0 4096; write empty 4096 4096; write empty 8192 5", 1);
     let files = disks.map(|disk| runs(&disk, "empty"));
-    assert_eq!(files, [vec![(1, 512)], vec![(1, 512), (0, 512), (3, 512)]]);
+    assert_eq!(files, [[(1, 4096), (0, 4096), (3, 5)]; 2]);
 }
 
 /// The second write shares a block with the lost one only on ext4, and the third never does.
@@ -123,11 +146,21 @@ fn overwrites_arrive_in_any_order_by_the_block_size_of_the_model() {
 }
 
 #[test]
-fn an_overwrite_waits_only_for_the_growth_that_holds_it() {
-    assert_eq!(lost_with("write a 8192 5; write a 0 5", 0), [vec![0], vec![0]]);
-    assert_eq!(lost_with("truncate a 9000; write a 0 5", 0), [vec![0], vec![0]]);
-    assert_eq!(lost_with("write a 8192 5; write a 8192 2", 0), [vec![0, 1], vec![0]]);
-    assert_eq!(lost_with("truncate a 9000; write a 8500 5", 0), [vec![0, 1], vec![0]]);
+fn an_overwrite_neither_extends_a_file_on_ext4_nor_appears_in_a_freed_block() {
+    let [ext4, posix] =
+        disk_without("truncate a 9000; write a 8500 5", 0).map(|disk| runs(&disk, "a"));
+    assert_eq!(ext4, [(OLD, 8192)]);
+    assert_eq!(posix, [(OLD, 8192), (0, 308), (2, 5)]);
+    assert_eq!(
+        lost_with("truncate a 0; truncate a 9000; write a 0 5", 0),
+        [vec![0, 1, 2], vec![0]]
+    );
+    assert_eq!(lost_with("truncate a 100; write a 0 5", 0), [vec![0], vec![0]]);
+}
+
+#[test]
+fn a_truncation_can_leave_the_old_size_with_zeros_in_its_last_page() {
+    assert_eq!(torn_files("truncate a 100", "a"), [[[(OLD, 100), (0, 3996), (OLD, 4096)]]; 2]);
 }
 
 #[test]
@@ -141,9 +174,11 @@ fn a_rename_is_atomic() {
 }
 
 #[test]
-fn ext4_writes_the_data_before_a_rename_only_if_it_replaces_a_file() {
-    assert_eq!(lost_with("create b; write b 0 5; rename b a", 1), [vec![1, 2], vec![1]]);
-    assert_eq!(lost_with("create b; write b 0 5; rename b c", 1), [vec![1], vec![1]]);
+fn a_rename_does_not_wait_for_the_data_of_its_file() {
+    assert_eq!(lost_with("create b; write b 0 5; rename b a", 1), [[1], [1]]);
+    for contents in torn_files("create b; write b 0 600; rename b a", "a") {
+        assert!(contents.contains(&vec![(0, 600)]), "{contents:?}");
+    }
 }
 
 #[test]
@@ -153,24 +188,35 @@ fn a_surviving_write_carries_the_earlier_bytes_of_its_blocks() {
 }
 
 #[test]
-fn a_torn_append_has_zeros_only_outside_ext4() {
-    let [ext4, _] = torn_files("write empty 0 5000", "empty");
-    assert_eq!(ext4, [[(1, 4096)]]);
+fn a_torn_append_can_be_short_or_have_zeros() {
     let [ext4, posix] = torn_files("write empty 0 600", "empty");
-    assert!(ext4.is_empty());
+    assert_eq!(ext4, [[(0, 600)]]);
     let expected: [Runs; 4] =
-        [vec![(1, 512)], vec![(0, 512), (1, 88)], vec![(1, 512), (0, 88)], vec![(0, 600)]];
+        [vec![(0, 600)], vec![(1, 512)], vec![(0, 512), (1, 88)], vec![(1, 512), (0, 88)]];
     assert_eq!(posix, expected);
 }
 
 #[test]
-fn an_overwrite_is_torn_at_its_first_middle_and_last_boundary() {
+fn an_overwrite_is_torn_at_its_first_middle_and_last_boundary_and_can_lack_its_middle() {
     let [ext4, posix] = torn_files("write a 0 8192", "a");
-    let halves = |size: usize| -> [Runs; 2] {
-        [vec![(1, size), (OLD, 8192 - size)], vec![(OLD, size), (1, 8192 - size)]]
+    let halves = |size: usize| -> Vec<Runs> {
+        vec![vec![(1, size), (OLD, 8192 - size)], vec![(OLD, size), (1, 8192 - size)]]
     };
     assert_eq!(ext4, halves(4096));
-    assert_eq!(posix, [512, 4096, 7680].map(halves).concat());
+    let without_middle = vec![vec![(1, 4096), (OLD, 512), (1, 3584)]];
+    assert_eq!(posix, [halves(512), halves(4096), halves(7680), without_middle].concat());
+}
+
+/// The state after the first call comes early, although the loop has many states of other kinds.
+#[test]
+fn each_kind_of_state_comes_before_any_repetition() {
+    let script = repeated(50, |n| format!("write empty {} 10; print saved", n * 10));
+    let record = record(START, &format!("create b; {script}; truncate a 0"));
+    let candidates = selected(&record, &rules_of(&record, DiskModel::Ext4));
+    let position = |cut: usize| {
+        candidates.iter().position(|it| it.cut == cut && matches!(it.loss, Loss::Nothing))
+    };
+    assert!(position(1) < Some(4) && position(102) < position(4), "{candidates:?}");
 }
 
 #[test]
@@ -218,7 +264,7 @@ fn a_loop_of_ten_thousand_iterations_has_few_selected_states() {
     let signatures = selection::signatures(&record);
     for model in MODELS {
         let count = selection::select(&record, &signatures, &rules_of(&record, model)).len();
-        assert!((50..250).contains(&count), "{model:?}: {count}");
+        assert!((50..300).contains(&count), "{model:?}: {count}");
     }
 }
 
@@ -238,7 +284,7 @@ fn random_record(seed: u64) -> Record {
         let [path, to] = [(); 2].map(|()| rng.one_of(&["a", "empty", "b", "d/c"]));
         let (offset, size) = (rng.below(10_000), 1 + rng.below(5000));
         let began = count.saturating_sub(rng.below(3));
-        let line = match rng.below(12) {
+        let line = match rng.below(15) {
             _ if !builder.exists(path) => format!("create {path}"),
             0..=2 => format!("write {path} {offset} {size}"),
             3 => format!("dsync {path} {offset} {size}"),
@@ -249,6 +295,8 @@ fn random_record(seed: u64) -> Record {
             8 => format!("fsync {} {began}", rng.one_of(&[".", "d"])),
             9 => format!("msync {path} {offset} {}", offset + 8192),
             10 if offset < 2000 => format!("sync {began}"),
+            11 => format!("{} {path}", rng.one_of(&["fdatasync", "writeback"])),
+            12 => format!("chmod {path} {size}"),
             _ => "print saved".to_owned(),
         };
         builder.add(&line);
@@ -263,9 +311,12 @@ fn selected_states_lose_no_durable_change_and_nothing_that_a_surviving_change_ne
         for model in MODELS {
             let rules = rules_of(&record, model);
             for candidate in selected(&record, &rules) {
-                let CrashState { cut, lost, .. } = candidate.state(&record, &rules);
+                let CrashState { cut, lost, tears } = candidate.state(&record, &rules);
                 let is_allowed = |index: usize| match lost.contains(&index) {
-                    true => cut < rules.durable_from(index),
+                    true => {
+                        cut < rules.durable_from(index)
+                            || tears.iter().any(|it| it.call == index && index + 1 == cut)
+                    }
                     false => rules.needs[index].iter().all(|needed| !lost.contains(needed)),
                 };
                 assert!((0..cut).all(is_allowed), "seed {seed}, {model:?}: {candidate:?}");
@@ -279,7 +330,9 @@ fn a_change_is_durable_on_ext4_whenever_it_is_under_posix() {
     for seed in 0..by_tier(100, 2000) {
         let record = random_record(seed);
         let [ext4, posix] = MODELS.map(|model| rules_of(&record, model));
-        for index in 0..record.calls.len() {
+        for index in
+            (0..record.calls.len()).filter(|it| record.calls[*it].effect.sync_target().is_some())
+        {
             let is_no_later = ext4.durable_from(index) <= posix.durable_from(index);
             assert!(is_no_later, "seed {seed}, call {index}");
         }

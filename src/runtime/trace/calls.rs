@@ -22,6 +22,9 @@ const X32_BIT: u64 = 1 << 30;
 /// The `ioctl` requests `FICLONE` and `FICLONERANGE`.
 const REFLINK_REQUESTS: [i32; 2] = [0x4004_9409, 0x4020_940d];
 
+/// All three flags of `sync_file_range`.
+const WRITE_AND_WAIT: i32 = 7;
+
 type CallTable = &'static [(c_long, &'static str)];
 
 /// The system calls that change a file or a directory, or send output. Crash tests kill a process
@@ -90,6 +93,25 @@ const PREPARING_CALLS: CallTable = &[
     (libc::SYS_pkey_mprotect, "pkey_mprotect"),
     (libc::SYS_ioctl, "ioctl"),
     (libc::SYS_io_uring_setup, "io_uring_setup"),
+    (libc::SYS_fchmod, "fchmod"),
+    (libc::SYS_fchmodat, "fchmodat"),
+    // New calls have the same number on every architecture.
+    (452, "fchmodat2"),
+    (libc::SYS_fchown, "fchown"),
+    (libc::SYS_fchownat, "fchownat"),
+    (libc::SYS_utimensat, "utimensat"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_chmod, "chmod"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_chown, "chown"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_lchown, "lchown"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_utime, "utime"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_utimes, "utimes"),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_futimesat, "futimesat"),
 ];
 
 /// The kill points of 32-bit programs on a 64-bit system. These calls have the same numbers on x86
@@ -138,6 +160,13 @@ pub(crate) enum Operation {
     Open(PathArgument),
     /// Creates or removes one name.
     ChangeName(PathArgument),
+    /// Changes the permissions, the owner or the times of a file. The verb is `chmod`, `chown` or
+    /// `utime`. A path at address 0, or an empty one, stands for its directory descriptor.
+    SetAttributes {
+        verb: &'static str,
+        path: PathArgument,
+        follows_link: bool,
+    },
     Link {
         from: PathArgument,
         to: PathArgument,
@@ -163,8 +192,14 @@ pub(crate) enum Operation {
         size: u64,
         waits: bool,
     },
-    /// `sync_file_range`, which promises nothing.
-    StartWriteback(i32),
+    /// `sync_file_range`. A size of 0 means the rest of the file.
+    StartWriteback {
+        descriptor: i32,
+        offset: u64,
+        size: u64,
+        /// Whether the call returns only when every dirty page of the range has been written.
+        waits: bool,
+    },
     /// Submits `count` requests for Linux AIO. `address` points to an array of their addresses.
     SubmitAio {
         count: u64,
@@ -188,9 +223,22 @@ pub(crate) struct WriteRequest {
     pub(crate) offset: Option<u64>,
     /// The `RWF_*` flags.
     pub(crate) flags: i32,
-    /// The descriptor that the bytes come from, unless they come from memory.
-    pub(crate) source: Option<i32>,
+    pub(crate) source: WriteSource,
 }
+
+/// Where the bytes of a write come from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WriteSource {
+    /// A buffer of this size, which is the third argument.
+    Buffer(u64),
+    /// An array of `iovec` at the address in the second argument. The third argument is the count.
+    Vectors { address: u64, count: u64 },
+    /// Another descriptor, at `offset` or at its position. `size` is the argument at `size_index`.
+    Descriptor { descriptor: i32, offset: Option<u64>, size: u64, size_index: usize },
+}
+
+/// The size of an `iovec`, which holds an address and then a size.
+pub(super) const VECTOR_SIZE: u64 = 16;
 
 /// The names of the calls that can be kill points.
 pub(in crate::runtime) fn names() -> impl Iterator<Item = &'static str> {
@@ -233,18 +281,33 @@ impl RawCall {
             0 => None,
             address => self.thread.read_bytes(address).map(u64::from_ne_bytes),
         };
-        let write = |descriptor: i32, offset: Option<u64>, flags: i32, source: Option<i32>| {
+        let write = |descriptor: i32, offset: Option<u64>, flags: i32, source: WriteSource| {
             Operation::Write(WriteRequest { descriptor, offset, flags, source })
         };
+        let buffer = WriteSource::Buffer(arguments[2]);
+        let vectors = WriteSource::Vectors { address: arguments[1], count: arguments[2] };
+        let copy = |descriptor: i32, offset: Option<u64>, size_index: usize| {
+            WriteSource::Descriptor { descriptor, offset, size: arguments[size_index], size_index }
+        };
+        let set = |verb: &'static str, path: PathArgument, flags: i32| Operation::SetAttributes {
+            verb,
+            path,
+            follows_link: flags & libc::AT_SYMLINK_NOFOLLOW == 0,
+        };
+        let own_file = PathArgument { directory: int(0), address: 0 };
         let changes = |flags: i32| flags & (libc::O_CREAT | libc::O_TRUNC) != 0;
         Some(match name {
-            "write" | "writev" => write(int(0), None, 0, None),
-            "pwrite64" | "pwritev" => write(int(0), Some(arguments[3]), 0, None),
+            "write" => write(int(0), None, 0, buffer),
+            "writev" => write(int(0), None, 0, vectors),
+            "pwrite64" => write(int(0), Some(arguments[3]), 0, buffer),
+            "pwritev" => write(int(0), Some(arguments[3]), 0, vectors),
             "pwritev2" => {
-                write(int(0), (arguments[3] != u64::MAX).then_some(arguments[3]), int(5), None)
+                write(int(0), (arguments[3] != u64::MAX).then_some(arguments[3]), int(5), vectors)
             }
-            "sendfile" => write(int(0), None, 0, Some(int(1))),
-            "splice" | "copy_file_range" => write(int(2), pointed_to(3), 0, Some(int(0))),
+            "sendfile" => write(int(0), None, 0, copy(int(1), pointed_to(2), 3)),
+            "splice" | "copy_file_range" => {
+                write(int(2), pointed_to(3), 0, copy(int(0), pointed_to(1), 4))
+            }
             "sendto" | "sendmsg" | "sendmmsg" | "vmsplice" => Operation::Send(int(0)),
             "tee" => Operation::Send(int(1)),
             "creat" => Operation::Open(path(0)),
@@ -260,6 +323,17 @@ impl RawCall {
             "linkat" => Operation::Link { from: path_at(0), to: path_at(2) },
             "rename" => Operation::Rename { from: path(0), to: path(1) },
             "renameat" | "renameat2" => Operation::Rename { from: path_at(0), to: path_at(2) },
+            "chmod" => set("chmod", path(0), 0),
+            "fchmod" => set("chmod", own_file, 0),
+            "fchmodat" => set("chmod", path_at(0), 0),
+            "fchmodat2" => set("chmod", path_at(0), int(3)),
+            "chown" => set("chown", path(0), 0),
+            "lchown" => set("chown", path(0), libc::AT_SYMLINK_NOFOLLOW),
+            "fchown" => set("chown", own_file, 0),
+            "fchownat" => set("chown", path_at(0), int(4)),
+            "utime" | "utimes" => set("utime", path(0), 0),
+            "futimesat" => set("utime", path_at(0), 0),
+            "utimensat" => set("utime", path_at(0), int(3)),
             "truncate" => Operation::TruncatePath(path(0)),
             "ftruncate" => Operation::Truncate(int(0)),
             "fallocate" => Operation::Allocate {
@@ -276,7 +350,12 @@ impl RawCall {
                 size: arguments[1],
                 waits: int(2) & libc::MS_SYNC != 0,
             },
-            "sync_file_range" => Operation::StartWriteback(int(0)),
+            "sync_file_range" => Operation::StartWriteback {
+                descriptor: int(0),
+                offset: arguments[1],
+                size: arguments[2],
+                waits: int(3) == WRITE_AND_WAIT,
+            },
             "io_submit" => Operation::SubmitAio { count: arguments[1], address: arguments[2] },
             "io_uring_setup" => Operation::SetUpIoUring,
             "io_uring_enter" => Operation::EnterIoUring,

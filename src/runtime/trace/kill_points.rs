@@ -32,7 +32,7 @@ impl<F> KillPoints<F> {
             | Operation::Allocate { descriptor, .. }
             | Operation::SyncFile(descriptor)
             | Operation::SyncFileSystem(Some(descriptor))
-            | Operation::StartWriteback(descriptor) => file_of(thread, descriptor),
+            | Operation::StartWriteback { descriptor, .. } => file_of(thread, descriptor),
             Operation::Open(path)
             | Operation::ChangeName(path)
             | Operation::TruncatePath(path)
@@ -45,6 +45,7 @@ impl<F> KillPoints<F> {
             | Operation::SubmitAio { .. }
             | Operation::EnterIoUring => None,
             Operation::SetUpIoUring
+            | Operation::SetAttributes { .. }
             | Operation::MapShared(_)
             | Operation::AllowStores
             | Operation::Reflink(_) => return None,

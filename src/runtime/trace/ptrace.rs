@@ -15,6 +15,9 @@ use super::tracee::Tracee;
 /// `PTRACE_GET_SYSCALL_INFO`, since Linux 5.3.
 const GET_CALL: c_long = 0x420e;
 
+/// The general registers of AArch64. The first six hold the arguments, and the first holds the result.
+const NT_PRSTATUS: usize = 1;
+
 /// Where in a system call a thread has stopped.
 pub(super) enum CallStop {
     Entry(RawCall),
@@ -108,12 +111,26 @@ pub(super) fn skip_call(thread: Tracee) {
 pub(super) fn set_result(thread: Tracee, result: i64) {
     /// The offset of `rax` in `user_regs_struct`.
     const RAX: usize = 10 * 8;
-    /// The general registers, of which the first holds the result.
-    const NT_PRSTATUS: usize = 1;
     if cfg!(target_arch = "x86_64") {
         set_register(thread, RAX, result as usize);
     } else if cfg!(target_arch = "aarch64") {
         set_register_set(thread, NT_PRSTATUS, &result.to_ne_bytes());
+    }
+}
+
+/// Sets one argument of a thread's call. On AArch64, the earlier arguments are set too, and the
+/// first of them also holds the result once the call has returned.
+pub(super) fn set_argument(thread: Tracee, index: usize, arguments: [u64; 6]) {
+    /// The offsets of `rdi`, `rsi`, `rdx`, `r10`, `r8` and `r9` in `user_regs_struct`.
+    const OFFSETS: [usize; 6] = [14 * 8, 13 * 8, 12 * 8, 7 * 8, 9 * 8, 8 * 8];
+    if cfg!(target_arch = "x86_64") {
+        set_register(thread, OFFSETS[index], arguments[index] as usize);
+    } else if cfg!(target_arch = "aarch64") {
+        set_register_set(
+            thread,
+            NT_PRSTATUS,
+            arguments.map(u64::to_ne_bytes)[..=index].as_flattened(),
+        );
     }
 }
 

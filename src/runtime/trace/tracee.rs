@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::calls::PathArgument;
+use super::calls::{PathArgument, VECTOR_SIZE};
 
 /// Paths whose meaning depends on the process that uses them, each with its place in `/proc/ID`.
 const OWN_PATHS: [(&str, &str); 7] = [
@@ -66,6 +66,29 @@ impl Tracee {
         let mut bytes = [0; SIZE];
         fs::File::open(self.proc_path("mem")).ok()?.read_exact_at(&mut bytes, address).ok()?;
         Some(bytes)
+    }
+
+    /// Overwrites bytes of the thread's memory, even if it is read-only.
+    pub(super) fn write_bytes(self, address: u64, bytes: &[u8]) -> io::Result<()> {
+        fs::File::options().write(true).open(self.proc_path("mem"))?.write_all_at(bytes, address)
+    }
+
+    /// Returns the sizes in an array of `iovec`, or `None` if the kernel would reject the array.
+    pub(crate) fn vector_sizes(self, address: u64, count: u64) -> Option<Vec<u64>> {
+        let count = Some(count).filter(|count| *count <= libc::UIO_MAXIOV as u64)?;
+        let mut bytes = vec![0; (count * VECTOR_SIZE) as usize];
+        fs::File::open(self.proc_path("mem")).ok()?.read_exact_at(&mut bytes, address).ok()?;
+        let (words, _) = bytes.as_chunks();
+        Some(words.iter().skip(1).step_by(2).copied().map(u64::from_ne_bytes).collect())
+    }
+
+    /// Like [`Tracee::resolve`], but a missing or empty path stands for its directory descriptor.
+    /// The second result says whether that is the case, so that the link must be followed.
+    pub(crate) fn resolve_or_descriptor(self, path: PathArgument) -> Option<(PathBuf, bool)> {
+        match path.address == 0 || self.read_path(path)?.as_os_str().is_empty() {
+            true => Some((self.descriptor_link(path.directory), true)),
+            false => Some((self.resolve(path)?, false)),
+        }
     }
 
     /// Returns a path as the thread has spelled it.

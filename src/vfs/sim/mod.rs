@@ -15,6 +15,8 @@
 mod content;
 mod crash;
 mod disk;
+#[cfg(test)]
+mod ext4_tests;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

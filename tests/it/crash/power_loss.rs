@@ -1,12 +1,15 @@
-//! Tests `beach-crash power -- PROGRAM` with small programs whose right verdicts are known.
+//! Tests `beach-crash power` and `disk-full` with small programs whose right verdicts are known.
 //!
 //! The checks are shell scripts, because a test runs its check once for every state.
 #![allow(clippy::disallowed_methods, reason = "these tests look at the files of scripts")]
 
+mod attributes;
 mod causes;
+mod disk_full;
 mod no_verdict;
 mod real_programs;
 mod recording;
+mod servers;
 mod workspace;
 
 use std::fs;
@@ -28,6 +31,15 @@ const SCRIPTS: &str = "--dir scratch --setup 'sh setup.sh' --check 'sh check.sh'
 /// Whether this machine allows ptrace. Records a skip if it does not.
 fn can_trace() -> bool {
     has(Need::Strace, "strace -f -o /dev/null true")
+}
+
+fn can_trace_python() -> bool {
+    can_trace() && has(Need::Python, "python3 -S -c 'import mmap, threading'")
+}
+
+/// Returns a shell script that runs this Python program.
+fn python(program: &str) -> String {
+    format!("exec python3 -S -u - <<'END'\n{program}\nEND")
 }
 
 /// A directory with the scripts `setup.sh`, `run.sh` and `check.sh`.

@@ -81,15 +81,14 @@ fn repeat_command(err: &str) -> &str {
     line
 }
 
-/// Each command block in `docs/crash-testing.md` has the documented result, and Redis loses data
-/// where that page says it does.
+/// Each command block in `docs/crash-testing.md` has the documented result.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_examples_for_testing_your_program_work() {
     let (page, yard) = (include_str!("../../../docs/crash-testing.md"), ShellDir::new());
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let blocks: Vec<&str> = blocks.collect();
-    let [honest, hasty, sqlite, redis] = blocks[..] else { panic!("{blocks:?}") };
+    let [redis, honest, hasty, sqlite] = blocks[..] else { panic!("{blocks:?}") };
     let (out, _) = yard.run(honest, 0);
     assert!(
         out.starts_with("12 cycles, 12 kills") && out.contains("power loss was not tested"),
@@ -106,8 +105,8 @@ fn the_examples_for_testing_your_program_work() {
         yard.run(&sqlite.replace("python3", python.trim()), 0);
     }
     if has(Need::Redis, "redis-server --version && redis-cli -e --version") {
-        yard.run(redis, 0);
-        ShellDir::new().run(&redis.replace("--appendonly yes", ""), 7);
+        let (out, _) = yard.run(redis, 7);
+        assert!(out.contains("A write can be torn") && out.contains("Bad file format"), "{out}");
     }
 }
 

@@ -22,9 +22,9 @@ use crate::cli::demo_server::{
     Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion, send,
     stream,
 };
-use crate::cli::local_cluster::{LocalCluster, ServerCondition, free_addresses};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};
+use crate::lab::cluster::local::{LocalCluster, ServerCondition, free_addresses};
 use crate::page::PageMode;
 use crate::runtime::processes::ProcessSignal;
 use crate::server::{RespClient, RespValue};

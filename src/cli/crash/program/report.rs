@@ -2,15 +2,16 @@
 
 use serde::Serialize;
 
-use super::checks::ContentSource;
-use super::execution::ProgramExecution;
-use super::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
-use super::kill_point::{KillSite, KillTrigger};
-use super::transcript::WrongKey;
-use super::{DEFAULT_WAIT, Judge, ProgramArgs, ProgramCounts, ProgramTest};
+use super::DEFAULT_WAIT;
 use crate::cli::crash::campaign;
 use crate::cli::crash::run::NOTHING_LOST;
 use crate::cli::{CliResult, CommandError, Output, Status, fields, plural};
+use crate::lab::program::contents::ContentSource;
+use crate::lab::program::kill::execution::ProgramExecution;
+use crate::lab::program::kill::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
+use crate::lab::program::kill::kill_point::{KillSite, KillTrigger};
+use crate::lab::program::kill::{Judge, KillOptions, KillTest, ProgramCounts};
+use crate::lab::program::transcript::WrongKey;
 use crate::shell::ShellCommand;
 
 /// The maximum number of wrong keys in the text output.
@@ -30,7 +31,7 @@ pub(super) fn cycle(
     out.flush_stdout()
 }
 
-impl ProgramTest<'_> {
+impl KillTest<'_> {
     /// Ends a run that found no violation. Fails if the run could not have detected a lost write.
     pub(super) fn conclude(&self, out: &mut Output) -> CliResult {
         if let Some(why) = self.why_vacuous() {
@@ -106,24 +107,27 @@ impl ProgramTest<'_> {
 
     /// Returns the command line that repeats the unchecked executions.
     fn repeat_command(&self, seed: u64) -> String {
-        let ProgramArgs { no_trace, wait, program, .. } = self.args;
+        let KillOptions { wants_tracing, wait, program, ref server, .. } = self.options;
         let run = ShellCommand::new("beach-crash run");
         let mut command = match &self.judge {
-            Judge::Command(judge) => run.option("--check", &judge.command),
+            Judge::Command(judge) => run.option("--check", &judge.command.text),
             Judge::Keys(judge) => match &judge.source {
                 ContentSource::Store(dir) => run.option("--db", dir),
-                ContentSource::Command(command) => run.option("--dump", command),
+                ContentSource::Command(command, _) => run.option("--dump", &command.text),
             },
         };
+        if let Some(server) = server {
+            command = command.option("--server", &server.start).option("--ready", &server.ready);
+        }
         let point = |it: &ProgramExecution| {
             it.site.as_ref().map_or(it.plan.point, |site| site.repeat_point).to_string()
         };
         let points = self.unchecked.iter().map(point).collect::<Vec<_>>().join(",");
         command = command.words(format_args!("--seed {seed} --kill-at {points}"));
-        if *no_trace {
+        if !wants_tracing {
             command = command.words("--no-trace");
         }
-        if *wait != DEFAULT_WAIT {
+        if wait != DEFAULT_WAIT {
             command = command.words(format_args!("--wait {}", wait.as_secs_f64()));
         }
         program.iter().fold(command.words("--"), ShellCommand::arg).to_string()
@@ -131,7 +135,7 @@ impl ProgramTest<'_> {
 
     fn summarize(&self, violations: u64, out: &mut Output) -> CliResult<()> {
         let ProgramCounts { cycles, kills, kills_at_calls, operations, states } = self.counts;
-        let (seed, traced) = (self.first_seed, self.runner.supervisor.is_tracing);
+        let (seed, traced) = (self.options.seed, self.runner.supervisor.is_tracing);
         let (changed, unchanged) = self.key_changes();
         let coverage = &self.planner.coverage;
         let (kinds, killed) = (coverage.kinds.len() as u64, coverage.killed_count());

@@ -45,6 +45,18 @@ pub(super) fn open(dump: &Dump<'_>, file: &dyn File) -> Option<Arc<dyn File>> {
     dump.vfs.open(file.path(), Access::Read).ok().filter(is_foreign_table)
 }
 
+/// Returns the name of an SSTable's column family, if its properties have one.
+pub(super) fn family_name(file: &Arc<dyn File>) -> CliResult<Option<String>> {
+    let mut name = None;
+    read_foreign_table(file, (Some(b""), true), &mut |item| -> CliResult<()> {
+        if let ForeignItem::Head(head, _) = item {
+            name = head.properties.family_name();
+        }
+        Ok(())
+    })?;
+    Ok(name)
+}
+
 /// Fails if the file is another engine's SSTable. `what` names the requested option or command,
 /// which supports only BeachDB's format.
 pub(super) fn reject_foreign(dump: &Dump<'_>, file: &dyn File, what: &str) -> CliResult<()> {

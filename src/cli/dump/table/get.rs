@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{foreign, print};
+use crate::cli::dump::selection::unknown_keyspace;
 use crate::cli::dump::verdict;
 use crate::cli::store::Catalog;
 use crate::cli::view::store_of;
@@ -22,15 +23,18 @@ pub(super) fn keyspace(dump: &Dump<'_>, path: &Path, name: Option<&str>) -> CliR
     let file =
         dump.vfs.open(path, Access::Read).ok().filter(|_| !live_files::is_dir(&dump.vfs, path));
     // Another engine's SSTable holds a single column family.
-    if file.is_some_and(|file| foreign::open(dump, &*file).is_some()) {
-        return Ok(Keyspace::DEFAULT);
+    if let Some(file) = file.and_then(|file| foreign::open(dump, &*file)) {
+        return match foreign::family_name(&file)? {
+            Some(own) if own != name => Err(CommandError::Usage(format!(
+                "this SSTable belongs to the column family {own}, not to {name}"
+            ))),
+            _ => Ok(Keyspace::DEFAULT),
+        };
     }
     let names = Catalog::load(store_of(path))?.keyspaces;
-    names.and_then(|names| names.get(name).copied()).ok_or_else(|| {
-        CommandError::Usage(format!(
-            "found no keyspace named {name}; for a file outside its store, give the number that the dump shows, like '#2'"
-        ))
-    })
+    names
+        .and_then(|names| names.get(name).copied())
+        .ok_or_else(|| CommandError::Usage(unknown_keyspace(name)))
 }
 
 /// Looks up a key in one SSTable, or in the SSTables of a store.

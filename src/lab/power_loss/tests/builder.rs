@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::lab::power_loss::{
-    Call, DiskState, Effect, EntryKind, NameChange, Node, NodeId, NodeKind, ROOT, Record, SyncScope,
+    Attributes, Call, DiskState, Effect, EntryKind, NameChange, Node, NodeId, NodeKind, ROOT,
+    Record, SyncScope,
 };
 use crate::vfs::sim::FileContent;
 
@@ -64,9 +65,11 @@ impl RecordBuilder {
     }
 
     /// Adds one of these calls:
-    /// - `create PATH`, `unlink PATH` or `rename PATH TO`;
-    /// - `write PATH OFFSET SIZE`, the same with `dsync`, or `truncate PATH SIZE`;
-    /// - `fsync PATH [BEGAN]`, `sync [BEGAN]` or `msync PATH START END`;
+    /// - `create PATH`, `unlink PATH`, `rename PATH TO` or `exchange PATH TO`;
+    /// - `write PATH OFFSET SIZE`, or the same with `dsync` or `store`;
+    /// - `truncate PATH SIZE`, `fallocate PATH SIZE` or `chmod PATH MODE`;
+    /// - `fsync PATH [BEGAN]`, `fdatasync PATH`, `sync [BEGAN]` or `msync PATH START END`;
+    /// - `writeback PATH`, for a `sync_file_range` that waits;
     /// - `print TEXT`.
     pub(super) fn add(&mut self, line: &str) {
         let (words, index) = (line.split(' ').collect::<Vec<_>>(), self.record.calls.len());
@@ -85,13 +88,38 @@ impl RecordBuilder {
                 let source = self.set_name(path, None);
                 ("rename", Effect::Names(vec![source, self.set_name(words[2], Some(node()))]))
             }
-            "write" | "dsync" => {
+            "write" | "dsync" | "store" => {
                 let bytes = vec![(index % 250) as u8 + 1; number(3) as usize];
                 let is_durable = words[0] == "dsync";
-                ("write", Effect::Write { node: node(), offset: number(2), bytes, is_durable })
+                (
+                    if words[0] == "store" { "store" } else { "write" },
+                    Effect::Write { node: node(), offset: number(2), bytes, is_durable },
+                )
             }
             "truncate" => ("truncate", Effect::Resize { node: node(), size: number(2) }),
             "fsync" => ("fsync", Effect::Sync { scope: SyncScope::Node(node()), began: began(2) }),
+            "fdatasync" => {
+                ("fdatasync", Effect::Sync { scope: SyncScope::Data(node()), began: index })
+            }
+            "writeback" => (
+                "sync_file_range",
+                Effect::Writeback { node: node(), range: 0..u64::MAX, began: index },
+            ),
+            "fallocate" => ("fallocate", Effect::Resize { node: node(), size: number(2) }),
+            "chmod" => {
+                let attributes = Attributes { mode: number(2) as u32, ..Attributes::default() };
+                ("chmod", Effect::SetAttributes { node: node(), attributes })
+            }
+            "exchange" => {
+                let other = self.paths[words[2]];
+                (
+                    "rename",
+                    Effect::Names(vec![
+                        self.set_name(path, Some(other)),
+                        self.set_name(words[2], Some(node())),
+                    ]),
+                )
+            }
             "sync" => ("sync", Effect::Sync { scope: SyncScope::Everything, began: began(1) }),
             "msync" => {
                 let scope = SyncScope::Range(node(), number(2)..number(3));
@@ -106,12 +134,22 @@ impl RecordBuilder {
             _ => panic!("unknown call: {line}"),
         };
         let path = if matches!(verb, "print" | "sync") { "" } else { path };
+        let joins_previous =
+            verb == "store" && self.record.calls.last().is_some_and(|it| it.verb == "store");
         let to = (verb == "rename").then(|| words[2].to_owned());
-        self.record.calls.push(Call { verb, path: path.to_owned(), to, effect });
+        self.record.calls.push(Call {
+            to,
+            joins_previous,
+            ..Call::new(verb, path.to_owned(), effect)
+        });
     }
 
     fn add_node(&mut self, kind: NodeKind) -> NodeId {
-        self.record.nodes.push(Node { kind, mode: 0o755 });
+        self.record.nodes.push(Node {
+            kind,
+            attributes: Attributes::default(),
+            is_allocated: false,
+        });
         self.record.nodes.len() - 1
     }
 

@@ -12,8 +12,8 @@ const COMPLAINT: &str = "the data is wrong";
 /// Passes the bytes of the file `data` and the number of printed lines to `accepts`.
 struct DataChecker<F> {
     accepts: F,
-    /// The search is ended once this many states are checked.
-    checked_max: u64,
+    /// The time is over after this many further checks.
+    checks_left: u64,
     found: Vec<Cause>,
 }
 
@@ -21,13 +21,14 @@ impl<F: FnMut(&[u8], usize) -> bool> Checker for DataChecker<F> {
     type Error = Infallible;
 
     fn check(&mut self, disk: &DiskState, printed: &[u8]) -> Result<Option<String>, Infallible> {
+        self.checks_left = self.checks_left.saturating_sub(1);
         let line_count = String::from_utf8_lossy(printed).lines().count();
         let is_accepted = (self.accepts)(&file(disk, "data").unwrap_or_default(), line_count);
         Ok((!is_accepted).then(|| COMPLAINT.to_owned()))
     }
 
-    fn may_continue(&mut self, checked: u64, _: u64) -> Result<bool, Infallible> {
-        Ok(checked < self.checked_max)
+    fn is_late(&self) -> bool {
+        self.checks_left == 0
     }
 
     fn found(&mut self, cause: &Cause, disk: &DiskState, printed: &[u8]) -> Result<(), Infallible> {
@@ -42,7 +43,7 @@ fn search_within(
     record: &Record,
     accepts: impl FnMut(&[u8], usize) -> bool,
 ) -> Result<SearchReport, NoVerdict> {
-    let mut checker = DataChecker { accepts, checked_max, found: Vec::new() };
+    let mut checker = DataChecker { accepts, checks_left: checked_max, found: Vec::new() };
     let Ok(result) = search(record, &mut checker);
     let report = result?;
     assert_eq!(report.causes, checker.found);
@@ -86,18 +87,18 @@ fn a_missing_directory_sync_is_one_cause_for_all_like_places() {
 }
 
 #[test]
-fn a_missing_sync_before_a_replacing_rename_matters_only_outside_ext4() {
+fn a_missing_sync_before_a_replacing_rename_matters_on_ext4_too() {
     let record = replacing("rename new data; fsync .");
     let kind = CauseKind::MissingSync { lost: 1, harm: 2 };
-    assert_eq!(causes(&record, has_saved_version), [(kind, DiskModel::Posix, 3)]);
+    assert_eq!(causes(&record, has_saved_version), [(kind, DiskModel::Ext4, 3)]);
     assert_eq!(record.calls[1].sync_path(), "new");
 }
 
 #[test]
 fn a_program_without_any_sync_gets_each_missing_sync_once() {
     let expected = [
+        (CauseKind::MissingSync { lost: 1, harm: 2 }, DiskModel::Ext4, 3),
         (CauseKind::MissingSync { lost: 2, harm: 3 }, DiskModel::Ext4, 3),
-        (CauseKind::MissingSync { lost: 1, harm: 2 }, DiskModel::Posix, 3),
     ];
     assert_eq!(causes(&replacing("rename new data"), has_saved_version), expected);
 }
@@ -126,7 +127,7 @@ fn a_torn_append_is_one_cause_for_all_appends() {
         let whole = &data[..data.len() - data.len() % 600];
         whole.len() >= saved * 600 && !whole.contains(&0)
     });
-    assert_eq!(found, [(CauseKind::TornWrite { call: 0 }, DiskModel::Posix, 3)]);
+    assert_eq!(found, [(CauseKind::TornWrite { call: 0, is_append: true }, DiskModel::Ext4, 3)]);
 }
 
 /// The file is complete at only one cut in five, so a search that skips cuts can miss the gap's end.
@@ -171,4 +172,44 @@ fn a_search_that_runs_out_of_time_counts_the_unchecked_states() {
     assert_eq!((early.checked, later.checked), (4, 8));
     assert!(early.unchecked_ext4 > later.unchecked_ext4 && later.unchecked_ext4 > 0);
     assert!(early.unchecked_posix > 0 && early.unchecked_posix == later.unchecked_posix);
+}
+
+/// The time ends at each check in turn. Once a state has failed, it is reported in every case.
+#[test]
+fn no_check_begins_after_the_time_even_while_a_failure_is_explained() {
+    let record = record(
+        "data:10",
+        &format!(
+            "truncate data 0; {}; write data 0 10",
+            repeated(6, |n| format!("create {}", "x".repeat(n + 1)))
+        ),
+    );
+    let mut kinds = Vec::new();
+    for checked_max in 3..12 {
+        let report =
+            search_within(checked_max, &record, |data, _| !data.is_empty()).expect("a verdict");
+        assert!(report.checked <= checked_max, "{report:?}");
+        kinds.extend(report.causes.first().map(|cause| cause.kind));
+    }
+    kinds.dedup();
+    assert_eq!(
+        kinds,
+        [CauseKind::Unexplained { lost: None, last: 0 }, CauseKind::Gap { after: 0, before: 7 }]
+    );
+}
+
+/// The reader ignores an empty file and a file of zeros, but trusts the start of a partial one.
+#[test]
+fn a_write_can_still_be_torn_after_later_calls() {
+    let record = record("other:0", "create new; write new 0 9000; rename new data; fsync .");
+    let found = causes(&record, |data, _| data.first() != Some(&2) || data == [2; 9000]);
+    assert_eq!(found, [(CauseKind::MissingSync { lost: 1, harm: 2 }, DiskModel::Ext4, 1)]);
+}
+
+/// The recorder lists stores by their offsets, so the header comes first whatever the program did.
+#[test]
+fn stores_that_were_found_together_have_no_order() {
+    let record = record("data:12288", "store data 0 4; store data 8192 4; msync data 0 12288");
+    let found = causes(&record, |data, _| data[0] != 1 || data[8192] == 2);
+    assert_eq!(found, [(CauseKind::UnorderedStores { lost: 1, kept: 0 }, DiskModel::Ext4, 1)]);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Trial, can_trace};
+use super::{JsonReport, Trial, can_trace, can_trace_python, python};
 
 /// Saves three versions of a file with all the necessary syncs.
 const SAVE: &str = r#"for n in 1 2 3; do
@@ -55,22 +55,30 @@ fn a_missing_directory_sync_is_reported_with_its_calls_its_fix_and_its_state() {
     assert!(!trial.path("scratch.failed").exists());
 }
 
-/// ext4 writes a file's data before a rename that replaces another file, but POSIX does not.
+#[test]
+fn a_rename_without_a_sync_of_its_file_fails_on_ext4() {
+    if !can_trace() {
+        return;
+    }
+    let trial = settings_trial(&SAVE.replace("  sync settings.new\n", "").replace("1 2 3", "1"));
+    let report = trial.json("", 7);
+    assert_eq!(report.causes(), ["ext4 missing_sync settings.new"]);
+    assert_eq!(report.of_kind("cause")[0]["calls"], json!([2, 3]));
+    assert_eq!(trial.read("scratch.failed/1/settings"), "\0\0");
+}
+
+/// On ext4, the fsync of a renamed file commits the rename. POSIX requires a sync of the directory.
 #[test]
 fn a_cause_that_only_posix_allows_fails_only_under_that_model() {
     if !can_trace() {
         return;
     }
-    let trial = settings_trial(&SAVE.replace("  sync settings.new\n", ""));
+    let trial = settings_trial(&SAVE.replace("sync .\n", "sync settings\n").replace("1 2 3", "1"));
     let (out, _) = trial.text("", 0);
     assert!(out.starts_with("Not on ext4, but not promised elsewhere:\n"), "{out}");
-    assert!(out.contains("fsync the file settings.new after call 2 "), "{out}");
+    assert!(out.contains("fsync the directory . after call 4 "), "{out}");
     assert!(!trial.path("scratch.failed").exists());
-
-    let report = trial.json("--model posix", 7);
-    assert_eq!(report.causes(), ["posix missing_sync settings.new"]);
-    assert_eq!(report.of_kind("cause")[0]["calls"], json!([2, 3]));
-    assert_eq!(trial.read("scratch.failed/1/settings"), "");
+    assert_eq!(trial.json("--model posix", 7).causes(), ["posix missing_sync ."]);
 }
 
 #[test]
@@ -107,7 +115,10 @@ fn a_torn_append_is_a_cause_that_no_sync_cures() {
     let report = trial.json("", 7);
     assert_eq!(report.causes(), ["ext4 torn_write"]);
     assert_eq!(report.summary()["syncs_suffice"], false);
-    assert_eq!(trial.read("scratch.failed/1/log").len(), 4096);
+    assert_eq!(
+        trial.read("scratch.failed/1/log"),
+        "\0".repeat(trial.read("scratch.failed/1/record").len())
+    );
 }
 
 #[test]
@@ -168,4 +179,85 @@ fn the_report_counts_the_states_that_were_left_when_time_ran_out() {
     let (count, _) = rest.split_once(" selected states not checked").expect(&out);
     assert!(count.parse::<u64>().is_ok_and(|count| count > 1), "{out}");
     assert_eq!(trial.read("checks").len(), 3);
+    assert!(out.ends_with("but the search is incomplete.\n"), "{out}");
+
+    trial.write("checks", "");
+    let report = trial.json("--duration 3 --require-complete", 4);
+    assert_eq!(report.summary()["search_complete"], false);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_check_that_hangs_is_reported_with_its_output_and_is_not_repeated_after_the_time() {
+    if !can_trace() {
+        return;
+    }
+    let check = "[ -e busy ] || exit 0; echo >> ../hangs; echo waiting for the lock; sleep 60";
+    let trial = Trial::new("", ": > busy; mkdir x y z; rm busy", check);
+    let report = trial.json("--duration 3 --wait 3", 7);
+    assert_eq!(report.causes(), ["ext4 unexplained"]);
+    assert_eq!(
+        report.of_kind("cause")[0]["complaint"],
+        "waiting for the lock\n--check did not finish within 3 s (see --wait)"
+    );
+    assert_eq!(trial.read("hangs").len(), 1);
+}
+
+#[test]
+fn output_that_seems_buffered_causes_a_warning() {
+    if !can_trace() {
+        return;
+    }
+    for (program, is_buffered) in
+        [("echo 1 > file; printf 'a\\nb\\n'", true), ("echo 1 > file; echo a; echo b", false)]
+    {
+        let (_, err) =
+            Trial::new("", &format!("[ $PYTHONUNBUFFERED = 1 ]; {program}"), "true").text("", 0);
+        assert_eq!(err.contains("buffers its output"), is_buffered, "{err}");
+    }
+}
+
+/// A power cut while the database is created can leave `current` without its manifest.
+#[test]
+fn a_dump_may_fail_before_the_first_confirmation_only_if_it_fails_on_the_starting_contents() {
+    if !can_trace() {
+        return;
+    }
+    let program = r#"echo v1 > manifest; : > current; sync current .; sync manifest
+        echo '{"op":"put","key":"a","value":"1"}'
+        printf 'a\t1\n' > new; sync new; mv new data; sync .; echo ok"#;
+    let dump = "grep -q v1 manifest || exit 1; [ ! -e data ] || cat data";
+    let line = "beach-crash power --json --dir scratch --dump 'sh check.sh' -- sh run.sh";
+    let tolerant = Trial::new("", program, &format!("[ -e current ] || exit 0; {dump}"));
+    assert_eq!(
+        JsonReport::parse(&tolerant.run(line, 7).0).causes()[0],
+        "ext4 missing_sync manifest"
+    );
+    let report = JsonReport::parse(&Trial::new("", program, dump).run(line, 0).0);
+    assert!(report.summary()["forgiven"].as_u64() > Some(0), "{report:?}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_missing_msync_and_a_torn_overwrite_get_advice_that_helps() {
+    if !can_trace_python() {
+        return;
+    }
+    let stores = "import mmap, os\nm = mmap.mmap(os.open('file', os.O_RDWR), 0)\nm[8192:8196] = b'DATA'\nm[0:4] = b'DONE'\nm.flush()";
+    let check = "! grep -qa DONE file || grep -qa DATA file";
+    let trial = |program: &str| Trial::new("truncate -s 16K file", &python(program), check);
+    let (out, _) = trial(stores).text("", 7);
+    assert!(
+        out.contains("Fix: store the bytes of call 2, then msync the file file, and only then"),
+        "{out}"
+    );
+    trial(&stores.replace("m[0:4]", "m.flush()\nm[0:4]")).json("", 0).assert_passes();
+
+    let overwrite = "dd if=new of=file bs=16k conv=notrunc,fsync";
+    let trial = Trial::new(
+        "seq 2000 > file; cp file old; tr 0-4 5-9 < old > new",
+        overwrite,
+        "cmp file old || cmp file new",
+    );
+    assert!(trial.text("", 7).0.contains("Do not overwrite the only copy"));
 }

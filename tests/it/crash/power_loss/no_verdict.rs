@@ -58,3 +58,14 @@ fn a_huge_file_is_refused_and_the_limit_is_stated() {
         trial.assert_cleaned_up();
     }
 }
+
+#[test]
+fn a_file_that_is_only_in_the_starting_directory_gets_advice() {
+    if !can_trace() {
+        return;
+    }
+    let trial = Trial::new("", "cat ./input.txt > copy", "true");
+    trial.write("input.txt", "1\n");
+    let (_, err) = trial.text("", 4);
+    assert!(err.contains("write \"$BEACH_START_DIR/./input.txt\""), "{err}");
+}

@@ -3,22 +3,12 @@
 //! Each program runs twice. It must pass as it is written, and it must fail without one of its syncs.
 //! The first run shows that the sync is recorded, and the second that the write is recorded.
 
-use super::{Trial, can_trace};
-use crate::support::skips::{Need, has};
+use super::{Trial, can_trace, can_trace_python, python};
 
 /// Requires the text `record N;` in the file `log` for each printed line `saved N`.
 const CHECK_RECORDS: &str = r#"while read -r _ n; do
   grep -aq "record $n;" log || { echo "record $n is gone"; exit 1; }
 done < "$BEACH_PRINTED""#;
-
-fn can_trace_python() -> bool {
-    can_trace() && has(Need::Python, "python3 -S -c 'import mmap, threading'")
-}
-
-/// Returns a shell script that runs this Python program.
-fn python(program: &str) -> String {
-    format!("exec python3 -S -u - <<'END'\n{program}\nEND")
-}
 
 /// Asserts that the trial passes. Then replaces `sync` with `weaker` in its program, and asserts that
 /// the only cause is a missing sync of `target`.
@@ -120,4 +110,43 @@ for first in 10, 20, 30:
     );
     let trial = Trial::new(": > log", &program, CHECK_RECORDS);
     assert_sync_is_needed(&trial, "os.fdatasync(log)", "", "log");
+}
+
+/// This is the order of calls of Git with `core.fsyncMethod=batch`.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_writeback_that_waits_and_the_fsync_of_a_new_file_suffice_on_ext4() {
+    if !can_trace_python() {
+        return;
+    }
+    let program = python(
+        r#"
+import ctypes, os
+log = os.open("log", os.O_WRONLY)
+os.write(log, b"record 1;")
+assert ctypes.CDLL(None).sync_file_range(log, ctypes.c_long(0), ctypes.c_long(0), 7) == 0
+os.fsync(os.open("barrier", os.O_WRONLY | os.O_CREAT))
+print("saved 1")"#,
+    );
+    let causes =
+        |program: &str, code| Trial::new(": > log", program, CHECK_RECORDS).json("", code).causes();
+    assert_eq!(causes(&program, 0), ["posix missing_sync log"]);
+    assert_eq!(causes(&program.replace(", 7)", ", 2)"), 7), ["ext4 missing_sync log"]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_file_that_was_synced_elsewhere_enters_the_directory_durably() {
+    if !can_trace() {
+        return;
+    }
+    let write = "echo 'record 1;' | dd of=../log";
+    for (sync, weaker) in [
+        (" oflag=sync", ""),
+        ("; sync -f .", ""),
+        ("; sync ../log; touch -d 2020-01-01 ../log", "; touch ../log"),
+    ] {
+        let program = format!("{write}{sync}\nmv ../log log\nsync .\necho saved 1");
+        assert_sync_is_needed(&Trial::new("", &program, CHECK_RECORDS), sync, weaker, "log");
+    }
 }

@@ -26,7 +26,10 @@ const FILE_USERS: &[&str] = &[
     "src/server/",
     "src/backup.rs",
     "src/bin/site.rs",
+    "src/lab/cluster",
+    "src/lab/program/",
     "src/runtime/cgroup.rs",
+    "src/runtime/scratch.rs",
     "src/runtime/trace.rs",
     "src/runtime/trace/",
     "src/runtime/streams.rs",
@@ -34,16 +37,40 @@ const FILE_USERS: &[&str] = &[
     "src/runtime/windows/streams.rs",
 ];
 
+const CLOCK_USERS: &[&str] =
+    &["src/runtime/", "src/cli/", "src/server/", "src/lab/cluster/", "src/lab/program/"];
+
 /// What only some files may use: a path, and the prefixes of the allowed file names.
 const EDGES: &[(&str, &[&str])] = &[
     ("std::fs", FILE_USERS),
     ("std::os::unix::fs", FILE_USERS),
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/", "src/runtime/inodes.rs"]),
     ("rustix", &["src/vfs/", "src/runtime/"]),
-    ("std::net", &["src/server/", "src/cluster/", "src/cli/", "src/bench/"]),
-    ("std::thread", &["src/runtime/", "src/cli/", "src/server/", "src/vfs/windows/retry.rs"]),
-    ("std::time::Instant", &["src/runtime/", "src/cli/", "src/server/"]),
-    ("std::time::SystemTime", &["src/runtime/", "src/cli/", "src/server/"]),
+    (
+        "std::net",
+        &[
+            "src/server/",
+            "src/cluster/",
+            "src/cli/",
+            "src/bench/",
+            "src/lab/cluster/",
+            "src/lab/server_kill.rs",
+        ],
+    ),
+    (
+        "std::thread",
+        &[
+            "src/runtime/",
+            "src/cli/",
+            "src/server/",
+            "src/vfs/windows/retry.rs",
+            "src/lab/cluster",
+            "src/lab/program/",
+            "src/lab/server_kill.rs",
+        ],
+    ),
+    ("std::time::Instant", CLOCK_USERS),
+    ("std::time::SystemTime", CLOCK_USERS),
 ];
 
 /// What `format` must not use, since it is pure.
@@ -52,10 +79,11 @@ const IMPURE: &[&str] =
 
 /// Where `unsafe` is allowed.
 const UNSAFE: &[&str] = &[
-    "src/bin/beach.rs",
+    "src/bin/beach/",
     "src/browser/mod.rs",
     "src/engine/memtable.rs",
     "src/engine/memtable/",
+    "src/lab/power_loss/tests/real_file_systems.rs",
     "src/runtime/heap.rs",
     "src/runtime/host.rs",
     "src/runtime/pages.rs",

@@ -8,8 +8,8 @@ use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
 use super::ClusterDemo;
-use crate::cli::local_cluster::{RequestOutcome, query_status};
 use crate::cli::{fields, waiting};
+use crate::server::cluster_client::{RequestOutcome, query_status};
 use crate::server::{RespClient, RespValue};
 
 const KEY: &str = "waves";

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::ClusterDemo;
-use crate::cli::local_cluster::{ServerCondition, query_status};
 use crate::cli::{fields, waiting};
 use crate::cluster::DetailedStatus;
+use crate::lab::cluster::local::ServerCondition;
+use crate::server::cluster_client::query_status;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FAST_POLL_INTERVAL: Duration = Duration::from_micros(300);

@@ -1,0 +1,308 @@
+//! Prints the calls, the causes and the verdict of a power-loss test, as text and as JSON.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::TrialArgs;
+use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven};
+use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
+use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
+
+const POWER_CUT: &str = "         -- power cut --";
+
+/// The report on one record.
+pub(super) struct Report<'a> {
+    pub(super) record: &'a Record,
+    /// The model that decides the exit status.
+    pub(super) model: DiskModel,
+    /// The directory of the test, as the user named it.
+    pub(super) dir: &'a Path,
+    pub(super) args: &'a TrialArgs,
+}
+
+impl Report<'_> {
+    /// Whether the chosen model allows this cause, so that it makes the test fail.
+    pub(super) fn is_violation(&self, cause: &Cause) -> bool {
+        self.model == DiskModel::Posix || cause.model == DiskModel::Ext4
+    }
+
+    /// Prints a cause that makes the test fail. Its state is kept in the directory `kept`.
+    pub(super) fn print_violation(
+        &self,
+        number: usize,
+        cause: &Cause,
+        kept: &Path,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let place = match cause.model {
+            DiskModel::Ext4 => "on ext4 too",
+            DiskModel::Posix => "but not on ext4",
+        };
+        out.line(format_args!("{number}. {}, {place}.", self.headline(cause.kind)))?;
+        self.timeline(cause).iter().try_for_each(|line| out.line(line))?;
+        self.args.print_complaint("", &cause.complaint, out)?;
+        out.line(format_args!("   Fix: {}.", self.fix(cause.kind)))?;
+        let repeats = match (cause.places, cause.kind) {
+            (0 | 1, _) => String::new(),
+            (places, CauseKind::MissingSync { .. }) => format!("This happens {places} times. "),
+            (places, _) => format!("The program makes {places} similar calls. "),
+        };
+        out.line(format_args!("   {repeats}The state is kept in {}.", kept.display()))?;
+        out.line("")?;
+        self.print_object(cause, Some(kept), out)
+    }
+
+    /// Prints the JSON object of a cause, and flushes the output.
+    pub(super) fn print_object(
+        &self,
+        cause: &Cause,
+        kept: Option<&Path>,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let (kind, calls, sync) = match cause.kind {
+            CauseKind::MissingSync { lost, harm } => (
+                "missing_sync",
+                vec![lost + 1, harm + 1],
+                Some(self.record.calls[lost].sync_path()),
+            ),
+            CauseKind::UnorderedStores { lost, kept } => (
+                "missing_sync",
+                vec![lost + 1, kept + 1],
+                Some(self.record.calls[lost].sync_path()),
+            ),
+            CauseKind::Unexplained { lost, last } => {
+                ("unexplained", lost.into_iter().chain([last]).map(|it| it + 1).collect(), None)
+            }
+            CauseKind::TornWrite { call, .. } => ("torn_write", vec![call + 1], None),
+            CauseKind::Gap { after, before } => ("gap", vec![after + 1, before + 1], None),
+        };
+        out.report(fields!(
+            "cause",
+            kind,
+            model: cause.model,
+            violation: self.is_violation(cause),
+            calls,
+            sync,
+            what: self.headline(cause.kind),
+            fix: self.fix(cause.kind),
+            complaint: &cause.complaint,
+            places: cause.places,
+            kept: kept.map(ByteString::of),
+        ))?;
+        out.flush_stdout()
+    }
+
+    /// Prints everything that follows the violations, and returns the exit status.
+    pub(super) fn conclude(
+        &self,
+        search: &SearchReport,
+        forgiven: u64,
+        elapsed: Duration,
+        out: &mut Output,
+    ) -> CliResult {
+        let (violations, others): (Vec<&Cause>, Vec<&Cause>) =
+            search.causes.iter().partition(|cause| self.is_violation(cause));
+        if !others.is_empty() {
+            out.line("Not on ext4, but not promised elsewhere:")?;
+            others.iter().try_for_each(|cause| out.line(self.brief_line(cause.kind)))?;
+            out.line("")?;
+        }
+        let (unchecked, unchecked_other) = match self.model {
+            DiskModel::Ext4 => (search.unchecked_ext4, search.unchecked_posix),
+            DiskModel::Posix => (search.unchecked_ext4 + search.unchecked_posix, 0),
+        };
+        let is_sync = |cause: &&Cause| matches!(cause.kind, CauseKind::MissingSync { .. });
+        let syncs_suffice =
+            !violations.is_empty() && violations.iter().all(is_sync) && unchecked == 0;
+        out.summary(fields!(
+            model: self.model,
+            calls: self.record.calls.len(),
+            states: search.checked,
+            elapsed_ms: elapsed.as_millis() as u64,
+            unchecked,
+            unchecked_other,
+            search_complete: unchecked == 0,
+            forgiven,
+            blind_check: search.is_check_blind,
+            syncs_suffice,
+            other_causes: others.len(),
+            violations: violations.len(),
+        ))?;
+        let seconds = elapsed.as_secs_f64();
+        out.line(format_args!(
+            "recorded {} in {}; checked {} in {seconds:.precision$} s",
+            plural(self.record.calls.len() as u64, "call"),
+            self.dir.display(),
+            plural(search.checked, "state"),
+            precision = usize::from(seconds < 1.0),
+        ))?;
+        print_forgiven(forgiven, out)?;
+        print_limits(unchecked, unchecked_other, out)?;
+        if search.is_check_blind {
+            out.flush_stdout()?;
+            out.warn("the check accepts the starting contents together with everything that the program printed, so it cannot notice a lost write");
+        }
+        // Without this qualification, the sentences would be false for the other causes.
+        let scope = if others.is_empty() && unchecked_other == 0 { "" } else { " on ext4" };
+        if violations.is_empty() && unchecked > 0 {
+            return self.args.end_incomplete(out);
+        } else if violations.is_empty() {
+            out.line(format_args!("No failure was found: every state checked passes{scope}."))?;
+            return Ok(Status::Done);
+        }
+        if syncs_suffice {
+            let syncs = if violations.len() == 1 { "this sync" } else { "these syncs" };
+            out.line(format_args!("With {syncs} added, every state checked passes{scope}."))?;
+        } else if unchecked > 0 {
+            out.line(MORE_CAUSES)?;
+        }
+        out.flush_stdout()?;
+        out.error(count_by_kind(&violations));
+        Ok(Status::Violated)
+    }
+
+    fn headline(&self, kind: CauseKind) -> &'static str {
+        match kind {
+            CauseKind::MissingSync { harm, .. } if self.record.printed_line(harm).is_some() => {
+                "A confirmed change can be lost"
+            }
+            CauseKind::MissingSync { .. } | CauseKind::UnorderedStores { .. } => {
+                "Two changes can reach the disk in the wrong order"
+            }
+            CauseKind::TornWrite { .. } => "A write can be torn",
+            CauseKind::Gap { .. } => "A crash between two calls leaves a bad state",
+            CauseKind::Unexplained { .. } => "A state fails for a reason that is not known yet",
+        }
+    }
+
+    /// Returns the lines that show the calls of a cause and the power cut.
+    fn timeline(&self, cause: &Cause) -> Vec<String> {
+        let cut = POWER_CUT.to_owned();
+        let line =
+            |index: usize, remark: &str| call_line(index, &describe(self.record, index), remark);
+        let lacking = |index: usize| {
+            line(
+                index,
+                if cause.is_partial { "only partly on the disk" } else { "not yet on the disk" },
+            )
+        };
+        match cause.kind {
+            CauseKind::MissingSync { lost, harm }
+            | CauseKind::UnorderedStores { lost, kept: harm } => {
+                vec![lacking(lost), line(harm, ""), cut]
+            }
+            CauseKind::TornWrite { call, .. } => vec![lacking(call), cut],
+            CauseKind::Gap { after, before } => {
+                vec![line(after, ""), cut, line(before, "not yet made")]
+            }
+            CauseKind::Unexplained { lost, last } => {
+                let last = (lost != Some(last)).then(|| line(last, ""));
+                lost.map(lacking).into_iter().chain(last).chain([cut]).collect()
+            }
+        }
+    }
+
+    fn fix(&self, kind: CauseKind) -> String {
+        match kind {
+            CauseKind::MissingSync { lost, harm } => {
+                format!(
+                    "{} after call {} and before call {}",
+                    self.sync_of(lost),
+                    lost + 1,
+                    harm + 1
+                )
+            }
+            CauseKind::UnorderedStores { lost, kept } => format!(
+                "store the bytes of call {}, then {}, and only then store those of call {}",
+                lost + 1,
+                self.sync_of(lost),
+                kept + 1
+            ),
+            CauseKind::TornWrite { call, is_append } => {
+                let advice = match self.record.calls[call].effect {
+                    Effect::Resize { .. } => {
+                        "Recovery must accept the old size, with zeros after the new end"
+                    }
+                    _ if is_append => {
+                        "Recovery must detect an incomplete end, for example with a checksum, and discard it"
+                    }
+                    _ => {
+                        "Do not overwrite the only copy: write a new file and rename it, or first sync the change to a log"
+                    }
+                };
+                format!("no sync helps. {advice}")
+            }
+            CauseKind::Unexplained { .. } => {
+                "the time ran out before the cause was found; raise --duration".to_owned()
+            }
+            CauseKind::Gap { after, before } => {
+                let (first, last) = (after + 1, before + 1);
+                let advice = match self.record.printed_line(after) {
+                    Some(_) => format!("Print this line only after call {last} is on the disk"),
+                    None => format!(
+                        "Make calls {first} to {last} one atomic step, such as a rename, or let recovery handle this state"
+                    ),
+                };
+                format!("no sync helps, and kill -9 shows this too. {advice}")
+            }
+        }
+    }
+
+    /// Describes in one line a cause that does not make the test fail.
+    fn brief_line(&self, kind: CauseKind) -> String {
+        let call = |index: usize| format!("call {} ({})", index + 1, describe(self.record, index));
+        let detail = match kind {
+            CauseKind::MissingSync { lost, harm }
+            | CauseKind::UnorderedStores { lost, kept: harm } => {
+                format!("{} after {} and before {}", self.sync_of(lost), call(lost), call(harm))
+            }
+            CauseKind::TornWrite { call: torn, .. } => {
+                format!("recovery must handle an incomplete {}", call(torn))
+            }
+            CauseKind::Gap { after, before } => format!("{} and {}", call(after), call(before)),
+            CauseKind::Unexplained { last, .. } => format!("the power fails after {}", call(last)),
+        };
+        format!("   {}: {detail}.", self.headline(kind))
+    }
+
+    /// Names the sync that makes this call durable, as in "fsync the file log".
+    fn sync_of(&self, index: usize) -> String {
+        let call = &self.record.calls[index];
+        let target = call.effect.sync_target().map(|node| &self.record.nodes[node].kind);
+        let noun =
+            if matches!(target, Some(NodeKind::Directory(_))) { "directory" } else { "file" };
+        let verb = if call.verb == "store" { "msync" } else { "fsync" };
+        format!("{verb} the {noun} {}", call.sync_path())
+    }
+}
+
+/// States what the search did not cover.
+fn print_limits(unchecked: u64, unchecked_other: u64, out: &mut Output) -> CliResult<()> {
+    let left = match (unchecked, unchecked_other) {
+        (0, 0) => None,
+        (0, count) => Some((count, " of the posix model")),
+        (count, _) => Some((count, "")),
+    };
+    if let Some((count, model)) = left {
+        let states = plural(count, "selected state");
+        out.line(format_args!("Time ran out with {states}{model} not checked; raise --duration."))?;
+    }
+    out.line("The search is bounded: it covers one run, and can miss a bug that needs two separate losses.")
+}
+
+/// Returns a text such as `2 missing syncs, 1 torn write`.
+fn count_by_kind(causes: &[&Cause]) -> String {
+    let mut counts =
+        [(0_u64, "missing sync"), (0, "torn write"), (0, "gap"), (0, "unexplained failure")];
+    for cause in causes {
+        let index: usize = match cause.kind {
+            CauseKind::MissingSync { .. } | CauseKind::UnorderedStores { .. } => 0,
+            CauseKind::TornWrite { .. } => 1,
+            CauseKind::Gap { .. } => 2,
+            CauseKind::Unexplained { .. } => 3,
+        };
+        counts[index].0 += 1;
+    }
+    let found = counts.into_iter().filter(|(count, _)| *count > 0);
+    found.map(|(count, noun)| plural(count, noun)).collect::<Vec<_>>().join(", ")
+}

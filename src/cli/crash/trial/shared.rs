@@ -1,0 +1,142 @@
+//! The parts of the command line and of the report that `power` and `disk-full` share.
+
+use super::TrialArgs;
+use crate::cli::crash::INTERRUPT;
+use crate::cli::crash::user_commands::parse_dump;
+use crate::cli::{ByteString, CliResult, CommandError, Output, Status, counted, fields, plural};
+use crate::lab::power_loss::{Effect, Record};
+use crate::lab::program::recorder::Recorded;
+use crate::lab::program::server::SERVER_DOWN;
+use crate::lab::program::trial::{Criterion, Trial, TrialOptions};
+use crate::text::excerpt;
+
+/// The number of lines that are shown from the end of a complaint.
+const COMPLAINT_LINES_MAX: usize = 10;
+
+impl TrialArgs {
+    /// Claims the directory, and runs the setup.
+    pub(super) fn begin(&self) -> CliResult<Trial<'_>> {
+        let usage = |message: &str| CommandError::Usage(message.to_owned());
+        let dir = self.dir.as_deref().ok_or_else(|| {
+            usage(
+                "no directory named; give --dir DIR, an absent or empty directory for the program",
+            )
+        })?;
+        let criterion = match (&self.check, &self.dump, &self.db) {
+            (Some(check), ..) => Criterion::Check(check),
+            (_, Some(dump), _) => Criterion::Dump(dump, parse_dump),
+            (.., Some(db)) => Criterion::Db(db),
+            _ => {
+                return Err(usage(
+                    "no check named; give --check COMMAND, or --db DIR or --dump COMMAND for a program that prints its operations",
+                ));
+            }
+        };
+        Ok(Trial::begin(TrialOptions {
+            dir,
+            setup: self.setup.as_deref(),
+            criterion,
+            server: self.server.commands(),
+            wait: self.wait,
+            ignore: &self.ignore,
+            program: &self.program,
+            interrupt: INTERRUPT,
+        })?)
+    }
+
+    /// Prints the notices and the calls of the first run, and fails unless that run has succeeded.
+    pub(super) fn accept(
+        &self,
+        trial: &Trial<'_>,
+        run: &Recorded,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        if !run.has_hung {
+            run.notices.iter().for_each(|notice| out.warn(notice));
+        }
+        if self.calls {
+            print_calls(&run.record, out)?;
+        }
+        Ok(trial.expect_success(run)?)
+    }
+
+    /// Prints the end of a complaint. `before` is a sentence for the start of its first line.
+    pub(super) fn print_complaint(
+        &self,
+        before: &str,
+        complaint: &str,
+        out: &mut Output,
+    ) -> CliResult<()> {
+        let is_own = self.check.is_some() && !complaint.starts_with(SERVER_DOWN);
+        let label = if is_own { "Your check said" } else { "The check found" };
+        let lines: Vec<&str> = complaint.trim().lines().collect();
+        let mut shown = lines[lines.len().saturating_sub(COMPLAINT_LINES_MAX)..].iter();
+        out.line(format_args!(
+            "   {before}{label}: {}",
+            shown.next().copied().unwrap_or_default()
+        ))?;
+        shown.try_for_each(|line| out.line(format_args!("      {line}")))
+    }
+
+    /// Ends a test that found no failure, but did not try everything.
+    pub(super) fn end_incomplete(&self, out: &mut Output) -> CliResult {
+        out.line("No failure was found so far, but the search is incomplete.")?;
+        match self.require_complete {
+            true => Err(CommandError::Vacuous("no verdict: the search is incomplete".to_owned())),
+            false => Ok(Status::Done),
+        }
+    }
+}
+
+/// The last line of an incomplete test that has found a failure.
+pub(super) const MORE_CAUSES: &str = "The search is incomplete, so there may be further causes.";
+
+/// Says how many states passed only because `--dump` cannot read a new database.
+pub(super) fn print_forgiven(count: u64, out: &mut Output) -> CliResult<()> {
+    if count == 0 {
+        return Ok(());
+    }
+    let states = counted(count, "state");
+    out.line(format_args!("The dump failed in {states} before the first `ok`. These count as passes, because it also fails on the starting contents."))
+}
+
+/// Lists the whole record, for `--calls`.
+fn print_calls(record: &Record, out: &mut Output) -> CliResult<()> {
+    for (index, call) in record.calls.iter().enumerate() {
+        let (offset, size) = match &call.effect {
+            Effect::Write { offset, bytes, .. } => (Some(*offset), Some(bytes.len() as u64)),
+            Effect::Resize { size, .. } => (None, Some(*size)),
+            _ => (None, None),
+        };
+        let path = Some(&call.path).filter(|path| !path.is_empty());
+        let line = record.printed_line(index).map(ByteString);
+        out.report(fields!("call", number: index + 1, verb: call.verb, path, to: &call.to, offset, size, line))?;
+        out.line(call_line(index, &describe(record, index), ""))?;
+    }
+    out.line("")?;
+    out.flush_stdout()
+}
+
+/// Formats the line of a call with this description.
+pub(super) fn call_line(index: usize, description: &str, remark: &str) -> String {
+    let separator = if remark.is_empty() { "" } else { "    " };
+    format!("{:>7}  {description}{separator}{remark}", index + 1)
+}
+
+pub(super) fn describe(record: &Record, index: usize) -> String {
+    let call = &record.calls[index];
+    let mut text = call.verb.to_owned();
+    text.extend((!call.path.is_empty()).then(|| format!(" {}", call.path)));
+    text.extend(call.to.as_ref().map(|to| format!(" -> {to}")));
+    text.extend(match &call.effect {
+        Effect::Write { offset, bytes, .. } => {
+            Some(format!(", {} at offset {offset}", plural(bytes.len() as u64, "byte")))
+        }
+        Effect::Resize { size, .. } => Some(format!(" to {}", plural(*size, "byte"))),
+        Effect::SetAttributes { attributes, .. } if call.verb == "chmod" => {
+            Some(format!(" to {:o}", attributes.mode))
+        }
+        _ => record.printed_line(index).map(|line| format!(" \"{}\"", excerpt(line))),
+    });
+    text
+}

@@ -1,0 +1,283 @@
+//! Clients of a cluster, which record their requests and replies.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::reports::wait_until;
+use super::{ClusterTestError, Histories, RECOVERY_TIMEOUT};
+use crate::lab::SeededRng;
+use crate::lab::model::linearizability::{ClientAction, KeyAction};
+use crate::runtime::waiting;
+use crate::server::cluster_client::RequestOutcome::{self, Refused, Replied, Unknown};
+use crate::server::{RespClient, RespValue};
+
+/// The number of concurrent clients.
+pub(super) const CLIENTS: u64 = 8;
+
+/// The number of new keys in each round. It is small, because long histories are slow to check.
+const KEYS: u64 = 16;
+/// The approximate number of requests per key. It is small, because long histories are slow to
+/// check.
+const ACTIONS: u64 = 100;
+
+/// The number of bank accounts.
+const ACCOUNTS: u64 = 6;
+/// The sum of all account balances.
+const MONEY: i64 = 600;
+
+/// How long a client waits for a reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A key, which is only used during one round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RoundKey {
+    round: u64,
+    key: u64,
+}
+
+impl fmt::Display for RoundKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "r{}:k{}", self.round, self.key)
+    }
+}
+
+/// The state shared by all clients.
+#[derive(Debug)]
+pub(super) struct ClientWorkload {
+    addresses: Vec<SocketAddr>,
+    began: Instant,
+    actions: AtomicU64,
+    unknown: AtomicU64,
+    is_over: AtomicBool,
+    histories: Mutex<Histories>,
+    violation: Mutex<Option<String>>,
+}
+
+fn number(reply: &RespValue) -> Option<i64> {
+    match reply {
+        RespValue::Bytes(Some(bytes)) => str::from_utf8(bytes).ok()?.parse().ok(),
+        RespValue::Number(number) => Some(*number),
+        _ => None,
+    }
+}
+
+impl ClientWorkload {
+    pub(super) fn new(addresses: Vec<SocketAddr>) -> ClientWorkload {
+        ClientWorkload {
+            addresses,
+            began: waiting::now(),
+            actions: AtomicU64::new(0),
+            unknown: AtomicU64::new(0),
+            is_over: AtomicBool::new(false),
+            histories: Mutex::default(),
+            violation: Mutex::default(),
+        }
+    }
+
+    /// Nanoseconds since the workload began.
+    fn now(&self) -> u64 {
+        self.began.elapsed().as_nanos() as u64
+    }
+
+    pub(super) fn end(&self) {
+        self.is_over.store(true, Ordering::Release);
+    }
+
+    pub(super) fn round(&self) -> u64 {
+        self.actions.load(Ordering::Acquire) / (KEYS * ACTIONS)
+    }
+
+    pub(super) fn counts(&self) -> (u64, u64) {
+        (self.actions.load(Ordering::Acquire), self.unknown.load(Ordering::Acquire))
+    }
+
+    pub(super) fn take_violation(&self) -> Option<String> {
+        self.violation.lock().take()
+    }
+
+    /// Removes and returns the histories of the keys of all rounds before `round`.
+    pub(super) fn take_before(&self, round: u64) -> Histories {
+        let mut histories = self.histories.lock();
+        let later = histories.split_off(&RoundKey { round, key: 0 });
+        std::mem::replace(&mut histories, later)
+    }
+
+    fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
+        let address = self.addresses[rng.below(self.addresses.len() as u64) as usize];
+        let connection = RespClient::connect_with_timeout(address, REPLY_TIMEOUT);
+        // If this server is down, pause only briefly: the caller retries, and another server may be
+        // up.
+        connection.inspect_err(|_| waiting::pause(Duration::from_millis(10))).ok()
+    }
+
+    /// Sends requests until the workload is stopped.
+    pub(super) fn run_client(&self, client: u64, mut rng: SeededRng) {
+        let mut connection = None;
+        while !self.is_over.load(Ordering::Acquire) {
+            connection = connection.or_else(|| self.connect(&mut rng));
+            let Some(connected) = &mut connection else { continue };
+            let is_usable = match rng.below(12) {
+                0 => self.transfer(connected, &mut rng),
+                1 => self.check_total(connected),
+                _ => self.request_key(client, connected, &mut rng),
+            };
+            // Occasionally switch to another server.
+            if !is_usable || rng.below(200) == 0 {
+                connection = None;
+            }
+        }
+    }
+
+    /// Sends a request for a random key, and records it. Returns whether the connection is still
+    /// usable.
+    fn request_key(&self, client: u64, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
+        let count = self.actions.fetch_add(1, Ordering::AcqRel);
+        let key = RoundKey { round: count / (KEYS * ACTIONS), key: rng.below(KEYS) };
+        let (name, value) = (key.to_string(), count as i64);
+        let text = value.to_string();
+        let (words, action) = match rng.below(10) {
+            0..4 => (vec!["GET", &name], KeyAction::Read(None)),
+            4..7 => (vec!["SET", &name, &text], KeyAction::Write(Some(value))),
+            7 => (vec!["DEL", &name], KeyAction::Write(None)),
+            8 => (vec!["SET", &name, &text, "NX"], KeyAction::WriteNew(value, None)),
+            _ => (vec!["INCR", &name], KeyAction::Increment(None)),
+        };
+        let began = self.now();
+        let outcome = RequestOutcome::of(connection.call(&words));
+        let ended = self.now();
+        let action = match (&outcome, action) {
+            (Refused, _) => return true,
+            // A read without a reply does not constrain the history.
+            (Unknown, KeyAction::Read(_)) => return false,
+            (Replied(reply), KeyAction::Read(_)) => KeyAction::Read(number(reply)),
+            (Replied(reply), KeyAction::Increment(_)) => KeyAction::Increment(number(reply)),
+            (Replied(reply), KeyAction::WriteNew(value, _)) => {
+                KeyAction::WriteNew(value, Some(*reply == RespValue::Word("OK".to_owned())))
+            }
+            (_, action) => action,
+        };
+        if let Replied(RespValue::Refusal(why)) = &outcome {
+            *self.violation.lock() = Some(format!("the server rejected {words:?}: {why}"));
+        }
+        let ended = matches!(outcome, Replied(_)).then_some(ended);
+        self.unknown.fetch_add(ended.is_none().into(), Ordering::AcqRel);
+        let action = ClientAction { client, began, ended, action };
+        self.histories.lock().entry(key).or_default().push(action);
+        ended.is_some()
+    }
+
+    /// Transfers money between two accounts, unless another client changes one of them meanwhile.
+    fn transfer(&self, connection: &mut RespClient, rng: &mut SeededRng) -> bool {
+        let from = rng.below(ACCOUNTS);
+        let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
+        let [from, to] = [from, to].map(|account| format!("account{account}"));
+        if !matches!(connection.call(&["WATCH", &from, &to]), Ok(RespValue::Word(_))) {
+            return false;
+        }
+        let Ok(RespValue::List(Some(held))) = connection.call(&["MGET", &from, &to]) else {
+            return false;
+        };
+        let [Some(left), Some(right)] = [number(&held[0]), number(&held[1])] else { return false };
+        let sum = 1 + rng.below(20) as i64;
+        connection.add(&["MULTI"]);
+        connection.add(&["SET", &from, &(left - sum).to_string()]);
+        connection.add(&["SET", &to, &(right + sum).to_string()]);
+        connection.add(&["EXEC"]);
+        connection.send().is_ok() && (0..4).all(|_| connection.answer().is_ok())
+    }
+
+    fn check_total(&self, connection: &mut RespClient) -> bool {
+        let accounts = (0..ACCOUNTS).map(|account| format!("account{account}"));
+        let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(accounts).collect();
+        let Ok(RespValue::List(Some(held))) = connection.call(&words) else { return false };
+        let sum: i64 = held.iter().filter_map(number).sum();
+        if sum != MONEY {
+            *self.violation.lock() =
+                Some(format!("the accounts hold {sum} instead of {MONEY}: {held:?}"));
+        }
+        true
+    }
+
+    /// Sends a request to random servers, until one of them answers it.
+    pub(super) fn retry_until_reply<W: AsRef<[u8]>>(
+        &self,
+        words: &[W],
+    ) -> Result<RespValue, ClusterTestError> {
+        let (mut rng, began) = (SeededRng::new(0, 0), waiting::now());
+        loop {
+            let outcome = self
+                .connect(&mut rng)
+                .map(|mut connection| RequestOutcome::of(connection.call(words)));
+            match outcome {
+                Some(Replied(reply)) => return Ok(reply),
+                _ if began.elapsed() > RECOVERY_TIMEOUT => {
+                    return Err(format!(
+                        "the cluster has no leader after {} s",
+                        RECOVERY_TIMEOUT.as_secs()
+                    )
+                    .into());
+                }
+                _ => waiting::pause(Duration::from_millis(10)),
+            }
+        }
+    }
+
+    /// Removes a member from the cluster.
+    pub(super) fn remove_member(&self, node: u64) -> Result<(), ClusterTestError> {
+        let (node, mut reply) = (node.to_string(), None);
+        let removed = wait_until(&format!("the removal of server {node}"), || {
+            reply = self.retry_until_reply(&["RAFT", "REMOVE", &node]).ok();
+            match &reply {
+                // An earlier attempt has succeeded, but its reply was lost.
+                Some(RespValue::Refusal(why)) => why.contains("no server has the number"),
+                other => matches!(other, Some(RespValue::Word(_))),
+            }
+        });
+        Ok(removed.map_err(|why| format!("{why}; the last reply was {reply:?}"))?)
+    }
+
+    /// Sends a command to one server, if it is up.
+    pub(super) fn send_to(&self, number: u64, words: &[&str]) {
+        let address = self.addresses[number as usize];
+        let _ =
+            RespClient::connect_with_timeout(address, REPLY_TIMEOUT).map(|mut it| it.call(words));
+    }
+
+    pub(super) fn wait_for_leader(&self) -> Result<(), ClusterTestError> {
+        self.retry_until_reply(&["SET", "healed", "yes"]).map(drop)
+    }
+
+    pub(super) fn open_accounts(&self) -> Result<(), ClusterTestError> {
+        for account in 0..ACCOUNTS {
+            let money = (MONEY / ACCOUNTS as i64).to_string();
+            self.retry_until_reply(&["SET", &format!("account{account}"), &money])?;
+        }
+        Ok(())
+    }
+
+    /// Reads the current values of these keys.
+    pub(super) fn read_all(
+        &self,
+        keys: &[RoundKey],
+    ) -> Result<Vec<ClientAction>, ClusterTestError> {
+        let mut found = Vec::new();
+        for keys in keys.chunks(100) {
+            let names = keys.iter().map(RoundKey::to_string);
+            let words: Vec<String> = std::iter::once("MGET".to_owned()).chain(names).collect();
+            let began = self.now();
+            let RespValue::List(Some(held)) = self.retry_until_reply(&words)? else {
+                return Err("unexpected reply to MGET".into());
+            };
+            let ended = Some(self.now());
+            found.extend(held.iter().map(|held| {
+                let action = KeyAction::Read(number(held));
+                ClientAction { client: CLIENTS, began, ended, action }
+            }));
+        }
+        Ok(found)
+    }
+}

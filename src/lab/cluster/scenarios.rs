@@ -1,0 +1,93 @@
+//! Faults that last until the cluster has reacted to them: an outage of the majority, a server that
+//! needs a snapshot, and the replacement of a server.
+
+use super::clients::ClientWorkload;
+use super::local::{LocalCluster, ServerCondition};
+use super::reports::{expect_health, expect_outage, status, wait_until};
+use super::servers::last_purged_index;
+use super::{ClusterTestError, RECOVERY_TIMEOUT, sleep_random_ms};
+use crate::lab::SeededRng;
+
+/// The size of the values that are written to fill the Raft log.
+const FILLER_SIZE: usize = 16 << 10;
+
+/// Kills or isolates so many servers that the others have no majority, and checks the reports
+/// during that outage. The cluster must have at least two servers.
+pub(super) fn lose_majority(
+    cluster: &LocalCluster,
+    workload: &ClientWorkload,
+    rng: &mut SeededRng,
+) -> Result<(), ClusterTestError> {
+    // The number of servers that form a majority is known only when all servers are voters.
+    expect_health(cluster)?;
+    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+    let (count, first) = (cluster.count(), rng.below(cluster.count()));
+    let all: Vec<u64> = (0..count).map(|it| (first + it) % count).collect();
+    let (survivors, victims) = all.split_at(all.len() / 2);
+    if rng.below(2) == 0 {
+        victims.iter().for_each(|victim| cluster.kill(*victim));
+        expect_outage(cluster, survivors)?;
+        victims.iter().try_for_each(|victim| cluster.restart(*victim))?;
+    } else {
+        victims.iter().for_each(|victim| workload.send_to(*victim, &["RAFT", "ISOLATE", "ON"]));
+        expect_outage(cluster, &all)?;
+        victims.iter().for_each(|victim| workload.send_to(*victim, &["RAFT", "ISOLATE", "OFF"]));
+    }
+    Ok(())
+}
+
+/// Keeps a server down until all other servers have purged the Raft log entries that it lacks. The
+/// server can then catch up only with a snapshot. The cluster must have at least three servers.
+pub(super) fn lag_behind_raft_log(
+    cluster: &LocalCluster,
+    workload: &ClientWorkload,
+    rng: &mut SeededRng,
+) -> Result<(), ClusterTestError> {
+    expect_health(cluster)?;
+    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+    let victim = rng.below(cluster.count());
+    let others = || (0..cluster.count()).filter(|it| *it != victim);
+    cluster.kill(victim);
+    // The victim cannot have any entry that the other servers append from now on.
+    let mut last = None;
+    wait_until("the status of the running servers", || {
+        let all: Option<Vec<u64>> = others().map(|it| Some(status(cluster, it)?.last)).collect();
+        last = all.and_then(|all| all.into_iter().max());
+        last.is_some()
+    })?;
+    // The filler is random, because the limit applies to the compressed size of the Raft log.
+    let filler: String = (0..FILLER_SIZE).map(|_| char::from(b'!' + rng.below(90) as u8)).collect();
+    wait_until("the running servers to purge their Raft logs", || {
+        // If a write fails, the next attempt repeats it.
+        let _ = workload.retry_until_reply(&["SET", "filler", &filler]);
+        others().all(|it| last_purged_index(cluster.dir(it)) > last)
+    })?;
+    Ok(cluster.restart(victim)?)
+}
+
+/// Removes a server, and replaces it with a new server that joins as node `node`. The old server is
+/// either dead, or it is running and must exit by itself. The cluster must have at least three
+/// servers.
+pub(super) fn replace_server(
+    cluster: &LocalCluster,
+    workload: &ClientWorkload,
+    rng: &mut SeededRng,
+    (victim, node): (u64, u64),
+) -> Result<(), ClusterTestError> {
+    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
+    let removed = cluster.node(victim);
+    if rng.below(2) == 0 {
+        cluster.kill(victim);
+    }
+    workload.remove_member(removed)?;
+    let has_exited = || cluster.condition(victim) == ServerCondition::Down;
+    wait_until(&format!("server {removed} to exit after its removal"), has_exited)?;
+    cluster.replace(victim, node)?;
+    if rng.below(2) == 0 {
+        // Kill the new server while it is receiving the snapshot.
+        sleep_random_ms(200, rng);
+        cluster.kill(victim);
+        cluster.restart(victim)?;
+    }
+    Ok(())
+}

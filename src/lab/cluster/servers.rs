@@ -1,0 +1,165 @@
+//! The servers of a cluster, each in its own process.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::ClusterTestError;
+use super::local::{LocalCluster, free_addresses};
+use super::network::ServerNetworks;
+use crate::cluster::NodeOptions;
+use crate::lab::model::oracle::owned;
+use crate::lab::tiny_options;
+use crate::runtime::waiting;
+use crate::server::{Server, ServerOptions};
+use crate::vfs::Vfs;
+use crate::vfs::fault::{FaultVfs, OpKind};
+use crate::vfs::os::OsVfs;
+use crate::{Clock, Db, Error, Key, Keyspace};
+
+/// How long after the last write the servers may still differ.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A fault to inject into a server's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiskFault {
+    Slow,
+    Full,
+}
+
+/// The path of the control file next to a store, which names the disk fault to inject.
+fn fault_file(dir: &Path) -> PathBuf {
+    dir.with_extension("disk")
+}
+
+/// The path of the file next to a store to which its server writes its HTTP address.
+fn http_file(dir: &Path) -> PathBuf {
+    dir.with_extension("http")
+}
+
+/// Returns the HTTP address of a running server. The port changes with each start.
+pub(super) fn http_address(dir: &Path) -> Option<SocketAddr> {
+    std::fs::read_to_string(http_file(dir)).ok()?.parse().ok()
+}
+
+/// Returns the index of the last entry that a server has purged from its Raft log. Returns `None`
+/// if there is no such entry, or if the server changed the files while they were being read.
+pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
+    let purged = waiting::retry_while_moved(|| {
+        let log = Db::open_read_only(dir.join("raft"))?;
+        Ok(log.get("purged")?.map(|it| it.to_vec()))
+    });
+    serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
+}
+
+/// Makes a server's disk slow or full from now on, or heals it.
+pub(super) fn set_disk_fault(dir: &Path, fault: Option<DiskFault>) -> io::Result<()> {
+    std::fs::write(fault_file(dir), fault.map(|it| format!("{it:?}")).unwrap_or_default())
+}
+
+/// Returns a file system that injects the fault named in the control file. It sets `was_full` when
+/// it fails a call.
+fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
+    let file = fault_file(dir);
+    Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
+        if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
+            return Ok(());
+        }
+        match (std::fs::read_to_string(&file).as_deref(), call) {
+            (Ok("Slow"), OpKind::Sync) => waiting::pause(Duration::from_millis(150)),
+            (Ok("Full"), OpKind::Create | OpKind::Allocate) => {
+                was_full.store(true, Ordering::Release);
+                return Err(Error::io("extend", path, io::ErrorKind::StorageFull.into()));
+            }
+            _ => {}
+        }
+        Ok(())
+    }))
+}
+
+/// A server of the test, with a tiny store and Raft log, on a disk that the test can make slow or
+/// full.
+pub(crate) struct TestMember {
+    pub(crate) server: Server,
+    was_full: Arc<AtomicBool>,
+}
+
+impl TestMember {
+    pub(crate) fn bind(
+        dir: &Path,
+        listen: SocketAddr,
+        node: NodeOptions,
+    ) -> crate::Result<TestMember> {
+        let was_full = Arc::new(AtomicBool::new(false));
+        let store_options = tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full)));
+        // The Raft log is so small that a server that was down for a while needs a snapshot.
+        let cluster =
+            NodeOptions { log_size: 64 << 10, log_options: store_options.clone(), ..node };
+        let http = Some(SocketAddr::new(listen.ip(), 0));
+        let options = ServerOptions { cluster: Some(cluster), http, ..ServerOptions::new(listen) };
+        let server = Server::bind(store_options.clock(Clock::Written).open(dir)?, dir, &options)?;
+        let http = server.http_address().map(|it| it.to_string()).unwrap_or_default();
+        let file = http_file(dir);
+        std::fs::write(&file, http).map_err(|error| Error::io("write", &file, error))?;
+        Ok(TestMember { server, was_full })
+    }
+
+    /// Serves until the server stops, and returns whether it stopped cleanly. A failure that the
+    /// test has caused on purpose is no error, because its message would look like a test failure.
+    pub(crate) fn run(self) -> crate::Result<bool> {
+        match self.server.run() {
+            Err(_) if self.was_full.load(Ordering::Acquire) => Ok(false),
+            Err(error) if error.to_string().contains("was removed from the cluster") => Ok(false),
+            stopped => stopped.map(|()| true),
+        }
+    }
+}
+
+/// Starts a cluster of `count` servers, each in its own network namespace if `networks` is given.
+pub(super) fn start_cluster(
+    dir: &Path,
+    count: u64,
+    networks: Option<&ServerNetworks>,
+) -> io::Result<LocalCluster> {
+    fn member(mut command: Command, dir: &Path) -> Command {
+        command.arg("member").arg("--dir").arg(dir);
+        command
+    }
+    let Some(networks) = networks else {
+        let command = |_, program: &Path, dir: &Path| member(Command::new(program), dir);
+        return LocalCluster::start(dir, free_addresses(count)?, command);
+    };
+    let addresses = |number| [7379, 7381].map(|it| SocketAddr::new(networks.address(number), it));
+    LocalCluster::start(dir, (0..count).map(addresses).collect(), |number, program, dir| {
+        member(ServerNetworks::command(number, program), dir)
+    })
+}
+
+/// Waits until all servers have caught up, kills them, and checks that they hold the same data.
+pub(super) fn compare(cluster: &LocalCluster) -> Result<(), ClusterTestError> {
+    cluster.wait_until_ready(CONVERGENCE_TIMEOUT, true)?;
+    (0..cluster.count()).for_each(|number| cluster.kill(number));
+    let read = |number| -> crate::Result<Vec<_>> {
+        let db = Db::open_read_only(cluster.dir(number))?;
+        let mut pairs = db.everything().map(owned).collect::<crate::Result<Vec<_>>>()?;
+        // Ignore the Raft metadata, because the servers' log positions may differ.
+        let own = Keyspace::SYSTEM.key("raft ");
+        pairs.retain(|(key, _)| !key.starts_with(own.stored().as_ref()));
+        Ok(pairs)
+    };
+    let first = read(0)?;
+    for number in 1..cluster.count() {
+        let found = read(number)?;
+        if found != first {
+            let differs = first.iter().zip(&found).find(|(a, b)| a != b);
+            let sizes = format!("{} pairs and the first server has {}", found.len(), first.len());
+            let dir = cluster.dir(number).display();
+            return Err(format!("{dir} has {sizes}; they differ at {differs:?}").into());
+        }
+    }
+    Ok(())
+}

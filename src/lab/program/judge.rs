@@ -1,0 +1,165 @@
+//! Decides whether one state is acceptable, with `--check`, `--dump` or `--db`.
+
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsStr;
+
+use super::commands::UserCommand;
+use super::contents::{ContentSource, Reading, empty_contents};
+use super::transcript::{StoreContents, Transcript};
+use super::tree;
+use super::trial::Trial;
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::{DiskState, Record};
+use crate::runtime::scratch::ScratchDir;
+use crate::text::units::plural;
+
+/// The cache of readings is emptied when it holds more keys than this.
+const CACHED_KEY_COUNT_MAX: usize = 1_000_000;
+
+/// The maximum number of wrong keys in a complaint.
+const LISTED_MAX: usize = 3;
+
+/// How states are judged.
+pub(super) enum Method {
+    /// The user's shell command judges the state.
+    Check(UserCommand),
+    /// The contents of the database are compared with the printed operations.
+    Compare(ContentSource),
+}
+
+pub(crate) struct Judge<'a> {
+    pub(crate) trial: Trial<'a>,
+    /// The number of states that the dump could not read, but that passed because the database did
+    /// not have to exist yet.
+    pub(crate) forgiven_count: u64,
+    /// Holds the file that `BEACH_PRINTED` names.
+    scratch: ScratchDir,
+    /// The states that were judged, by the hash of the disk and the number of printed bytes.
+    judged: HashSet<(u128, usize)>,
+    /// The contents of the database in the starting state. It is `None` if the dump failed there.
+    before: Option<StoreContents>,
+    /// The readings of the database, by the hash of the disk.
+    readings: HashMap<u128, Reading>,
+    cached_key_count: usize,
+}
+
+impl<'a> Judge<'a> {
+    /// `record` is a run of the program that met no fault.
+    pub(crate) fn new(trial: Trial<'a>, record: &Record) -> TestResult<Judge<'a>> {
+        let mut judge = Judge {
+            trial,
+            forgiven_count: 0,
+            scratch: ScratchDir::create("power")?,
+            judged: HashSet::new(),
+            before: None,
+            readings: HashMap::new(),
+            cached_key_count: 0,
+        };
+        if let Method::Compare(source) = &judge.trial.method {
+            if parse(&record.printed)?.confirmed == 0 {
+                let why = "the program confirmed no operation; with --db or --dump, it must print each operation before issuing it, and a line `ok` once it is acknowledged";
+                return Err(TestError::NoVerdict(why.to_owned()));
+            }
+            judge.trial.workspace.build(&record.starting_state())?;
+            judge.before = match source.read(&judge.trial.runner)? {
+                Reading::Contents(contents) => Some(contents),
+                Reading::Unreadable(_) if source.is_dump() => None,
+                _ => Some(StoreContents::default()),
+            };
+        }
+        Ok(judge)
+    }
+
+    /// Returns `None` if the state is acceptable after the program has printed `printed`, and the
+    /// complaint otherwise. `exit_code` is that of the program, if it has ended by itself.
+    pub(crate) fn complaint(
+        &mut self,
+        disk: &DiskState,
+        printed: &[u8],
+        exit_code: Option<i32>,
+    ) -> TestResult<Option<String>> {
+        self.trial.runner.interrupt.check()?;
+        if !self.judged.insert((disk.hash, printed.len())) {
+            // A state is repeated to detect an unstable answer, which the cache would hide.
+            self.readings.remove(&disk.hash);
+        }
+        let source = match &self.trial.method {
+            Method::Compare(source) => source,
+            Method::Check(command) => {
+                self.trial.workspace.build(disk)?;
+                // The path of the temporary directory may be relative.
+                let path = self.trial.start_dir.join(&self.scratch.0).join("printed");
+                if tree::find(&path)?.is_some() {
+                    tree::remove(&path)?;
+                }
+                tree::create_file(&path, printed)?;
+                let status = exit_code.map(|code| code.to_string());
+                let mut variables = vec![("BEACH_PRINTED", path.as_os_str())];
+                variables
+                    .extend(status.as_ref().map(|status| ("BEACH_STATUS", OsStr::new(status))));
+                return self.trial.runner.complaint(command, &variables);
+            }
+        };
+        if !self.readings.contains_key(&disk.hash) {
+            self.trial.workspace.build(disk)?;
+            // A test begins with the first and the last state. Once the database could be read in
+            // those, an error such as malformed output is caused by the state, not by the command line.
+            let is_proven = self.judged.len() > 2;
+            let reading = match source.read(&self.trial.runner) {
+                Err(TestError::Usage(why)) if is_proven => Reading::Unreadable(why),
+                Err(TestError::Engine(error) | TestError::NotAStore(error)) if is_proven => {
+                    Reading::Unreadable(error.to_string())
+                }
+                reading => reading?,
+            };
+            self.cache(disk.hash, reading);
+        }
+        self.compare(disk.hash, printed)
+    }
+
+    /// Compares the cached reading of a state with the printed operations.
+    fn compare(&mut self, hash: u128, printed: &[u8]) -> TestResult<Option<String>> {
+        let transcript = parse(printed)?;
+        let reading = &self.readings[&hash];
+        let empty = empty_contents();
+        let found = match reading {
+            Reading::Contents(contents) => contents,
+            Reading::NoStore => &empty,
+            // This dump also fails if the program has not created its database yet.
+            Reading::Unreadable(_) if self.before.is_none() && transcript.confirmed == 0 => {
+                self.forgiven_count += 1;
+                return Ok(None);
+            }
+            Reading::Unreadable(reason) | Reading::ServerDown(reason) => {
+                return Ok(Some(reason.clone()));
+            }
+        };
+        let wrong = transcript.check(self.before.as_ref().unwrap_or(&empty), found).wrong;
+        let mut lines: Vec<String> =
+            wrong.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+        if wrong.len() > LISTED_MAX {
+            lines.push(format!("and {}", plural((wrong.len() - LISTED_MAX) as u64, "more key")));
+        }
+        if !wrong.is_empty() && matches!(reading, Reading::NoStore) {
+            lines.push("there is no store in the directory that --db names".to_owned());
+        }
+        Ok((!lines.is_empty()).then(|| lines.join("\n")))
+    }
+
+    fn cache(&mut self, hash: u128, reading: Reading) {
+        if self.cached_key_count > CACHED_KEY_COUNT_MAX {
+            self.readings.clear();
+            self.cached_key_count = 0;
+        }
+        if let Reading::Contents(contents) = &reading {
+            self.cached_key_count += contents.pairs.len();
+        }
+        self.readings.insert(hash, reading);
+    }
+}
+
+fn parse(printed: &[u8]) -> TestResult<Transcript> {
+    let mut transcript = Transcript::default();
+    transcript.feed(printed).map_err(TestError::Usage)?;
+    Ok(transcript)
+}

@@ -1,0 +1,375 @@
+//! One execution of the user's program: runs it up to the planned kill, and records where the kill
+//! happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::kill_point::{KillPoint, KillSite, KillTrigger, ShownCall};
+use super::steps::{Step, StepCoverage, StepEvent, StepId};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::program::commands::CommandRunner;
+use crate::lab::program::pipes::CommandPipes;
+use crate::lab::program::transcript::Transcript;
+use crate::runtime::processes::{TracedCall, was_killed};
+use crate::runtime::waiting;
+
+/// An execution counts as long if it runs for this time after its first `ok`. This is also the
+/// usual wait for the system call of a planned kill.
+pub(crate) const LONG_EXECUTION: Duration = Duration::from_millis(500);
+/// How long a timed kill waits for a running system call to return. After the return, it is certain
+/// that the call took effect, so the position of the next call repeats the kill.
+const RETURN_WAIT: Duration = Duration::from_millis(20);
+
+/// When to kill one execution.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KillPlan {
+    pub(crate) point: KillPoint,
+    pub(crate) aim: Aim,
+    /// How long to wait for the right system call, once the `ok` lines of `point` have arrived.
+    pub(crate) patience: Duration,
+    /// Whether the data is checked after this execution. If not, the next execution must recover
+    /// it.
+    pub(crate) is_checked: bool,
+}
+
+impl KillPlan {
+    pub(crate) fn at(point: KillPoint, patience: Duration) -> KillPlan {
+        KillPlan { point, aim: Aim::Point, patience, is_checked: true }
+    }
+}
+
+/// Selects the system call of a kill, once the `ok` lines of the kill point have arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Aim {
+    /// The call that the kill point names.
+    Point,
+    /// The first untried step. An exploration looks for steps that have never been seen.
+    Untried { is_exploration: bool },
+    /// The n-th occurrence of this step. In a checked execution, an earlier untried step is taken.
+    Step(StepId, u64),
+    /// Like `Step`, but no later than the first call after the first `ok`.
+    Startup(Option<(StepId, u64)>),
+}
+
+/// The standard output of one execution.
+#[derive(Debug)]
+pub(crate) enum ProgramOutput {
+    /// Operations and `ok` lines.
+    Operations(Transcript),
+    /// Any text, for `--check`. Every whole line counts as an `ok`.
+    Text(Vec<u8>),
+}
+
+/// One finished execution of the program.
+#[derive(Debug)]
+pub(crate) struct ProgramExecution {
+    pub(crate) plan: KillPlan,
+    pub(crate) output: ProgramOutput,
+    pub(crate) oks: u64,
+    /// Where the program was killed. `None` if it exited by itself.
+    pub(crate) site: Option<KillSite>,
+    pub(crate) killed_step: Option<StepId>,
+    pub(crate) status: ExitStatus,
+    /// The end of the program's standard error: see [`CommandPipes::errors`].
+    pub(crate) errors: String,
+    /// The number of threads and processes that were seen writing to standard output.
+    pub(crate) printing_threads: usize,
+    /// The time before the first `ok`, and the longest time between two `ok` lines.
+    pub(crate) gaps: [Duration; 2],
+    /// The time from the first `ok` to the last.
+    pub(crate) ok_span: Duration,
+    /// The time from the first `ok` to the end. Without an `ok`, it is the time from the start.
+    pub(crate) working_time: Duration,
+}
+
+impl ProgramExecution {
+    /// Runs the command until the planned kill, or until it has printed no `ok` for the time `wait`.
+    pub(crate) fn run(
+        runner: &CommandRunner,
+        wait: Duration,
+        mut command: Command,
+        plan: KillPlan,
+        output: ProgramOutput,
+        coverage: &mut StepCoverage,
+    ) -> TestResult<ProgramExecution> {
+        let failed = TestError::trying(format!("start {}", command.get_program().display()));
+        let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
+        let monitor = Mutex::new(Monitor::new(runner, wait, plan, output, coverage));
+        // Read the output while the traced thread is stopped at its system call, so that the same
+        // system calls follow the same `ok` in each execution.
+        let at_call = |call: Option<TracedCall>| {
+            let mut monitor = monitor.lock();
+            monitor.is_in_call = call.is_some();
+            monitor.may_continue(&pipes, call)
+        };
+        let meanwhile = || {
+            let left = monitor.lock().time_left();
+            pipes.wait(left);
+            monitor.lock().may_continue(&pipes, None) && runner.interrupt.check().is_ok()
+        };
+        let status =
+            runner.supervisor.run_detailed(command, at_call, meanwhile).map_err(&failed)?;
+        runner.interrupt.check()?;
+        monitor.into_inner().finish(&pipes, status)
+    }
+
+    /// The number of operations that the program confirmed.
+    pub(crate) fn confirmed(&self) -> u64 {
+        match &self.output {
+            ProgramOutput::Operations(transcript) => transcript.confirmed,
+            ProgramOutput::Text(_) => 0,
+        }
+    }
+
+    /// Whether the program was killed because its first `ok` did not arrive in time.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.site.is_some() && self.oks == 0 && self.plan.point.oks > 0
+    }
+}
+
+/// Follows a running execution, and decides when to kill it.
+struct Monitor<'c> {
+    coverage: &'c mut StepCoverage,
+    plan: KillPlan,
+    /// How long to wait for the next `ok`.
+    wait: Duration,
+    is_tracing: bool,
+    current_dir: Option<PathBuf>,
+    output: ProgramOutput,
+    bad_line: Option<String>,
+    oks: u64,
+    first_ok: Option<Instant>,
+    /// The time of the last `ok`, or the start time if there has been no `ok`.
+    last_ok: Instant,
+    gaps: [Duration; 2],
+    /// The number of system calls since `last_ok`, by name.
+    calls: BTreeMap<&'static str, u64>,
+    /// The number of steps since `last_ok`, by kind.
+    steps: BTreeMap<StepId, u64>,
+    last_call: Option<ShownCall>,
+    last_event: StepEvent,
+    /// Whether `last_call` may still be running.
+    is_in_call: bool,
+    printing_threads: BTreeSet<i32>,
+    /// When the program had printed as many `ok` lines as the kill point requires.
+    armed_at: Option<Instant>,
+    /// The number of calls since `armed_at` that match the plan's aim.
+    matches: u64,
+    site: Option<KillSite>,
+    killed_step: Option<StepId>,
+}
+
+impl<'c> Monitor<'c> {
+    fn new(
+        runner: &CommandRunner,
+        wait: Duration,
+        plan: KillPlan,
+        output: ProgramOutput,
+        coverage: &'c mut StepCoverage,
+    ) -> Monitor<'c> {
+        let now = waiting::now();
+        Monitor {
+            coverage,
+            plan,
+            wait,
+            is_tracing: runner.supervisor.is_tracing,
+            current_dir: std::env::current_dir().ok(),
+            output,
+            bad_line: None,
+            oks: 0,
+            first_ok: None,
+            last_ok: now,
+            gaps: [Duration::ZERO; 2],
+            calls: BTreeMap::new(),
+            steps: BTreeMap::new(),
+            last_call: None,
+            last_event: StepEvent::Start,
+            is_in_call: false,
+            printing_threads: BTreeSet::new(),
+            armed_at: (plan.point.oks == 0).then_some(now),
+            matches: 0,
+            site: None,
+            killed_step: None,
+        }
+    }
+
+    fn finish(mut self, pipes: &CommandPipes, status: ExitStatus) -> TestResult<ProgramExecution> {
+        self.read_output(pipes);
+        if let Some(why) = self.bad_line.take() {
+            return Err(TestError::Usage(why));
+        }
+        // The program may have exited just before the kill.
+        if !was_killed(status) {
+            (self.site, self.killed_step) = (None, None);
+        }
+        // For a program that prints nothing, the first gap is the whole execution.
+        let is_silent = self.oks == 0 && self.plan.point.oks > 0;
+        if self.site.is_none() || is_silent {
+            self.end_gap();
+        }
+        let working_time = self.working_time();
+        Ok(ProgramExecution {
+            plan: self.plan,
+            output: self.output,
+            oks: self.oks,
+            site: self.site,
+            killed_step: self.killed_step,
+            status,
+            errors: pipes.errors(),
+            printing_threads: self.printing_threads.len(),
+            gaps: self.gaps,
+            ok_span: self.last_ok - self.first_ok.unwrap_or(self.last_ok),
+            working_time,
+        })
+    }
+
+    fn read_output(&mut self, pipes: &CommandPipes) {
+        let oks = pipes.take(|bytes| match &mut self.output {
+            ProgramOutput::Operations(transcript) => {
+                self.bad_line = self.bad_line.take().or(transcript.feed(bytes).err());
+                transcript.oks
+            }
+            ProgramOutput::Text(text) => {
+                text.extend_from_slice(bytes);
+                self.oks + bytes.iter().filter(|byte| **byte == b'\n').count() as u64
+            }
+        });
+        if oks > self.oks {
+            self.end_gap();
+            (self.oks, self.last_ok) = (oks, waiting::now());
+            self.calls.clear();
+            self.steps.clear();
+            self.last_event = StepEvent::Acknowledgment;
+            self.first_ok.get_or_insert(self.last_ok);
+            self.armed_at = self.armed_at.or((oks >= self.plan.point.oks).then_some(self.last_ok));
+        }
+    }
+
+    fn end_gap(&mut self) {
+        let gap = &mut self.gaps[usize::from(self.oks > 0)];
+        *gap = self.last_ok.elapsed().max(*gap);
+    }
+
+    fn working_time(&self) -> Duration {
+        self.first_ok.unwrap_or(self.last_ok).elapsed()
+    }
+
+    /// The time until the program is killed, unless an `ok` or a system call comes first.
+    fn time_left(&self) -> Duration {
+        let (since, limit) = match (self.armed_at, self.plan.point.trigger) {
+            (None, _) => (self.last_ok, self.wait),
+            (Some(at), KillTrigger::Delay(delay)) => (at, delay),
+            (Some(at), KillTrigger::Call(..)) => (at, self.plan.patience),
+        };
+        let extra = if self.is_in_call { RETURN_WAIT } else { Duration::ZERO };
+        limit.saturating_add(extra).saturating_sub(since.elapsed())
+    }
+
+    /// Returns whether the program may keep running and make `call`.
+    fn may_continue(&mut self, pipes: &CommandPipes, call: Option<TracedCall>) -> bool {
+        if self.site.is_some() {
+            return false;
+        }
+        self.read_output(pipes);
+        match call {
+            Some(call) => self.count(&call),
+            None if self.time_left().is_zero() => self.kill_now(),
+            None => {}
+        }
+        self.site.is_none() && self.bad_line.is_none()
+    }
+
+    fn kill_now(&mut self) {
+        let trigger = match self.plan.point.trigger {
+            planned @ KillTrigger::Delay(_) if self.oks == self.plan.point.oks => planned,
+            _ => KillTrigger::Delay(self.last_ok.elapsed()),
+        };
+        let next_call = KillTrigger::Call(None, self.calls.values().sum::<u64>() + 1);
+        self.set_site(trigger, if self.is_tracing { next_call } else { trigger });
+    }
+
+    fn set_site(&mut self, trigger: KillTrigger, repeat_trigger: KillTrigger) {
+        self.site = Some(KillSite {
+            point: KillPoint { oks: self.oks, trigger },
+            repeat_point: KillPoint { oks: self.oks, trigger: repeat_trigger },
+            call: self.last_call.take(),
+            unit: if matches!(self.output, ProgramOutput::Text(_)) { "line" } else { "ok" },
+        });
+    }
+
+    /// Counts a system call, and sets `site` if the program is to be killed at this call.
+    fn count(&mut self, traced: &TracedCall) {
+        let name = traced.call.name;
+        let (call, event) = if traced.is_standard_output {
+            self.printing_threads.insert(traced.thread);
+            (ShownCall { name, file: Some("standard output".to_owned()) }, StepEvent::Output)
+        } else {
+            let file = traced.call.file.as_deref().map(|file| self.show_file(file));
+            let call = ShownCall { name, file };
+            let event = StepEvent::of(&call);
+            (call, event)
+        };
+        self.last_call = Some(call);
+        *self.calls.entry(name).or_default() += 1;
+        let step = self.count_step(event);
+        if self.armed_at.is_some() && self.is_target(name, step) {
+            let trigger = KillTrigger::Call(Some(name), self.calls[name]);
+            self.set_site(trigger, trigger);
+            self.killed_step = step;
+        }
+    }
+
+    fn count_step(&mut self, call: StepEvent) -> Option<StepId> {
+        let is_startup = match &self.output {
+            ProgramOutput::Operations(transcript) => transcript.printed() == 0,
+            ProgramOutput::Text(_) => self.oks == 0,
+        };
+        let previous = std::mem::replace(&mut self.last_event, call.clone());
+        let working_time = self.working_time();
+        let id =
+            self.coverage.record(Step { is_startup, previous, call }, self.oks, working_time)?;
+        let count = self.steps.entry(id).or_default();
+        *count += 1;
+        // An ordinary execution does not wait long enough for later occurrences.
+        if self.last_ok.elapsed() < LONG_EXECUTION {
+            let kind = &mut self.coverage.kinds[id];
+            kind.repeats = kind.repeats.max(*count);
+        }
+        Some(id)
+    }
+
+    /// Whether the plan selects this call.
+    fn is_target(&mut self, name: &str, step: Option<StepId>) -> bool {
+        let is_untried =
+            self.plan.is_checked && step.is_some_and(|id| !self.coverage.kinds[id].is_tried);
+        let (is_match, number) = match (self.plan.aim, self.plan.point.trigger) {
+            (Aim::Point, KillTrigger::Delay(_)) => return false,
+            (Aim::Point, KillTrigger::Call(target, number)) => {
+                (target.is_none_or(|target| target == name), number)
+            }
+            _ if is_untried => return true,
+            (Aim::Startup(_), _) if self.oks > 0 => return true,
+            (Aim::Untried { .. } | Aim::Startup(None), _) => return false,
+            (Aim::Step(id, number) | Aim::Startup(Some((id, number))), _) => {
+                (step == Some(id), number)
+            }
+        };
+        self.matches += u64::from(is_match);
+        self.matches == number
+    }
+
+    /// Formats the file of a system call. A path below the current directory is made relative.
+    fn show_file(&self, file: &Path) -> String {
+        let inside = self.current_dir.as_ref().and_then(|here| file.strip_prefix(here).ok());
+        let text = inside.unwrap_or(file).to_string_lossy();
+        match text.split_once(":[") {
+            Some((kind @ ("pipe" | "socket"), _)) => format!("a {kind}"),
+            _ if text.is_empty() => ".".to_owned(),
+            _ => text.into_owned(),
+        }
+    }
+}

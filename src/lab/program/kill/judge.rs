@@ -1,0 +1,288 @@
+//! Decides whether the data that the executions have left behind is acceptable.
+#![allow(clippy::disallowed_methods, reason = "writes a file for --check, outside any store")]
+
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+
+use super::execution::{ProgramExecution, ProgramOutput};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::program::commands::{CommandRunner, UserCommand};
+use crate::lab::program::contents::{self, ContentSource, Reading};
+use crate::lab::program::transcript::{StoreContents, Transcript, ValueHistory, WrongKey};
+use crate::runtime::scratch::ScratchDir;
+use crate::text::units::plural;
+
+pub(crate) const HOW_TO_PRINT: &str = "the program must print each operation before issuing it, print a line `ok` once it is acknowledged, and flush each line (python3 -u, stdbuf -oL)";
+
+/// Why a run ends before its last cycle.
+pub(crate) enum ProgramFailure {
+    Violation(Violation),
+    /// The test is inconclusive, for the given reason.
+    Undecided(String),
+}
+
+/// Data that violates a guarantee.
+pub(crate) struct Violation {
+    pub(crate) what: String,
+    /// The wrong keys. The list is empty if the data is unreadable, or if `--check` rejected it.
+    pub(crate) keys: Vec<WrongKey>,
+    /// Mistakes in the use of the test that could explain the violation too.
+    pub(crate) notes: Vec<String>,
+}
+
+impl ProgramFailure {
+    pub(super) fn damage(what: String) -> ProgramFailure {
+        ProgramFailure::Violation(Violation { what, keys: Vec::new(), notes: Vec::new() })
+    }
+
+    /// A server that does not come up is a violation only if a kill explains that.
+    pub(super) fn server_down(why: &str, is_after_kill: bool) -> ProgramFailure {
+        let why = why.replace('\n', "\n  ");
+        if is_after_kill { ProgramFailure::damage(why) } else { ProgramFailure::Undecided(why) }
+    }
+}
+
+/// Compares the keys of a database with the operations that the program printed.
+pub(crate) struct KeyJudge {
+    pub(crate) source: ContentSource,
+    /// The contents at the last reading.
+    contents: StoreContents,
+    history: ValueHistory,
+    /// Why `--dump` failed before the first cycle. It is `None` once the dump has worked.
+    first_error: Option<String>,
+    has_seen_key: bool,
+    /// Whether the user's server, if there is one, has come up at least once.
+    has_server_run: bool,
+    /// Whether any execution has shown that the program flushes its output.
+    has_flushed: bool,
+    /// The number of keys that confirmed operations changed before a kill.
+    pub(crate) changed: u64,
+    /// The number of keys that confirmed operations set to their existing value before a kill.
+    pub(crate) unchanged: u64,
+}
+
+impl KeyJudge {
+    /// Reads the starting contents. A failing dump counts as an empty database, because the program
+    /// may not have created the database yet.
+    pub(crate) fn begin(source: ContentSource, runner: &CommandRunner) -> TestResult<KeyJudge> {
+        let (contents, first_error) = match &source {
+            ContentSource::Store(dir) => (contents::read_store(dir)?.unwrap_or_default(), None),
+            ContentSource::Command(..) => match source.read(runner)? {
+                Reading::Contents(contents) => (contents, None),
+                Reading::NoStore => (StoreContents::default(), None),
+                Reading::Unreadable(why) | Reading::ServerDown(why) => {
+                    (StoreContents::default(), Some(why))
+                }
+            },
+        };
+        let mut history = ValueHistory::default();
+        history.add_contents(&contents);
+        Ok(KeyJudge {
+            has_seen_key: !contents.pairs.is_empty(),
+            has_server_run: source.is_dump() && first_error.is_none(),
+            source,
+            contents,
+            history,
+            first_error,
+            has_flushed: false,
+            changed: 0,
+            unchanged: 0,
+        })
+    }
+
+    /// Judges the database after the executions since the last reading, and takes their
+    /// transcripts.
+    pub(crate) fn judge(
+        &mut self,
+        runner: &CommandRunner,
+        executions: &mut [ProgramExecution],
+    ) -> TestResult<Option<ProgramFailure>> {
+        let mut transcript = Transcript::default();
+        for execution in executions.iter_mut() {
+            if let ProgramOutput::Operations(later) = &mut execution.output {
+                transcript.append(std::mem::take(later));
+            }
+        }
+        self.has_flushed |= transcript.has_announced;
+        let was_killed = has_kill(executions);
+        let reading = self.read(runner, was_killed)?;
+        self.has_server_run |= transcript.oks > 0 || !matches!(reading, Reading::ServerDown(_));
+        let is_missing = matches!(reading, Reading::NoStore);
+        let (found, first_error) = match reading {
+            Reading::Contents(found) => (found, self.first_error.take()),
+            Reading::NoStore => (contents::empty_contents(), None),
+            // The database may not have been created yet.
+            Reading::Unreadable(_) if self.first_error.is_some() && transcript.oks == 0 => {
+                (contents::empty_contents(), None)
+            }
+            Reading::Unreadable(why) => return Ok(Some(self.unreadable(&why, was_killed))),
+            Reading::ServerDown(why) => {
+                return Ok(Some(ProgramFailure::server_down(
+                    &why,
+                    self.has_server_run && was_killed,
+                )));
+            }
+        };
+        self.has_seen_key |= !found.pairs.is_empty();
+        let mut result = transcript.check(&self.contents, &found);
+        self.contents = found;
+        if result.wrong.is_empty() {
+            self.history.add_transcript(&transcript);
+            if was_killed {
+                self.changed += result.changed;
+                self.unchanged += result.unchanged;
+            }
+            return Ok(Self::missing_oks(&transcript, executions));
+        }
+
+        let may_buffer = !self.has_flushed && transcript.seems_buffered();
+        if !may_buffer {
+            result.wrong.iter_mut().for_each(|key| self.history.reclassify(key));
+        }
+        let mut notes = Vec::new();
+        if let Some(key) = result.wrong.iter().find(|key| key.kind == "unprinted") {
+            notes.extend(first_error.map(|why| {
+                format!("the database was assumed to be empty at first, because {why}")
+            }));
+            if may_buffer {
+                notes.insert(0, format!("{key}; {HOW_TO_PRINT}"));
+                return Ok(Some(ProgramFailure::Undecided(notes.join("\n  "))));
+            }
+            notes.push(format!("lines may be missing from the output: {HOW_TO_PRINT}"));
+        }
+        let may_have_threads =
+            !runner.supervisor.is_tracing || executions.iter().any(|it| it.printing_threads > 1);
+        if may_have_threads && transcript.may_mix_writers() {
+            let note = r#"if threads write concurrently, each needs a "writer":"NAME" and its own `ok NAME`"#;
+            notes.push(note.to_owned());
+        }
+        notes.extend(self.source_note(is_missing));
+        let what = format!("{} wrong", plural(result.wrong.len() as u64, "key"));
+        Ok(Some(ProgramFailure::Violation(Violation { what, keys: result.wrong, notes })))
+    }
+
+    /// Reads the database. A dump that has worked before gets a second attempt.
+    fn read(&self, runner: &CommandRunner, was_killed: bool) -> TestResult<Reading> {
+        let is_dump = self.source.is_dump();
+        let attempt = || match self.source.read(runner) {
+            // The dump has printed keys in the right format before, so the kill garbled its output.
+            Err(TestError::Usage(why)) if is_dump && was_killed && self.has_seen_key => {
+                Ok(Reading::Unreadable(why))
+            }
+            reading => reading,
+        };
+        match attempt()? {
+            Reading::Unreadable(_) if is_dump && self.first_error.is_none() => attempt(),
+            reading => Ok(reading),
+        }
+    }
+
+    fn unreadable(&self, why: &str, was_killed: bool) -> ProgramFailure {
+        match self.source {
+            _ if self.first_error.is_some() => {
+                ProgramFailure::Undecided(format!("the dump has not worked in this run: {why}"))
+            }
+            _ if was_killed => ProgramFailure::damage(format!(
+                "the database cannot be read after this kill: {why}"
+            )),
+            ContentSource::Store(_) => ProgramFailure::damage(why.to_owned()),
+            ContentSource::Command(..) => ProgramFailure::Undecided(why.to_owned()),
+        }
+    }
+
+    /// Returns a note if the test may be reading the wrong database.
+    fn source_note(&self, is_missing: bool) -> Option<String> {
+        match &self.source {
+            ContentSource::Store(dir) if is_missing => Some(format!(
+                "there is no store in {} (if the program writes elsewhere, see --db and --dump)",
+                dir.display()
+            )),
+            ContentSource::Command(..) if !self.has_seen_key => Some(
+                "the dump has never printed a key, so check that it reads the program's database"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
+    }
+
+    /// Returns a failure if the last execution was killed because it printed no `ok` in time.
+    fn missing_oks(
+        transcript: &Transcript,
+        executions: &[ProgramExecution],
+    ) -> Option<ProgramFailure> {
+        let last = executions.last().filter(|last| last.has_timed_out())?;
+        Some(ProgramFailure::Undecided(format!(
+            "the program printed {} but no `ok` within --wait; {HOW_TO_PRINT}{}",
+            plural(transcript.printed(), "operation"),
+            last.errors
+        )))
+    }
+}
+
+/// Runs the user's `--check` command.
+pub(crate) struct CommandJudge {
+    pub(crate) command: UserCommand,
+    /// The file that `BEACH_PRINTED` names. It holds the whole lines of all executions so far.
+    printed: File,
+    printed_path: PathBuf,
+    _scratch: ScratchDir,
+}
+
+impl CommandJudge {
+    /// Runs the check on the starting contents. It may fail until the program has created its
+    /// files.
+    pub(crate) fn begin(command: &str, runner: &CommandRunner) -> TestResult<CommandJudge> {
+        let scratch = ScratchDir::create("crash-run")?;
+        let path = scratch.0.join("printed");
+        let printed = File::create(&path).map_err(TestError::file("create", &path))?;
+        let judge = CommandJudge {
+            command: UserCommand::new("--check", command),
+            printed,
+            printed_path: path,
+            _scratch: scratch,
+        };
+        judge.run(runner)?;
+        Ok(judge)
+    }
+
+    /// Judges the data after the executions since the last check.
+    ///
+    /// A failed check is not repeated, because its first run may have changed the data.
+    pub(crate) fn judge(
+        &mut self,
+        runner: &CommandRunner,
+        executions: &[ProgramExecution],
+    ) -> TestResult<Option<ProgramFailure>> {
+        for execution in executions {
+            if let ProgramOutput::Text(text) = &execution.output {
+                let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+                let written = self.printed.write_all(&text[..end]);
+                written.map_err(TestError::file("write", &self.printed_path))?;
+            }
+        }
+        let Some(complaint) = self.run(runner)? else { return Ok(None) };
+        Ok(Some(match (self.command.has_passed(), has_kill(executions)) {
+            (true, true) => {
+                ProgramFailure::damage(format!("the check fails after this kill:\n  {complaint}"))
+            }
+            (true, false) => {
+                ProgramFailure::Undecided(format!("the check fails without a kill:\n  {complaint}"))
+            }
+            (false, _) => ProgramFailure::Undecided(format!(
+                "the check has not passed in this run, so it may reject correct data too:\n  {complaint}"
+            )),
+        }))
+    }
+
+    /// Returns the complaint of the check, indented for an error message.
+    fn run(&self, runner: &CommandRunner) -> TestResult<Option<String>> {
+        let variables = [("BEACH_PRINTED", self.printed_path.as_os_str())];
+        let complaint = runner.complaint(&self.command, &variables)?;
+        Ok(complaint.map(|text| text.replace('\n', "\n  ")))
+    }
+}
+
+fn has_kill(executions: &[ProgramExecution]) -> bool {
+    executions.iter().any(|execution| execution.site.is_some())
+}

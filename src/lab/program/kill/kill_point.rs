@@ -1,0 +1,140 @@
+//! Names the moments at which a program is killed.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::runtime::processes::SystemCall;
+
+/// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
+/// times. With `--check`, every printed line counts as an `ok`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct KillPoint {
+    pub(crate) oks: u64,
+    pub(crate) trigger: KillTrigger,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KillTrigger {
+    /// Before the n-th system call (from 1) with this name, or with any name if `None`.
+    Call(Option<&'static str>, u64),
+    /// After this time.
+    Delay(Duration),
+}
+
+/// Formats as `12:fdatasync:2` or `12:350us`.
+impl fmt::Display for KillPoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.trigger {
+            KillTrigger::Call(name, number) => {
+                write!(f, "{}:{}:{number}", self.oks, name.unwrap_or("any"))
+            }
+            KillTrigger::Delay(delay) => write!(f, "{}:{}us", self.oks, delay.as_micros()),
+        }
+    }
+}
+
+impl FromStr for KillPoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<KillPoint, String> {
+        const FORMS: &str =
+            "expected OKS:CALL:N, like 12:fdatasync:1, or OKS:MICROSECONDS, like 12:350us";
+        let (oks, rest) = text.split_once(':').ok_or(FORMS)?;
+        let trigger = match rest.split_once(':') {
+            Some((name, number)) => {
+                let names = SystemCall::names();
+                let known = names.iter().copied().find(|it| *it == name);
+                if known.is_none() && name != "any" {
+                    return Err(format!(
+                        "unknown system call {name:?}; expected one of: any, {}",
+                        names.join(", ")
+                    ));
+                }
+                KillTrigger::Call(known, number.parse().ok().filter(|it| *it > 0).ok_or(FORMS)?)
+            }
+            None => {
+                let micros = rest.strip_suffix("us").and_then(|it| it.parse().ok());
+                KillTrigger::Delay(Duration::from_micros(micros.ok_or(FORMS)?))
+            }
+        };
+        Ok(KillPoint { oks: oks.parse().map_err(|_| FORMS)?, trigger })
+    }
+}
+
+/// A system call, as reports show it.
+#[derive(Clone, Debug)]
+pub(crate) struct ShownCall {
+    pub(crate) name: &'static str,
+    /// A path, or a description such as "standard output".
+    pub(crate) file: Option<String>,
+}
+
+impl fmt::Display for ShownCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)?;
+        self.file.as_ref().map_or(Ok(()), |file| write!(f, " ({file})"))
+    }
+}
+
+/// Where a kill actually happened.
+#[derive(Debug)]
+pub(crate) struct KillSite {
+    pub(crate) point: KillPoint,
+    /// The kill point that repeats this kill. For a timed kill of a traced program, it is the
+    /// position of the next system call, which does not depend on the speed of the machine.
+    pub(crate) repeat_point: KillPoint,
+    /// The system call that the kill prevented. For a timed kill, the last call that had started.
+    pub(crate) call: Option<ShownCall>,
+    /// The word for the lines that [`KillPoint::oks`] counts.
+    pub(crate) unit: &'static str,
+}
+
+impl KillSite {
+    pub(crate) fn is_at_call(&self) -> bool {
+        matches!(self.point.trigger, KillTrigger::Call(..))
+    }
+}
+
+impl fmt::Display for KillSite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (KillPoint { oks, trigger }, unit) = (self.point, self.unit);
+        let call = self.call.as_ref().map(ShownCall::to_string);
+        let position = match oks {
+            0 => format!("before its first {unit}"),
+            _ => format!("after {unit} number {oks}"),
+        };
+        let KillTrigger::Delay(delay) = trigger else {
+            return write!(f, "at the system call {}, {position}", call.unwrap_or_default());
+        };
+        let origin = if oks == 0 { "after it started, " } else { "" };
+        write!(f, "{} {origin}{position}", format_delay(delay))?;
+        call.map_or(Ok(()), |call| write!(f, ", when its last system call was {call}"))
+    }
+}
+
+fn format_delay(delay: Duration) -> String {
+    match delay.as_micros() {
+        micros @ 0..1000 => format!("{micros} us"),
+        1000..1_000_000 => format!("{:.1} ms", delay.as_secs_f64() * 1000.0),
+        _ => format!("{:.1} s", delay.as_secs_f64()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timed_kill_is_described_in_a_suitable_unit() {
+        for (point, expected) in [
+            ("3:350us", "350 us after ok number 3"),
+            ("3:2947us", "2.9 ms after ok number 3"),
+            ("0:2000017us", "2.0 s after it started, before its first ok"),
+        ] {
+            let point: KillPoint = point.parse().unwrap();
+            let site = KillSite { point, repeat_point: point, call: None, unit: "ok" };
+            assert_eq!(site.to_string(), expected);
+        }
+    }
+}

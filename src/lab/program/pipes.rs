@@ -1,0 +1,75 @@
+//! Collects the standard output and standard error of a command without blocking.
+
+use std::io::{self, PipeReader, PipeWriter, Read};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::runtime::streams::{await_any, nonblocking_pipe};
+
+/// How often to check for signals and timeouts.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The maximum capacity of a pipe, so that one read empties it.
+const PIPE_SIZE: usize = 1 << 20;
+/// The number of bytes that are kept from the end of a stream for a message.
+const TAIL_SIZE: usize = 2000;
+
+/// Non-blocking pipes for a command's standard output and standard error.
+pub(crate) struct CommandPipes {
+    pipes: [PipeReader; 2],
+    /// Keeps the write ends open. Without a writer, waiting for a pipe would return immediately.
+    writers: Vec<PipeWriter>,
+    /// The read buffer, and the last bytes of standard error.
+    read: Mutex<(Vec<u8>, Vec<u8>)>,
+}
+
+impl CommandPipes {
+    /// Connects the command's output streams to new pipes, and its input to `/dev/null`.
+    pub(crate) fn of(command: &mut Command) -> io::Result<CommandPipes> {
+        let ((output, to_output), (errors, to_errors)) = (nonblocking_pipe()?, nonblocking_pipe()?);
+        command.stdin(Stdio::null()).stdout(to_output.try_clone()?).stderr(to_errors.try_clone()?);
+        let read = Mutex::new((vec![0; PIPE_SIZE], Vec::new()));
+        Ok(CommandPipes { pipes: [output, errors], writers: vec![to_output, to_errors], read })
+    }
+
+    /// Makes [`CommandPipes::wait`] return immediately once the command has closed a stream.
+    pub(super) fn close_writers(&mut self) {
+        self.writers.clear();
+    }
+
+    /// Waits briefly for output on either pipe, then reads any available standard error.
+    pub(crate) fn wait(&self, longest: Duration) {
+        await_any(&self.pipes, longest.min(POLL_INTERVAL));
+        let (buffer, errors) = &mut *self.read.lock();
+        let size = (&self.pipes[1]).read(buffer).unwrap_or(0);
+        append_to_tail(errors, &buffer[..size]);
+    }
+
+    /// Passes the available bytes of standard output to `consume`.
+    pub(crate) fn take<T>(&self, consume: impl FnOnce(&[u8]) -> T) -> T {
+        let (buffer, _) = &mut *self.read.lock();
+        let size = (&self.pipes[0]).read(buffer).unwrap_or(0);
+        consume(&buffer[..size])
+    }
+
+    /// Returns the end of standard error, formatted for appending to an error message.
+    pub(crate) fn errors(&self) -> String {
+        match self.error_tail().as_str() {
+            "" => String::new(),
+            text => format!("; the end of its standard error:\n  {}", text.replace('\n', "\n  ")),
+        }
+    }
+
+    /// Returns the end of standard error, without surrounding white space.
+    pub(super) fn error_tail(&self) -> String {
+        self.wait(Duration::ZERO);
+        String::from_utf8_lossy(&self.read.lock().1).trim().to_owned()
+    }
+}
+
+/// Appends `bytes` to `tail`, and keeps only as much of its end as fits into a message.
+pub(super) fn append_to_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
+    tail.extend_from_slice(bytes);
+    tail.drain(..tail.len().saturating_sub(TAIL_SIZE));
+}

@@ -1,0 +1,143 @@
+//! Runs a program once under the tracer, and records what it does to one directory.
+//!
+//! `observer` receives the system calls and puts them in one order. At the entry to a call, `plan`
+//! finds the files that it concerns. At its exit, `builder` and `names` read the effect back from
+//! the real files, so no descriptor table is needed. `mappings` finds the stores that involve no
+//! call. `tree` holds the directory as the record describes it so far, and `verify` finally compares
+//! the replayed record with the real directory. `space` simulates a full disk.
+#![allow(clippy::disallowed_methods, reason = "these are the program's files, not part of a store")]
+
+mod builder;
+mod handle;
+mod mappings;
+mod names;
+mod observer;
+mod outside;
+mod plan;
+mod space;
+mod tree;
+mod verify;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use super::commands::CommandRunner;
+use super::pipes::CommandPipes;
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::Record;
+use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::trace::calls::NATIVE_ARCHITECTURE;
+use crate::runtime::{Runtime, waiting};
+use builder::RecordBuilder;
+use handle::Handle;
+use observer::{Observations, Recorder};
+use space::Space;
+pub(crate) use space::{Allocation, Fault};
+
+/// The most bytes in a record: its starting contents, the written bytes and the output.
+const RECORD_SIZE_MAX: u64 = 1 << 30;
+/// The most calls in a record.
+const CALL_COUNT_MAX: usize = 1_000_000;
+
+/// Whether a path, relative to the recorded directory, is left out of the record.
+type IgnoreRule<'a> = &'a (dyn Fn(&Path) -> bool + Sync);
+
+/// The disk space that a run gets.
+pub(super) enum Disk {
+    /// The space is not tracked.
+    Unlimited,
+    /// The calls that need space are listed, and succeed.
+    Watched,
+    /// The disk becomes full. The run counts as a hang once it takes longer than `time_limit` or
+    /// makes more than `call_limit` calls, because the program may be retrying for ever.
+    Full { fault: Fault, time_limit: Duration, call_limit: usize },
+}
+
+/// One complete run of the program.
+pub(crate) struct Recorded {
+    pub(crate) record: Record,
+    pub(crate) status: ExitStatus,
+    /// Whether the program was killed because it did not end in time.
+    pub(crate) has_hung: bool,
+    /// The end of the program's standard error: see [`CommandPipes::errors`].
+    pub(crate) errors: String,
+    /// Sentences for the user, such as that io_uring was refused.
+    pub(crate) notices: Vec<String>,
+    /// The calls that needed space, unless the disk was [`Disk::Unlimited`].
+    pub(crate) allocations: Vec<Allocation>,
+}
+
+/// Runs the command until it exits, and records its changes to `dir`, which must be canonical. The
+/// program hangs if it makes no recorded call for the time `runner.wait`.
+///
+/// # Errors
+/// [`TestError::NoVerdict`] if the record is incomplete or too large. No process of the program is
+/// left in any case.
+pub(super) fn record(
+    runner: &CommandRunner,
+    mut command: Command,
+    dir: &Path,
+    is_ignored: IgnoreRule<'_>,
+    disk: Disk,
+) -> TestResult<Recorded> {
+    if NATIVE_ARCHITECTURE.is_none() {
+        let why = "recording a program needs an x86-64 or AArch64 processor";
+        return Err(TestError::Usage(why.to_owned()));
+    }
+    let failed = TestError::trying(format!("start {}", command.get_program().display()));
+    let pipes = CommandPipes::of(&mut command).map_err(&failed)?;
+    let (to_output, output) =
+        output_file().map_err(TestError::trying("create a file for the program's output"))?;
+    command.stdout(to_output);
+
+    let call_count = AtomicUsize::new(0);
+    let (space, time_limit, call_limit) = match disk {
+        Disk::Unlimited => (None, Duration::MAX, usize::MAX),
+        Disk::Watched => (Some(Space::new(None)), Duration::MAX, usize::MAX),
+        Disk::Full { fault, time_limit, call_limit } => {
+            (Some(Space::new(Some(fault))), time_limit, call_limit)
+        }
+    };
+    let mut recorder =
+        Recorder::new(RecordBuilder::scan(dir, is_ignored)?, output, &call_count, space);
+    let began = waiting::now();
+    let mut last_seen = (0, began);
+    let mut is_late = false;
+    let meanwhile = || {
+        pipes.wait(runner.wait);
+        let count = call_count.load(Ordering::Relaxed);
+        if count != last_seen.0 {
+            last_seen = (count, waiting::now());
+        }
+        is_late = last_seen.1.elapsed() > runner.wait
+            || began.elapsed() > time_limit
+            || count > call_limit;
+        !is_late && runner.interrupt.check().is_ok()
+    };
+    let status =
+        runner.supervisor.run_observed(command, &mut recorder, meanwhile).map_err(&failed)?;
+    runner.interrupt.check()?;
+    let Observations { record, notices, allocations } = recorder.finish()?;
+    // The program may have exited just before the kill.
+    let has_hung = is_late && status.code().is_none();
+    if !has_hung {
+        verify::compare(&record, dir, is_ignored)?;
+    }
+    Ok(Recorded { record, status, has_hung, errors: pipes.errors(), notices, allocations })
+}
+
+/// Creates a file without a name for the program's standard output, and returns its writing end
+/// and a handle to read it. A pipe would not do: a write to a full pipe blocks all other threads.
+fn output_file() -> io::Result<(File, Handle)> {
+    let name = format!("beach-output-{:016x}", ThreadRuntime::default().random_u64());
+    let path = std::env::temp_dir().join(name);
+    let writer = File::options().append(true).create_new(true).mode(0o600).open(&path)?;
+    let handle = Handle::open(&path);
+    fs::remove_file(&path)?;
+    Ok((writer, handle?.ok_or(io::ErrorKind::NotFound)?.into_readable()?))
+}

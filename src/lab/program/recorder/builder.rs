@@ -1,0 +1,272 @@
+//! Appends calls to the record, with the bytes read back from the real files, and enforces the
+//! limits on its size.
+
+use std::collections::HashMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::handle::{Handle, PAGE_SIZE};
+use super::outside::SyncedOutside;
+use super::tree::Tree;
+use super::{CALL_COUNT_MAX, IgnoreRule, RECORD_SIZE_MAX};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::{Call, Effect, NodeId, NodeKind, Record, SyncScope};
+use crate::lab::program::tree::attributes;
+
+/// This many bytes of a hole count as one byte towards [`RECORD_SIZE_MAX`]. A hole takes a pointer
+/// for each page, in each of the snapshots that the search keeps.
+const HOLE_DISCOUNT: u64 = 8;
+
+pub(super) struct RecordBuilder<'a> {
+    pub(super) tree: Tree,
+    pub(super) is_ignored: IgnoreRule<'a>,
+    pub(super) synced_outside: SyncedOutside,
+    dir: &'a Path,
+    /// The record so far. Its output may end with an unfinished line.
+    record: Record,
+    /// The number of printed bytes that belong to whole lines.
+    lines_size: usize,
+    /// The bytes that have been counted towards [`RECORD_SIZE_MAX`].
+    size: u64,
+    /// The largest size that each file has had.
+    peak_sizes: HashMap<NodeId, u64>,
+    /// The number of writes that have completed a line of output.
+    print_count: usize,
+    /// Whether the starting contents are still being read. They change the tree, but add no calls.
+    is_scanning: bool,
+}
+
+impl<'a> RecordBuilder<'a> {
+    /// Begins a record with the present contents of `dir`.
+    pub(super) fn scan(dir: &'a Path, is_ignored: IgnoreRule<'a>) -> TestResult<RecordBuilder<'a>> {
+        let mut builder = RecordBuilder {
+            tree: Tree::default(),
+            is_ignored,
+            synced_outside: SyncedOutside::default(),
+            dir,
+            record: Record::default(),
+            lines_size: 0,
+            print_count: 0,
+            size: 0,
+            peak_sizes: HashMap::new(),
+            is_scanning: true,
+        };
+        let root = Handle::open(dir).and_then(|root| root.ok_or(io::ErrorKind::NotFound.into()));
+        builder.import(root.map_err(TestError::file("read", dir))?, PathBuf::new())?;
+        for (id, node) in builder.record.nodes.iter_mut().enumerate() {
+            node.kind = builder.tree.contents(id).clone();
+        }
+        builder.is_scanning = false;
+        Ok(builder)
+    }
+
+    /// Whether the output ends in a line without a newline.
+    pub(super) fn has_unfinished_line(&self) -> bool {
+        self.record.printed.len() > self.lines_size
+    }
+
+    /// Whether several lines arrived in one write after the last change, and no other line did.
+    pub(super) fn seems_buffered(&self) -> bool {
+        let calls = &self.record.calls;
+        let first_line = calls.iter().position(|call| matches!(call.effect, Effect::Print(_)));
+        let rest = &calls[first_line.unwrap_or(calls.len())..];
+        self.print_count == 1
+            && rest.get(1).is_some_and(|call| matches!(call.effect, Effect::Print(_)))
+            && rest.iter().all(|call| call.effect.sync_target().is_none())
+    }
+
+    /// Returns the record, and closes all its files.
+    pub(super) fn finish(mut self) -> Record {
+        self.record.printed.truncate(self.lines_size);
+        self.record
+    }
+
+    pub(super) fn call_count(&self) -> usize {
+        self.record.calls.len()
+    }
+
+    /// Adds an empty node without a name. `path` is where it is going to be.
+    pub(super) fn add_node(&mut self, handle: Handle, path: PathBuf) -> TestResult<NodeId> {
+        let handle = handle.into_readable().map_err(|error| self.read_error(&path, error))?;
+        self.record.nodes.push(handle.node.clone());
+        Ok(self.tree.add(handle, path))
+    }
+
+    /// Records that the program wrote this range of a file.
+    pub(super) fn write(
+        &mut self,
+        verb: &'static str,
+        node: NodeId,
+        range: Range<u64>,
+        is_durable: bool,
+    ) -> TestResult {
+        if range.is_empty() {
+            return Ok(());
+        }
+        self.count_range(node, &range)?;
+        let bytes = self.inspect(node, |handle| handle.read(&range))?;
+        self.push_for(verb, node, Effect::Write { node, offset: range.start, bytes, is_durable })
+    }
+
+    /// Records the real size of a file, if it differs from the recorded size.
+    pub(super) fn update_size(&mut self, verb: &'static str, node: NodeId) -> TestResult {
+        let size = self.inspect(node, Handle::metadata)?.len();
+        if !matches!(self.tree.contents(node), NodeKind::File(content) if content.size() != size) {
+            return Ok(());
+        }
+        self.count_range(node, &(size..size))?;
+        self.push_for(verb, node, Effect::Resize { node, size })
+    }
+
+    /// Records the real permissions, owner and modification time of a node.
+    pub(super) fn update_attributes(&mut self, verb: &'static str, node: NodeId) -> TestResult {
+        let attributes = attributes(&self.inspect(node, Handle::metadata)?);
+        self.push_for(verb, node, Effect::SetAttributes { node, attributes })
+    }
+
+    /// Marks the calls from `first` on as stores whose order is unknown.
+    pub(super) fn join_stores(&mut self, first: usize) {
+        self.record.calls.iter_mut().skip(first + 1).for_each(|call| call.joins_previous = true);
+    }
+
+    /// Records one write for each page of a real file that differs from the record. Returns the
+    /// number of bytes that were compared.
+    pub(super) fn update_pages(&mut self, verb: &'static str, node: NodeId) -> TestResult<u64> {
+        let mut compared_size = 0;
+        for chunk in self.inspect(node, |handle| handle.data_chunks(0..u64::MAX))? {
+            let real = self.inspect(node, |handle| handle.read(&chunk))?;
+            let mut recorded = vec![0; real.len()];
+            if let NodeKind::File(content) = self.tree.contents(node) {
+                content.read_at(&mut recorded, chunk.start);
+            }
+            compared_size += real.len() as u64;
+            let pages = real.chunks(PAGE_SIZE as usize).zip(recorded.chunks(PAGE_SIZE as usize));
+            for (index, (real, recorded)) in pages.enumerate() {
+                let Some(changed) = changed_range(real, recorded) else { continue };
+                let offset = chunk.start + index as u64 * PAGE_SIZE + changed.start as u64;
+                let bytes = real[changed].to_vec();
+                self.count_range(node, &(offset..offset + bytes.len() as u64))?;
+                self.push_for(
+                    verb,
+                    node,
+                    Effect::Write { node, offset, bytes, is_durable: false },
+                )?;
+            }
+        }
+        Ok(compared_size)
+    }
+
+    /// Records a sync that has returned, and that started after `began` calls.
+    pub(super) fn sync(
+        &mut self,
+        verb: &'static str,
+        scope: SyncScope,
+        began: usize,
+    ) -> TestResult {
+        let path = match &scope {
+            SyncScope::Node(node) | SyncScope::Data(node) | SyncScope::Range(node, _) => {
+                shown(&self.tree.path(*node))
+            }
+            SyncScope::Everything => String::new(),
+        };
+        self.push(Call::new(verb, path, Effect::Sync { scope, began }))
+    }
+
+    /// Appends a range of the output file to the printed bytes, and records each line that this
+    /// completes. Where the bytes are in the file does not matter, so the output behaves like a pipe
+    /// even if the program truncates or overwrites the file through `/dev/stdout`.
+    pub(super) fn print(&mut self, output: &Handle, range: Range<u64>) -> TestResult {
+        self.count(range.end - range.start)?;
+        let bytes = output.read(&range).map_err(TestError::trying("read the program's output"))?;
+        self.print_count += usize::from(bytes.contains(&b'\n'));
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.record.printed.extend_from_slice(part);
+            if part.ends_with(b"\n") {
+                let line = self.lines_size..self.record.printed.len();
+                self.lines_size = line.end;
+                let effect = Effect::Print(line);
+                self.push(Call::new("print", String::new(), effect))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn push(&mut self, mut call: Call) -> TestResult {
+        self.tree.apply(&call.effect);
+        if self.is_scanning {
+            return Ok(());
+        }
+        if self.record.calls.len() == CALL_COUNT_MAX {
+            let why = "the program made more than 1,000,000 calls, which is the limit of a record; \
+                       test a shorter run";
+            return Err(TestError::NoVerdict(why.to_owned()));
+        }
+        if let Some(node) = call.effect.sync_target() {
+            call.modified_ns = Some(attributes(&self.inspect(node, Handle::metadata)?).modified_ns);
+        }
+        self.record.calls.push(call);
+        Ok(())
+    }
+
+    /// Reads something from the real file or directory of a node.
+    pub(super) fn inspect<T>(
+        &self,
+        node: NodeId,
+        read: impl FnOnce(&Handle) -> io::Result<T>,
+    ) -> TestResult<T> {
+        read(self.tree.handle(node)).map_err(|error| self.read_error(&self.tree.path(node), error))
+    }
+
+    fn read_error(&self, path: &Path, error: io::Error) -> TestError {
+        TestError::file("read", &self.dir.join(path))(error)
+    }
+
+    pub(super) fn push_for(
+        &mut self,
+        verb: &'static str,
+        node: NodeId,
+        effect: Effect,
+    ) -> TestResult {
+        self.push(Call::new(verb, shown(&self.tree.path(node)), effect))
+    }
+
+    /// Counts a range that is written to a file, and any new hole before it.
+    fn count_range(&mut self, node: NodeId, range: &Range<u64>) -> TestResult {
+        let peak_size = self.peak_sizes.entry(node).or_default();
+        let hole_size = range.start.saturating_sub(*peak_size);
+        *peak_size = range.end.max(*peak_size);
+        self.count(range.end - range.start + hole_size / HOLE_DISCOUNT)
+    }
+
+    /// Counts bytes towards the limit. This must happen before memory is allocated for them.
+    fn count(&mut self, size: u64) -> TestResult {
+        self.size = self.size.saturating_add(size);
+        if self.size <= RECORD_SIZE_MAX {
+            return Ok(());
+        }
+        Err(TestError::NoVerdict(format!(
+            "the starting contents, the written bytes and the output exceed {} GiB, which is the \
+             limit of a record; test with less data, or leave files out with --ignore",
+            RECORD_SIZE_MAX >> 30
+        )))
+    }
+}
+
+/// Formats a relative path for [`Call::path`].
+pub(super) fn shown(path: &Path) -> String {
+    match path.as_os_str().is_empty() {
+        true => ".".to_owned(),
+        false => path.to_string_lossy().into_owned(),
+    }
+}
+
+/// Returns the range from the first to the last byte that differs between two pages.
+fn changed_range(real: &[u8], recorded: &[u8]) -> Option<Range<usize>> {
+    // Most pages are unchanged, and this comparison is much faster than the search below.
+    if real == recorded {
+        return None;
+    }
+    let differs = |index: &usize| real[*index] != recorded[*index];
+    Some((0..real.len()).find(differs)?..(0..real.len()).rfind(differs)? + 1)
+}

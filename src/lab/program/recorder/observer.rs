@@ -1,0 +1,305 @@
+//! Receives the system calls of all threads, and records them in one order.
+//!
+//! Invariants: at most one call that changes a recorded file runs at a time. While it runs, no
+//! other change or sync is examined, so every plan sees the effects of all earlier calls. A call
+//! that can block for ever never takes that turn. Syncs do not take it either: each covers the
+//! calls that were recorded when it began, and is recorded when it returns.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::builder::RecordBuilder;
+use super::handle::Handle;
+use super::mappings::Mappings;
+use super::plan::{Decision, Plan, Planner, Target};
+use super::space::{Allocation, Space};
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::{Call, Effect, Record, SyncScope};
+use crate::runtime::limits;
+use crate::runtime::trace::calls::{Operation, RawCall};
+use crate::runtime::trace::tracee::Tracee;
+use crate::runtime::trace::{Action, Observer};
+
+const IO_URING_NOTICE: &str = "the program asked for io_uring, which cannot be recorded, so the \
+    request failed with ENOSYS; most programs then use ordinary system calls";
+const UNFINISHED_LINE_NOTICE: &str =
+    "the program's last line has no newline, so the check never sees it";
+const BUFFERED_NOTICE: &str = "all lines arrived in one write after the last change, so the program \
+    probably buffers its output, and the test cannot see an early confirmation; flush each line";
+const LARGE_MAPPINGS_NOTICE: &str = "the mapped files hold more than 64 MiB, so stores to them \
+    were recorded only at syncs and printed lines";
+
+/// A system call whose effect is recorded when it returns.
+struct RunningCall {
+    plan: Plan,
+    operation: Operation,
+    /// The number of calls that were recorded before it began.
+    began: usize,
+    allocation: Option<Allocation>,
+}
+
+/// The results of a recorder.
+pub(super) struct Observations {
+    pub(super) record: Record,
+    pub(super) notices: Vec<String>,
+    pub(super) allocations: Vec<Allocation>,
+}
+
+pub(super) struct Recorder<'a> {
+    builder: RecordBuilder<'a>,
+    mappings: Mappings,
+    output: Handle,
+    /// The number of recorded calls, for the thread that watches for a hang.
+    call_count: &'a AtomicUsize,
+    running: BTreeMap<Tracee, RunningCall>,
+    /// The simulated disk space, in the test of a full disk.
+    space: Option<Space>,
+    /// The thread whose call is changing a recorded file.
+    turn: Option<Tracee>,
+    has_started: bool,
+    has_refused_io_uring: bool,
+    /// The first error. Nothing is recorded after it, and the program is killed.
+    failure: Option<TestError>,
+}
+
+impl<'a> Recorder<'a> {
+    pub(super) fn new(
+        builder: RecordBuilder<'a>,
+        output: Handle,
+        call_count: &'a AtomicUsize,
+        space: Option<Space>,
+    ) -> Recorder<'a> {
+        Recorder {
+            builder,
+            mappings: Mappings::default(),
+            output,
+            call_count,
+            running: BTreeMap::new(),
+            space,
+            turn: None,
+            has_started: false,
+            has_refused_io_uring: false,
+            failure: None,
+        }
+    }
+
+    /// Returns the results, after all processes have ended.
+    pub(super) fn finish(mut self) -> TestResult<Observations> {
+        if let Some(failure) = self.failure {
+            return Err(failure);
+        }
+        self.mappings.compare(&mut self.builder, true)?;
+        let notices = [
+            self.has_refused_io_uring.then_some(IO_URING_NOTICE),
+            self.mappings.has_skipped.then_some(LARGE_MAPPINGS_NOTICE),
+            self.builder.has_unfinished_line().then_some(UNFINISHED_LINE_NOTICE),
+            self.builder.seems_buffered().then_some(BUFFERED_NOTICE),
+        ];
+        Ok(Observations {
+            record: self.builder.finish(),
+            notices: notices.into_iter().flatten().map(str::to_owned).collect(),
+            allocations: self.space.map(|space| space.allocations).unwrap_or_default(),
+        })
+    }
+
+    fn begin_call(&mut self, call: &RawCall) -> TestResult<Action> {
+        let thread = call.thread;
+        if call.is_foreign() {
+            return Err(TestError::NoVerdict(format!(
+                "{} makes the system calls of a 32-bit architecture, which cannot be recorded",
+                thread.program().unwrap_or_else(|_| "the program".into()).display()
+            )));
+        }
+        let Some((name, operation)) = call.decode() else { return Ok(Action::Run) };
+        // Even a call that turns out to concern other files waits. The running call may be moving
+        // those files into the directory, and it cannot take long.
+        if self.turn.is_some() && !matches!(operation, Operation::Send(_) | Operation::AllowStores)
+        {
+            return Ok(Action::Hold);
+        }
+        let (builder, mappings) = (&mut self.builder, &self.mappings);
+        let mut planner = Planner { thread, builder, mappings, output: self.output.identity };
+        match planner.decide(name, operation) {
+            None => Ok(Action::Run),
+            Some(Decision::Record(plan)) => self.start(thread, (name, operation), plan),
+            Some(Decision::Fail(error_number)) => {
+                self.has_refused_io_uring |= matches!(operation, Operation::SetUpIoUring);
+                Ok(Action::Fail(error_number))
+            }
+            Some(Decision::Refuse(why)) => Err(TestError::NoVerdict(why)),
+        }
+    }
+
+    /// Records the stores that precede a call, and notes the call as running.
+    fn start(&mut self, thread: Tracee, call: (&str, Operation), plan: Plan) -> TestResult<Action> {
+        match plan {
+            Plan::Sync { .. }
+            | Plan::Writeback(..)
+            | Plan::Write { target: Target::Output, .. } => {
+                self.mappings.compare(&mut self.builder, true)?;
+            }
+            Plan::Write { .. }
+            | Plan::Resize { .. }
+            | Plan::Names(_)
+            | Plan::SetAttributes { .. } => {
+                self.mappings.compare(&mut self.builder, false)?;
+            }
+            Plan::SyncOutside(_) | Plan::Map(_) | Plan::AllowStores => {}
+        }
+        let began = self.builder.call_count();
+        let mut allocation = None;
+        if let Some(space) = &mut self.space
+            && let Some(demand) = space.demand(&self.builder, thread, call, &plan)
+        {
+            let decided = space.decide(&demand, began);
+            if decided.fitted == Some(0) {
+                space.allocations.push(decided);
+                self.builder.push(Call::new(demand.verb, demand.path, Effect::NoSpace))?;
+                self.call_count.store(began + 1, Ordering::Relaxed);
+                return Ok(Action::Fail(libc::ENOSPC));
+            }
+            allocation = Some(decided);
+        }
+        if matches!(
+            plan,
+            Plan::Write { may_block: false, .. }
+                | Plan::Resize { .. }
+                | Plan::Names(_)
+                | Plan::SetAttributes { .. }
+        ) {
+            self.turn = Some(thread);
+        }
+        let action =
+            allocation.as_ref().and_then(|it| it.fitted).map_or(Action::Run, Action::Shorten);
+        self.running.insert(thread, RunningCall { plan, operation: call.1, began, allocation });
+        Ok(action)
+    }
+
+    /// Ends the running call of a thread, if it has one. `result` is `None` if the thread has died.
+    fn end_call(&mut self, thread: Tracee, result: Option<i64>) {
+        self.turn.take_if(|holder| *holder == thread);
+        let Some(running) = self.running.remove(&thread) else { return };
+        if self.failure.is_some() {
+            return;
+        }
+        let RunningCall { plan, operation, began, allocation } = running;
+        let index = self.builder.call_count();
+        if let (Some(space), Some(0..), Plan::Resize { target: Target::Node(node), .. }) =
+            (&mut self.space, result, &plan)
+        {
+            let size = self.builder.tree.handle(*node).metadata().map_or(0, |file| file.len());
+            space.update_reserved(*node, operation, size);
+        }
+        let recorded = match result.map(u64::try_from) {
+            Some(Ok(result)) => self.record_success(thread, plan, began, result),
+            _ => self.record_remains(plan, result.is_none()),
+        };
+        if let (Some(space), Some(allocation), Some(0..)) = (&mut self.space, allocation, result) {
+            space.allocations.push(Allocation { index, ..allocation });
+        }
+        self.failure = recorded.err();
+        self.call_count.store(self.builder.call_count(), Ordering::Relaxed);
+    }
+
+    fn record_success(
+        &mut self,
+        thread: Tracee,
+        plan: Plan,
+        began: usize,
+        result: u64,
+    ) -> TestResult {
+        let builder = &mut self.builder;
+        match plan {
+            Plan::Write { target: Target::Node(node), offset, is_durable, .. } => {
+                builder.write("write", node, offset..offset.saturating_add(result), is_durable)?;
+            }
+            Plan::Write { target: Target::Output, offset, .. } => {
+                builder.print(&self.output, offset..offset.saturating_add(result))?;
+            }
+            Plan::Resize { verb, target: Target::Node(node), zeroed } => {
+                for range in zeroed {
+                    builder.write(verb, node, range, false)?;
+                }
+                builder.update_size(verb, node)?;
+            }
+            // Truncating the output takes back nothing that was printed.
+            Plan::Resize { target: Target::Output, .. } => {}
+            Plan::Names(call) => builder.update_names(call)?,
+            Plan::Sync { verb, scopes } => {
+                for scope in scopes {
+                    if matches!(scope, SyncScope::Everything) {
+                        builder.synced_outside.insert_all();
+                    }
+                    builder.sync(verb, scope, began)?;
+                }
+            }
+            Plan::SetAttributes { verb, node } => builder.update_attributes(verb, node)?,
+            Plan::Writeback(node, range) => builder.push_for(
+                "sync_file_range",
+                node,
+                Effect::Writeback { node, range, began },
+            )?,
+            Plan::SyncOutside(path) => {
+                fs::metadata(path).iter().for_each(|file| builder.synced_outside.insert(file))
+            }
+            Plan::Map(node) => self.mappings.add(thread, node, result),
+            Plan::AllowStores => self.mappings.update_protection(thread),
+        }
+        Ok(())
+    }
+
+    /// Records the effect of a call that failed or whose thread was killed. A killed call may have
+    /// done any part of its work, and a failed `fallocate` may have extended its file.
+    fn record_remains(&mut self, plan: Plan, was_killed: bool) -> TestResult {
+        let builder = &mut self.builder;
+        match plan {
+            Plan::Write { target: Target::Node(node), .. } if was_killed => {
+                builder.update_pages("write", node)?;
+                builder.update_size("truncate", node)
+            }
+            Plan::Resize { verb, target: Target::Node(node), zeroed } => {
+                for range in zeroed.into_iter().filter(|_| was_killed) {
+                    builder.write(verb, node, range, false)?;
+                }
+                builder.update_size(verb, node)
+            }
+            Plan::Names(call) if was_killed => builder.update_names(call),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Observer for Recorder<'_> {
+    fn on_start(&mut self, thread: Tracee) {
+        // The recorder holds every node open and needs a high limit, but the program may not expect it.
+        if !std::mem::replace(&mut self.has_started, true) {
+            limits::restore_open_files(thread.0);
+        }
+        self.mappings.threads.insert(thread);
+    }
+
+    fn on_entry(&mut self, call: &RawCall) -> Action {
+        if self.failure.is_some() {
+            return Action::Kill;
+        }
+        self.begin_call(call).unwrap_or_else(|failure| {
+            self.failure = Some(failure);
+            Action::Kill
+        })
+    }
+
+    fn on_exit(&mut self, thread: Tracee, result: i64) -> bool {
+        self.end_call(thread, Some(result));
+        self.failure.is_none()
+    }
+
+    fn on_end(&mut self, thread: Tracee) {
+        self.mappings.threads.remove(&thread);
+        self.end_call(thread, None);
+    }
+
+    fn is_holding(&self) -> bool {
+        self.turn.is_some()
+    }
+}

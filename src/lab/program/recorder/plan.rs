@@ -1,0 +1,299 @@
+//! Works out, at the entry to a system call, which recorded files the call concerns.
+//!
+//! If a descriptor or a path cannot be examined, the call is taken to concern none: it is then
+//! about to fail. Should it change the directory anyway, the final comparison finds the difference.
+
+use std::fs::{self, Metadata};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::builder::{RecordBuilder, shown};
+use super::handle::{Identity, PAGE_SIZE, identity};
+use super::mappings::Mappings;
+use super::names::NameCall;
+use super::tree::Place;
+use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
+use crate::runtime::trace::calls::{Operation, PathArgument, WriteRequest, WriteSource};
+use crate::runtime::trace::tracee::Tracee;
+
+/// The most symbolic links that Linux follows in one path.
+const SYMLINK_COUNT_MAX: usize = 40;
+/// The AIO commands `PWRITE`, `FSYNC`, `FDSYNC` and `PWRITEV`.
+const AIO_WRITE_COMMANDS: [u16; 4] = [1, 2, 3, 8];
+
+/// The recorder's decision about a system call that has not run yet.
+pub(super) enum Decision {
+    /// The call runs, and its effect is recorded when it returns.
+    Record(Plan),
+    /// The call fails with this error number.
+    Fail(i32),
+    /// The record cannot describe the call. Holds a sentence that says why.
+    Refuse(String),
+}
+
+/// The effect to record when a system call returns.
+pub(super) enum Plan {
+    /// `may_block` is set if the bytes come from a pipe or a socket, which may never deliver any.
+    Write {
+        target: Target,
+        offset: u64,
+        is_durable: bool,
+        may_block: bool,
+    },
+    /// The call may change the size of a file, and fills the ranges in `zeroed` with zeros.
+    Resize {
+        verb: &'static str,
+        target: Target,
+        zeroed: Vec<Range<u64>>,
+    },
+    Names(NameCall),
+    Sync {
+        verb: &'static str,
+        scopes: Vec<SyncScope>,
+    },
+    SetAttributes {
+        verb: &'static str,
+        node: NodeId,
+    },
+    /// The call waits until this range of a file has been written to the device.
+    Writeback(NodeId, Range<u64>),
+    /// The call leaves a file outside the record without unsynced contents. The path leads to it.
+    SyncOutside(PathBuf),
+    Map(NodeId),
+    AllowStores,
+}
+
+/// A file whose changes are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Node(NodeId),
+    /// The program's standard output.
+    Output,
+}
+
+/// Examines one call of a stopped thread.
+pub(super) struct Planner<'p, 'a> {
+    pub(super) thread: Tracee,
+    pub(super) builder: &'p mut RecordBuilder<'a>,
+    pub(super) mappings: &'p Mappings,
+    pub(super) output: Identity,
+}
+
+impl Planner<'_, '_> {
+    /// Returns `None` if the call does not concern the record.
+    pub(super) fn decide(&mut self, name: &'static str, operation: Operation) -> Option<Decision> {
+        let plan = match operation {
+            Operation::Write(request) => self.write(request)?,
+            Operation::Open(path) => self.open(path)?,
+            Operation::ChangeName(path) => Plan::Names(NameCall::Single(self.place(path)?)),
+            Operation::Link { from, to } => {
+                let (to, source) = (Some(self.place(to)?), self.source_path(from)?);
+                Plan::Names(NameCall::Pair { verb: "link", source, from: None, to })
+            }
+            Operation::Rename { from: path, to } => {
+                let (from, to) = (self.place(path), self.place(to));
+                if from.is_none() && to.is_none() {
+                    return None;
+                }
+                let source = self.source_path(path)?;
+                Plan::Names(NameCall::Pair { verb: "rename", source, from, to })
+            }
+            Operation::SetAttributes { verb, path, follows_link } => {
+                let (path, is_descriptor) = self.thread.resolve_or_descriptor(path)?;
+                let file = if follows_link || is_descriptor {
+                    fs::metadata(&path)
+                } else {
+                    fs::symlink_metadata(&path)
+                }
+                .ok()?;
+                match self.builder.tree.find(identity(&file)) {
+                    Some(node) => Plan::SetAttributes { verb, node },
+                    None => self
+                        .builder
+                        .synced_outside
+                        .contains(&file)
+                        .then_some(Plan::SyncOutside(path))?,
+                }
+            }
+            Operation::StartWriteback { descriptor, offset, size, waits: true } => {
+                let end = offset
+                    .saturating_add(size)
+                    .checked_next_multiple_of(PAGE_SIZE)
+                    .filter(|_| size > 0);
+                Plan::Writeback(
+                    self.node(descriptor)?,
+                    offset / PAGE_SIZE * PAGE_SIZE..end.unwrap_or(u64::MAX),
+                )
+            }
+            Operation::TruncatePath(path) => {
+                self.truncate(&fs::metadata(self.thread.resolve(path)?).ok()?)?
+            }
+            Operation::Truncate(descriptor) => self.truncate(&self.file(descriptor)?)?,
+            Operation::Allocate { descriptor, mode, offset, size } => {
+                return self.allocate(descriptor, mode, offset..offset.saturating_add(size));
+            }
+            Operation::SyncFile(descriptor) => {
+                let scope = if name == "fdatasync" { SyncScope::Data } else { SyncScope::Node };
+                match self.node(descriptor) {
+                    Some(node) => Plan::Sync { verb: name, scopes: vec![scope(node)] },
+                    None => Plan::SyncOutside(self.thread.descriptor_link(descriptor)),
+                }
+            }
+            Operation::SyncFileSystem(descriptor) => {
+                if let Some(descriptor) = descriptor
+                    && identity(&self.file(descriptor)?).0
+                        != self.builder.tree.handle(ROOT).identity.0
+                {
+                    return None;
+                }
+                Plan::Sync { verb: name, scopes: vec![SyncScope::Everything] }
+            }
+            Operation::SyncMemory { address, size, waits: true } => {
+                Plan::Sync { verb: name, scopes: self.mappings.scopes(self.thread, address, size) }
+            }
+            Operation::MapShared(descriptor) => {
+                let node = self.node(descriptor)?;
+                // A mapping of a read-only descriptor can never become writable.
+                let flags = self.thread.descriptor_state(descriptor)?.flags;
+                (flags & libc::O_RDWR != 0).then_some(Plan::Map(node))?
+            }
+            Operation::AllowStores => Plan::AllowStores,
+            // A program copies the bytes instead, as on a file system without reflinks.
+            Operation::Reflink(descriptor) => {
+                return self
+                    .target(&self.file(descriptor)?)
+                    .map(|_| Decision::Fail(libc::EOPNOTSUPP));
+            }
+            Operation::SetUpIoUring => return Some(Decision::Fail(libc::ENOSYS)),
+            Operation::SubmitAio { count, address } => return self.submit_aio(count, address),
+            Operation::Send(_)
+            | Operation::SyncMemory { waits: false, .. }
+            | Operation::StartWriteback { waits: false, .. }
+            | Operation::EnterIoUring => return None,
+        };
+        Some(Decision::Record(plan))
+    }
+
+    fn write(&mut self, request: WriteRequest) -> Option<Plan> {
+        let file = self.file(request.descriptor)?;
+        if !file.is_file() {
+            return None;
+        }
+        let state = self.thread.descriptor_state(request.descriptor)?;
+        let requests = |flags: i32| request.flags & flags != 0;
+        // On Linux, `O_APPEND` overrides even the offset of a `pwrite`.
+        let appends = requests(libc::RWF_APPEND)
+            || (state.flags & libc::O_APPEND != 0 && !requests(libc::RWF_NOAPPEND));
+        let offset = if appends { file.len() } else { request.offset.unwrap_or(state.position) };
+        // `O_SYNC` includes the bit of `O_DSYNC`.
+        let is_durable =
+            state.flags & libc::O_DSYNC != 0 || requests(libc::RWF_DSYNC | libc::RWF_SYNC);
+        let Some(target) = self.target(&file) else {
+            let stays_synced = is_durable && self.builder.synced_outside.contains(&file);
+            self.builder.synced_outside.remove(&file);
+            return stays_synced
+                .then(|| Plan::SyncOutside(self.thread.descriptor_link(request.descriptor)));
+        };
+        let may_block = match request.source {
+            WriteSource::Descriptor { descriptor, .. } => {
+                self.file(descriptor).is_some_and(|source| !source.is_file())
+            }
+            WriteSource::Buffer(_) | WriteSource::Vectors { .. } => false,
+        };
+        Some(Plan::Write { target, offset, is_durable, may_block })
+    }
+
+    /// Plans an open that truncates an existing file or creates a new one. An open of a FIFO can
+    /// block, but gets no plan, because a FIFO is never recorded.
+    fn open(&self, path: PathArgument) -> Option<Plan> {
+        let mut path = self.thread.resolve(path)?;
+        if let Ok(file) = fs::metadata(&path) {
+            return self.truncate(&file);
+        }
+        // A dangling symbolic link makes the call create the target of the link.
+        for _ in 0..SYMLINK_COUNT_MAX {
+            let Ok(target) = fs::read_link(&path) else { break };
+            path = self.thread.resolve_from(path.parent()?, &target);
+        }
+        Some(Plan::Names(NameCall::Single(self.place_of(&path)?)))
+    }
+
+    fn truncate(&self, file: &Metadata) -> Option<Plan> {
+        Some(Plan::Resize { verb: "truncate", target: self.target(file)?, zeroed: Vec::new() })
+    }
+
+    fn allocate(&self, descriptor: i32, mode: i32, range: Range<u64>) -> Option<Decision> {
+        let (node, tree) = (self.node(descriptor)?, &self.builder.tree);
+        if mode & (libc::FALLOC_FL_COLLAPSE_RANGE | libc::FALLOC_FL_INSERT_RANGE) != 0 {
+            return Some(Decision::Refuse(format!(
+                "the program shifts the bytes of {} with fallocate, which cannot be recorded",
+                shown(&tree.path(node))
+            )));
+        }
+        // Only the parts that hold data change. The holes read as zeros already.
+        let zeroed = match mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) {
+            0 => Vec::new(),
+            _ => tree.handle(node).data_chunks(range).ok()?,
+        };
+        let target = Target::Node(node);
+        Some(Decision::Record(Plan::Resize { verb: "fallocate", target, zeroed }))
+    }
+
+    /// Refuses AIO requests that write or sync a recorded file. They finish without a system call.
+    fn submit_aio(&self, count: u64, address: u64) -> Option<Decision> {
+        for index in 0..count {
+            let pointer = self.thread.read_bytes(address.checked_add(index * 8)?)?;
+            // These are the fields `aio_lio_opcode` and `aio_fildes` of `struct iocb`.
+            let field = |offset: u64| u64::from_ne_bytes(pointer).saturating_add(offset);
+            let command = u16::from_ne_bytes(self.thread.read_bytes(field(16))?);
+            let descriptor = i32::from_ne_bytes(self.thread.read_bytes(field(20))?);
+            let path = match self.target(&self.file(descriptor)?) {
+                _ if !AIO_WRITE_COMMANDS.contains(&command) => continue,
+                Some(Target::Node(node)) => shown(&self.builder.tree.path(node)),
+                Some(Target::Output) => "its standard output".to_owned(),
+                None => continue,
+            };
+            return Some(Decision::Refuse(format!(
+                "the program writes {path} with Linux AIO (io_submit), which cannot be recorded; \
+                 configure it to use ordinary writes"
+            )));
+        }
+        None
+    }
+
+    fn file(&self, descriptor: i32) -> Option<Metadata> {
+        fs::metadata(self.thread.descriptor_link(descriptor)).ok()
+    }
+
+    fn node(&self, descriptor: i32) -> Option<NodeId> {
+        self.builder.tree.find(identity(&self.file(descriptor)?))
+    }
+
+    fn target(&self, file: &Metadata) -> Option<Target> {
+        match identity(file) {
+            found if found == self.output => Some(Target::Output),
+            found => self.builder.tree.find(found).map(Target::Node),
+        }
+    }
+
+    /// Returns the name that a path refers to, unless that name is ignored or outside the record.
+    fn place(&self, path: PathArgument) -> Option<Place> {
+        self.place_of(&self.thread.resolve(path)?)
+    }
+
+    fn place_of(&self, path: &Path) -> Option<Place> {
+        let (tree, parent) = (&self.builder.tree, fs::metadata(path.parent()?).ok()?);
+        let directory = tree.find(identity(&parent)).filter(|_| parent.is_dir())?;
+        let place = Place { directory, name: path.file_name()?.to_owned() };
+        (!(self.builder.is_ignored)(&tree.place_path(&place))).then_some(place)
+    }
+
+    /// Describes the source of a rename or a link. A path outside the record keeps its spelling.
+    fn source_path(&self, path: PathArgument) -> Option<String> {
+        if let Some(place) = self.place(path) {
+            return Some(shown(&self.builder.tree.place_path(&place)));
+        }
+        let spelled = self.thread.read_path(path)?;
+        Some(if spelled.as_os_str().is_empty() { "(unnamed)".to_owned() } else { shown(&spelled) })
+    }
+}

@@ -1,0 +1,219 @@
+//! Simulates a full disk by shortening and failing the calls that need space.
+//!
+//! As in the kernel, a write needs space only for the blocks that its file does not have yet. It
+//! stops before the first block that cannot be allocated, and fails only if nothing was written.
+
+use std::collections::HashMap;
+use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+
+use super::builder::{RecordBuilder, shown};
+use super::handle::{Handle, PAGE_SIZE};
+use super::names::NameCall;
+use super::plan::{Plan, Target};
+use crate::lab::name_mask::mask_name;
+use crate::lab::power_loss::NodeId;
+use crate::runtime::trace::calls::{Operation, WriteSource};
+use crate::runtime::trace::tracee::Tracee;
+
+/// The most bytes that Linux transfers in one call.
+const TRANSFER_SIZE_MAX: u64 = 0x7fff_f000;
+
+/// A call that needs space, described so that another run of the program can find it again.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SpaceCall {
+    /// The verb and the masked path.
+    pub(crate) signature: String,
+    /// The number of earlier calls with this signature that needed space.
+    pub(crate) occurrence: usize,
+}
+
+/// When and for how long the disk is full.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fault {
+    pub(crate) call: SpaceCall,
+    /// Whether space comes back after the first call that fails.
+    pub(crate) is_temporary: bool,
+}
+
+/// A recorded call that needed space.
+#[derive(Clone, Debug)]
+pub(crate) struct Allocation {
+    /// The index of the call in the record.
+    pub(crate) index: usize,
+    pub(crate) call: SpaceCall,
+    /// The number of bytes that a write or `fallocate` asked for. It is 0 for a new name.
+    pub(crate) size: u64,
+    /// The number of bytes that fit, if the full disk has affected the call. 0 means that it failed.
+    pub(crate) fitted: Option<u64>,
+}
+
+/// The space that a call is about to ask for.
+pub(super) struct Demand {
+    pub(super) verb: &'static str,
+    pub(super) path: String,
+    /// The written bytes. The range is empty for a new name.
+    range: Range<u64>,
+    /// The offsets of the blocks in `range` that must be allocated.
+    new_blocks: Vec<u64>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Lack {
+    #[default]
+    Nothing,
+    /// Empty files and links can still be created.
+    Blocks,
+    Everything,
+}
+
+#[derive(Default)]
+pub(super) struct Space {
+    /// The fault that has not begun yet.
+    fault: Option<Fault>,
+    is_temporary: bool,
+    lack: Lack,
+    occurrences: HashMap<String, usize>,
+    /// The ranges that `fallocate` has reserved. They look like holes until they are written.
+    reserved: HashMap<NodeId, Vec<Range<u64>>>,
+    pub(super) allocations: Vec<Allocation>,
+}
+
+impl Space {
+    pub(super) fn new(fault: Option<Fault>) -> Space {
+        Space {
+            is_temporary: fault.as_ref().is_some_and(|it| it.is_temporary),
+            fault,
+            ..Space::default()
+        }
+    }
+
+    /// Returns what a call needs, or `None` if it needs no space.
+    pub(super) fn demand(
+        &self,
+        builder: &RecordBuilder<'_>,
+        thread: Tracee,
+        call: (&str, Operation),
+        plan: &Plan,
+    ) -> Option<Demand> {
+        let for_blocks = |verb, node: NodeId, range: Range<u64>| {
+            let new_blocks = self.new_blocks(builder.tree.handle(node), node, &range)?;
+            let path = shown(&builder.tree.path(node));
+            (!new_blocks.is_empty()).then_some(Demand { verb, path, range, new_blocks })
+        };
+        let (verb, place) = match (plan, call) {
+            (
+                Plan::Write { target: Target::Node(node), offset, .. },
+                (_, Operation::Write(request)),
+            ) => {
+                let size = transfer_size(thread, request.source)?.min(TRANSFER_SIZE_MAX);
+                return for_blocks("write", *node, *offset..offset.checked_add(size)?);
+            }
+            (
+                Plan::Resize { target: Target::Node(node), .. },
+                (_, Operation::Allocate { mode, offset, size, .. }),
+            ) if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 => {
+                return for_blocks("fallocate", *node, offset..offset.checked_add(size)?);
+            }
+            (Plan::Names(NameCall::Single(place)), (_, Operation::Open(_))) => ("create", place),
+            (Plan::Names(NameCall::Single(place)), ("mkdir" | "mkdirat", _)) => ("mkdir", place),
+            (Plan::Names(NameCall::Single(place)), ("symlink" | "symlinkat", _)) => {
+                ("symlink", place)
+            }
+            (Plan::Names(NameCall::Pair { to: Some(place), .. }), (_, Operation::Link { .. })) => {
+                ("link", place)
+            }
+            _ => return None,
+        };
+        let path = shown(&builder.tree.place_path(place));
+        builder.tree.node_at(place).is_none().then_some(Demand {
+            verb,
+            path,
+            range: 0..0,
+            new_blocks: Vec::new(),
+        })
+    }
+
+    /// Decides how much of a demand fits. The call is going to have this index in the record.
+    pub(super) fn decide(&mut self, demand: &Demand, index: usize) -> Allocation {
+        let signature = format!("{} {}", demand.verb, mask_name(&demand.path));
+        let count = self.occurrences.entry(signature.clone()).or_default();
+        let call = SpaceCall { signature, occurrence: std::mem::replace(count, *count + 1) };
+        let Range { start, end } = demand.range;
+        let mut free_blocks = 0;
+        if self.fault.take_if(|fault| fault.call == call).is_some() {
+            self.lack = if start == end { Lack::Everything } else { Lack::Blocks };
+            free_blocks = demand.new_blocks.len() / 2;
+        }
+        let fitted = match (self.lack, demand.verb) {
+            (Lack::Nothing, _) | (Lack::Blocks, "create" | "link" | "symlink") => None,
+            (_, "write") => Some(demand.new_blocks[free_blocks].saturating_sub(start)),
+            _ => Some(0),
+        };
+        if fitted == Some(0) && self.is_temporary {
+            self.lack = Lack::Nothing;
+        }
+        Allocation { index, call, size: end - start, fitted }
+    }
+
+    /// Notes the blocks that a successful `fallocate` or truncation has reserved or freed.
+    pub(super) fn update_reserved(&mut self, node: NodeId, operation: Operation, size: u64) {
+        let reserved = self.reserved.entry(node).or_default();
+        let freed = match operation {
+            Operation::Allocate { mode, offset, size, .. }
+                if mode & libc::FALLOC_FL_PUNCH_HOLE == 0 =>
+            {
+                return reserved.push(offset / PAGE_SIZE * PAGE_SIZE..offset + size);
+            }
+            Operation::Allocate { offset, size, .. } => offset..offset + size,
+            _ => size..u64::MAX,
+        };
+        let rest =
+            |it: &Range<u64>| [it.start..it.end.min(freed.start), it.start.max(freed.end)..it.end];
+        *reserved = reserved.iter().flat_map(rest).filter(|it| !it.is_empty()).collect();
+    }
+
+    /// Returns the offsets of the blocks in `range` that a file does not have.
+    fn new_blocks(&self, handle: &Handle, node: NodeId, range: &Range<u64>) -> Option<Vec<u64>> {
+        let first = range.start / PAGE_SIZE * PAGE_SIZE;
+        // A program can ask `fallocate` for more blocks than a list could hold.
+        let end = range.end.min(first + TRANSFER_SIZE_MAX);
+        let file = handle.metadata().ok()?;
+        let mut existing = handle.data_chunks(first..end).ok()?;
+        existing.extend((file.blocks() * 512 >= file.len()).then_some(0..file.len()));
+        existing.extend(self.reserved.get(&node).into_iter().flatten().cloned());
+        existing.sort_by_key(|it| it.start);
+        let mut existing = existing.into_iter().peekable();
+        let mut is_new = |block: &u64| {
+            while existing.next_if(|it| it.end <= *block).is_some() {}
+            existing.peek().is_none_or(|it| it.start > *block)
+        };
+        Some(
+            (first..end)
+                .step_by(PAGE_SIZE as usize)
+                .filter(|block| !range.is_empty() && is_new(block))
+                .collect(),
+        )
+    }
+}
+
+/// Returns the number of bytes that a write would transfer if there were space.
+fn transfer_size(thread: Tracee, source: WriteSource) -> Option<u64> {
+    match source {
+        WriteSource::Buffer(size) => Some(size),
+        WriteSource::Vectors { address, count } => {
+            thread.vector_sizes(address, count)?.into_iter().try_fold(0, u64::checked_add)
+        }
+        WriteSource::Descriptor { descriptor, offset, size, .. } => {
+            let file = fs::metadata(thread.descriptor_link(descriptor)).ok()?;
+            let offset = offset.or_else(|| Some(thread.descriptor_state(descriptor)?.position))?;
+            // The contents of a pipe are unknown, so such a call counts as needing one block.
+            Some(size.min(if file.is_file() {
+                file.len().saturating_sub(offset)
+            } else {
+                PAGE_SIZE
+            }))
+        }
+    }
+}

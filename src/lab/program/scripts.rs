@@ -1,0 +1,151 @@
+//! Finds the user's scripts, although the commands run in `--dir`.
+//!
+//! In `sh run.sh` or `./run.sh`, the user means a file in the directory where `beach-crash` was
+//! started. Such a word is made absolute, unless the name also exists in `--dir`.
+//!
+//! Only the argument of a known interpreter counts as a script. Otherwise a command such as
+//! `rm notes` or `sqlite3 shop.db` could be turned against a file of the user's.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use crate::shell;
+
+/// The names of interpreters, without a version number.
+const INTERPRETERS: &str = "sh ash bash dash ksh zsh fish python pypy node nodejs deno bun tsx \
+    perl ruby php lua luajit tclsh java julia elixir escript Rscript";
+
+/// The options of an interpreter that may come before its script.
+const PLAIN_OPTIONS: [&str; 10] =
+    ["-jar", "-u", "-B", "-S", "-w", "-e", "-x", "-eu", "-ex", "-eux"];
+
+/// The characters that separate the words and the simple commands of a shell command.
+const SEPARATORS: [char; 6] = [' ', '\t', '\n', ';', '&', '|'];
+
+/// The role of the next word of a simple command.
+#[derive(Clone, Copy)]
+enum Role {
+    Command,
+    Script,
+    Argument,
+}
+
+pub(super) struct ScriptFinder<'a> {
+    /// The directory in which `beach-crash` was started.
+    pub(super) start_dir: &'a Path,
+    /// The directory in which the commands run.
+    pub(super) dir: &'a Path,
+}
+
+impl ScriptFinder<'_> {
+    /// Returns a program and its arguments, with the script made absolute.
+    pub(super) fn in_words(&self, words: &[OsString]) -> Vec<OsString> {
+        let mut role = Role::Command;
+        let resolve = |word: &OsString| {
+            self.next_word(word, &mut role).map_or_else(|| word.clone(), PathBuf::into_os_string)
+        };
+        words.iter().map(resolve).collect()
+    }
+
+    /// Returns a shell command with its scripts made absolute.
+    ///
+    /// The text is left unchanged from the first `cd`, or from the first word that contains a quote,
+    /// an expansion or other syntax. The meaning of later words is not known without a full parser.
+    pub(super) fn in_shell(&self, text: &str) -> String {
+        let is_plain = |c: char| c.is_alphanumeric() || "_-./+,:=@%".contains(c);
+        let (mut result, mut rest, mut role) = (String::new(), text, Role::Command);
+        for part in text.split_inclusive(SEPARATORS) {
+            let (word, separator) = part.split_at(part.find(SEPARATORS).unwrap_or(part.len()));
+            if !word.chars().all(is_plain) || matches!(word, "cd" | "pushd") {
+                break;
+            }
+            let script = self.next_word(OsStr::new(word), &mut role);
+            result +=
+                &script.as_deref().and_then(Path::to_str).map_or(word.to_owned(), shell::quote);
+            result += separator;
+            if !matches!(separator, " " | "\t") {
+                role = Role::Command;
+            }
+            rest = &rest[part.len()..];
+        }
+        result + rest
+    }
+
+    /// Returns advice for the end of an error message, if the message names a file that exists only
+    /// in the starting directory.
+    pub(super) fn advice(&self, message: &str) -> String {
+        let words = message.split(|c: char| c.is_whitespace() || ":'\"`‘’".contains(c));
+        let is_misplaced = |word: &&str| {
+            let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word));
+            name.is_relative()
+                && self.start_dir.join(name).is_file()
+                && !self.dir.join(name).exists()
+        };
+        let Some(word) = words.into_iter().find(is_misplaced) else { return String::new() };
+        let name = Path::new(word).strip_prefix(self.dir).unwrap_or(Path::new(word)).display();
+        format!(
+            "\n  the commands run in --dir; to use {name} from the current directory, write \"$BEACH_START_DIR/{name}\""
+        )
+    }
+
+    /// Advances `role` past this word. Returns the absolute path if the word names a script.
+    fn next_word(&self, word: &OsStr, role: &mut Role) -> Option<PathBuf> {
+        let text = word.to_string_lossy();
+        let is_script = match *role {
+            _ if text.is_empty() => false,
+            Role::Command if text == "exec" || text == "env" || text.contains('=') => false,
+            Role::Command => {
+                *role = if is_interpreter(&text) { Role::Script } else { Role::Argument };
+                text.contains('/')
+            }
+            Role::Script if PLAIN_OPTIONS.contains(&&*text) => false,
+            Role::Script => {
+                *role = Role::Argument;
+                true
+            }
+            Role::Argument => false,
+        };
+        let path = self.start_dir.join(word);
+        (is_script && path.is_file() && self.dir.join(word).symlink_metadata().is_err())
+            .then_some(path)
+    }
+}
+
+fn is_interpreter(command: &str) -> bool {
+    let name = command.rsplit('/').next().unwrap_or(command);
+    let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+    INTERPRETERS.split_whitespace().any(|known| known == name)
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods)]
+mod tests {
+    use super::*;
+
+    /// `@` stands for the start directory, whose name contains a space.
+    #[test]
+    fn only_scripts_are_made_absolute() {
+        let home = tempfile::tempdir().unwrap();
+        let (start_dir, dir) = (home.path().join("my work"), home.path().join("scratch"));
+        for (parent, name) in [(&start_dir, "a.sh"), (&start_dir, "both.sh"), (&dir, "both.sh")] {
+            std::fs::create_dir_all(parent).unwrap();
+            std::fs::write(parent.join(name), "").unwrap();
+        }
+        let finder = ScriptFinder { start_dir: &start_dir, dir: &dir };
+        for (text, expected) in [
+            ("sh a.sh a.sh", "sh '@/a.sh' a.sh"),
+            ("./a.sh && N=1  python3.12 -u a.sh", "'@/./a.sh' && N=1  python3.12 -u '@/a.sh'"),
+            ("sh a.sh; echo 'x; sh a.sh y'", "sh '@/a.sh'; echo 'x; sh a.sh y'"),
+            ("rm a.sh", "rm a.sh"),
+            ("python3 -mgzip a.sh", "python3 -mgzip a.sh"),
+            ("a.sh", "a.sh"),
+            ("sh both.sh", "sh both.sh"),
+            ("sh absent.sh", "sh absent.sh"),
+            ("cd sub; sh a.sh", "cd sub; sh a.sh"),
+        ] {
+            assert_eq!(finder.in_shell(text), expected.replace('@', start_dir.to_str().unwrap()));
+        }
+        let words = finder.in_words(&["sh".into(), "a.sh".into()]);
+        assert_eq!(words, [OsString::from("sh"), start_dir.join("a.sh").into_os_string()]);
+    }
+}

@@ -1,0 +1,123 @@
+//! Starts the user's server before the program, and before each check.
+//!
+//! The hidden subcommand `with-server` starts the server, waits for it, and then runs the program or
+//! the check. All of them are thus descendants of one process, which the test traces and kills as it
+//! would a script of the user's.
+#![allow(clippy::disallowed_methods, reason = "the server's log is not part of a store")]
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use crate::lab::error::{TestError, TestResult};
+use crate::runtime::processes::shell_command;
+use crate::runtime::scratch::ScratchDir;
+use crate::runtime::waiting;
+
+/// The start of the message for a server that did not come up.
+pub(crate) const SERVER_DOWN: &str = "the server did not come up";
+
+/// The file for the server's standard output and standard error.
+const LOG_NAME: &str = "log";
+/// This file exists until `--ready` has succeeded.
+const STARTING_NAME: &str = "starting";
+
+/// A message quotes at most this many lines and bytes from the end of the log.
+const LOG_LINES_MAX: usize = 8;
+const LOG_SIZE_MAX: u64 = 4000;
+
+/// The pause between two runs of `--ready`.
+const READY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The shell commands of `--server` and `--ready`.
+#[derive(Clone, Debug)]
+pub(crate) struct ServerCommands {
+    pub(crate) start: String,
+    pub(crate) ready: String,
+}
+
+/// The test's side of a server.
+pub(super) struct TestServer {
+    commands: ServerCommands,
+    /// The absolute path of the directory with the log.
+    dir: PathBuf,
+    _scratch: ScratchDir,
+}
+
+impl TestServer {
+    pub(super) fn new(commands: ServerCommands) -> TestResult<TestServer> {
+        let scratch = ScratchDir::create("server")?;
+        let dir = std::path::absolute(&scratch.0).map_err(TestError::file("find", &scratch.0))?;
+        Ok(TestServer { commands, dir, _scratch: scratch })
+    }
+
+    /// Begins a new log, and returns the command that starts the server and then runs `words`.
+    /// `option` is `--` for a program, and `--shell` for a shell command.
+    pub(super) fn before(&self, option: &str, words: &[OsString]) -> TestResult<Command> {
+        for path in [LOG_NAME, STARTING_NAME].map(|name| self.dir.join(name)) {
+            File::create(&path).map_err(TestError::file("create", &path))?;
+        }
+        let this = std::env::current_exe().map_err(TestError::trying("find this program"))?;
+        let mut command = Command::new(this);
+        command.args([
+            "with-server",
+            "--server",
+            &self.commands.start,
+            "--ready",
+            &self.commands.ready,
+        ]);
+        command.arg("--dir").arg(&self.dir).arg(option).args(words);
+        Ok(command)
+    }
+
+    /// Returns a message with the end of the log, unless the server came up at its last start.
+    pub(super) fn failure(&self) -> Option<String> {
+        if !self.dir.join(STARTING_NAME).exists() {
+            return None;
+        }
+        let log = read_end(&self.dir.join(LOG_NAME)).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
+        Some(match &lines[lines.len().saturating_sub(LOG_LINES_MAX)..] {
+            [] => format!("{SERVER_DOWN} within --wait, and it printed nothing"),
+            last => format!("{SERVER_DOWN}; the end of its log:\n{}", last.join("\n")),
+        })
+    }
+}
+
+fn read_end(path: &Path) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(LOG_SIZE_MAX)))?;
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Does the work of `with-server`, and returns the status of `then`, or of the server if it has
+/// failed first. The test ends this process if the server never becomes ready.
+pub(crate) fn run_with_server(
+    commands: &ServerCommands,
+    dir: &Path,
+    mut then: Command,
+) -> io::Result<ExitStatus> {
+    let mut log = File::options().append(true).open(dir.join(LOG_NAME))?;
+    let mut server = shell_command(&commands.start)
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log.try_clone()?)
+        .spawn()?;
+    let mut ready = shell_command(&commands.ready);
+    ready.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    while !ready.status()?.success() {
+        // A server that puts itself in the background exits with 0.
+        if let Some(status) = server.try_wait()?.filter(|status| !status.success()) {
+            writeln!(log, "\n--server failed ({status})")?;
+            return Ok(status);
+        }
+        waiting::pause(READY_INTERVAL);
+    }
+    fs::remove_file(dir.join(STARTING_NAME))?;
+    then.status()
+}

@@ -1,0 +1,320 @@
+//! Writes a disk state into a real directory, and removes directory trees.
+//!
+//! Invariants:
+//!
+//! - No symbolic link is followed.
+//! - No existing file is opened for writing. A file is removed and created again, so a hard link
+//!   cannot carry a write to a file outside the directory.
+//! - No mount point is entered.
+//!
+//! No other process changes the directory meanwhile, because the supervisor ends every process that
+//! a command has started.
+#![allow(clippy::disallowed_methods, reason = "builds the files of another program")]
+
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, BufWriter, ErrorKind, Seek, SeekFrom, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use crate::lab::error::{TestError, TestResult};
+use crate::lab::power_loss::{Attributes, DiskEntry, DiskState, EntryKind, NodeId};
+use crate::runtime::inodes::set_times;
+use crate::vfs::sim::FileContent;
+
+/// A write changes a file's modification time unless that time is this close to the present. The
+/// second value is for a file system that keeps only whole seconds.
+const CLOCK_TICKS: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(2)];
+
+/// Where times are unreliable, a file up to this size is reused if its bytes are unchanged.
+const COMPARED_SIZE_MAX: u64 = 1 << 20;
+
+const PERMISSION_BITS: u32 = 0o7777;
+const OWNER_ACCESS: u32 = 0o700;
+
+/// The device and the inode number of a file or directory.
+pub(super) fn identity(metadata: &Metadata) -> (u64, u64) {
+    (metadata.dev(), metadata.ino())
+}
+
+pub(super) fn attributes(metadata: &Metadata) -> Attributes {
+    Attributes {
+        mode: metadata.mode() & PERMISSION_BITS,
+        owner: metadata.uid(),
+        group: metadata.gid(),
+        modified_ns: metadata
+            .mtime()
+            .saturating_mul(1_000_000_000)
+            .saturating_add(metadata.mtime_nsec()),
+    }
+}
+
+/// The metadata that shows whether an entry was replaced or a file was changed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Stamp {
+    Directory((u64, u64)),
+    Other { identity: (u64, u64), size: u64, mode: u32, link_count: u64, times: [i64; 4] },
+}
+
+impl Stamp {
+    pub(super) fn of(metadata: &Metadata) -> Stamp {
+        if metadata.is_dir() {
+            return Stamp::Directory(identity(metadata));
+        }
+        Stamp::Other {
+            identity: identity(metadata),
+            size: metadata.len(),
+            mode: metadata.mode(),
+            link_count: metadata.nlink(),
+            times: [
+                metadata.mtime(),
+                metadata.mtime_nsec(),
+                metadata.ctime(),
+                metadata.ctime_nsec(),
+            ],
+        }
+    }
+}
+
+/// Everything that must be equal for an entry of one state to serve in the next state.
+#[derive(PartialEq, Eq)]
+enum Version {
+    Directory(NodeId),
+    File { node: NodeId, hash: u64, attributes: Attributes, is_allocated: bool },
+}
+
+/// Builds one state after another in a directory, and reuses the entries that have not changed.
+pub(super) struct TreeWriter {
+    root: PathBuf,
+    /// Whether every write changes a file's timestamps. On tmpfs, a write through a mapping may not.
+    has_reliable_times: bool,
+    /// The entries of the previous state that can be reused, by their full paths.
+    written: HashMap<PathBuf, (Version, Stamp)>,
+}
+
+impl TreeWriter {
+    /// `root` must be an existing directory.
+    pub(super) fn new(root: PathBuf) -> TreeWriter {
+        TreeWriter { has_reliable_times: !is_on_tmpfs(&root), root, written: HashMap::new() }
+    }
+
+    /// Makes the directory hold exactly this state.
+    pub(super) fn write(&mut self, disk: &DiskState) -> TestResult {
+        let entries: Vec<(PathBuf, &DiskEntry)> =
+            disk.entries.iter().map(|entry| (self.root.join(&entry.path), entry)).collect();
+        let mut previous = std::mem::take(&mut self.written);
+        let still_wanted = |(path, entry): &(PathBuf, &DiskEntry)| {
+            let (old_version, stamp) = previous.remove(path)?;
+            let is_same = Some(old_version) == version(entry)
+                && (self.has_reliable_times || has_same_bytes(path, &stamp, entry));
+            is_same.then(|| (path.clone(), (entry.node, stamp)))
+        };
+        let wanted: HashMap<_, _> = entries.iter().filter_map(still_wanted).collect();
+        let mut kept = HashMap::new();
+        prune(&self.root, &wanted, &mut kept)?;
+
+        let mut first_names: HashMap<NodeId, &Path> =
+            kept.iter().map(|(path, node)| (*node, path.as_path())).collect();
+        for (path, entry) in entries.iter().filter(|(path, _)| !kept.contains_key(path)) {
+            let created = match (&entry.kind, first_names.get(&entry.node)) {
+                (EntryKind::Directory, _) => fs::create_dir(path),
+                (_, Some(first_name)) => fs::hard_link(first_name, path),
+                (EntryKind::File(content), None) => write_file(path, content, entry.is_allocated),
+                (EntryKind::Symlink(target), None) => symlink(target, path),
+            };
+            created.map_err(TestError::file("create", path))?;
+            first_names.entry(entry.node).or_insert(path.as_path());
+        }
+
+        // Children come first, because the permissions of a directory may deny access to them.
+        for (path, entry) in entries.into_iter().rev() {
+            let metadata = restore_attributes(&path, entry.attributes)?;
+            if let Some(version) =
+                version(entry).filter(|_| metadata.is_dir() || shows_next_write(&metadata))
+            {
+                self.written.insert(path, (version, Stamp::of(&metadata)));
+            }
+        }
+        restore_attributes(&self.root, disk.root).map(drop)
+    }
+}
+
+/// Returns `None` for a symbolic link, which is never reused.
+fn version(entry: &DiskEntry) -> Option<Version> {
+    let DiskEntry { node, attributes, is_allocated, .. } = *entry;
+    match &entry.kind {
+        EntryKind::File(content) => {
+            Some(Version::File { node, hash: content.hash(), attributes, is_allocated })
+        }
+        EntryKind::Directory => Some(Version::Directory(node)),
+        EntryKind::Symlink(_) => None,
+    }
+}
+
+/// Whether a write from now on would give the file another modification time.
+fn shows_next_write(file: &Metadata) -> bool {
+    let tick = CLOCK_TICKS[usize::from(file.ctime_nsec() == 0)];
+    let age = file.modified().map(|time| SystemTime::now().duration_since(time));
+    age.is_ok_and(|age| age.unwrap_or_else(|ahead| ahead.duration()) > tick)
+}
+
+/// Whether the entry is not a file, or is still the stamped file and has the right bytes.
+fn has_same_bytes(path: &Path, stamp: &Stamp, entry: &DiskEntry) -> bool {
+    let EntryKind::File(content) = &entry.kind else { return true };
+    // A larger file may be sparse, and is then written faster than it is read.
+    content.size() <= COMPARED_SIZE_MAX
+        && inspect(path).is_ok_and(|found| Stamp::of(&found) == *stamp)
+        && fs::read(path).is_ok_and(|bytes| bytes == content.to_vec())
+}
+
+/// Gives an entry these attributes, unless it has them, and returns its metadata.
+fn restore_attributes(path: &Path, wanted: Attributes) -> TestResult<Metadata> {
+    let metadata = inspect(path)?;
+    let found = attributes(&metadata);
+    if found == wanted {
+        return Ok(metadata);
+    }
+    let restore = || -> io::Result<()> {
+        // A new owner clears the set-user-ID bit, so the permissions come second.
+        let has_owner = (found.owner, found.group) == (wanted.owner, wanted.group);
+        if !has_owner {
+            lchown(path, Some(wanted.owner), Some(wanted.group))?;
+        }
+        if (!has_owner || found.mode != wanted.mode) && !metadata.is_symlink() {
+            fs::set_permissions(path, Permissions::from_mode(wanted.mode))?;
+        }
+        // Only the owner may set a time, and `--dir` itself can belong to another user.
+        set_times(path, wanted.modified_ns)
+            .or_else(|error| if metadata.is_dir() { Ok(()) } else { Err(error) })
+    };
+    restore().map_err(TestError::file("restore the attributes of", path))?;
+    inspect(path)
+}
+
+/// Removes everything below `dir`, except for the `wanted` entries that still have their stamps.
+/// Adds those entries to `kept`. A mount changes the stamp of its mount point.
+fn prune(
+    dir: &Path,
+    wanted: &HashMap<PathBuf, (NodeId, Stamp)>,
+    kept: &mut HashMap<PathBuf, NodeId>,
+) -> TestResult {
+    change_mode(dir, |mode| mode | OWNER_ACCESS)?;
+    for path in children(dir)? {
+        let metadata = inspect(&path)?;
+        match wanted.get(&path) {
+            Some((node, stamp)) if *stamp == Stamp::of(&metadata) => {
+                if metadata.is_dir() {
+                    prune(&path, wanted, kept)?;
+                }
+                kept.insert(path, *node);
+            }
+            _ => remove(&path)?,
+        }
+    }
+    Ok(())
+}
+
+/// Removes an entry with everything below it. Fails at a mount point.
+pub(super) fn remove(path: &Path) -> TestResult {
+    let failed = TestError::file("remove", path);
+    if !inspect(path)?.is_dir() {
+        return fs::remove_file(path).map_err(failed);
+    }
+    // Linux reports a mount point as busy before it tests whether the directory is empty. Unlike a
+    // comparison of devices, this also detects a bind mount.
+    match fs::remove_dir(path) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
+            change_mode(path, |mode| mode | OWNER_ACCESS)?;
+            children(path)?.iter().try_for_each(|child| remove(child))?;
+            fs::remove_dir(path).map_err(failed)
+        }
+        Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+            Err(TestError::file("remove the mount point", path)(error))
+        }
+        removed => removed.map_err(failed),
+    }
+}
+
+/// Calls `visit` for an entry and for everything below it, in the order of their names.
+pub(super) fn walk(path: &Path, visit: &mut dyn FnMut(&Path, &Metadata)) -> TestResult {
+    let metadata = inspect(path)?;
+    visit(path, &metadata);
+    if metadata.is_dir() {
+        for child in children(path)? {
+            walk(&child, visit)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the sorted paths of a directory's entries.
+pub(super) fn children(dir: &Path) -> TestResult<Vec<PathBuf>> {
+    let list = || -> io::Result<Vec<PathBuf>> {
+        fs::read_dir(dir)?.map(|entry| entry.map(|entry| entry.path())).collect()
+    };
+    let mut paths = list().map_err(TestError::file("list", dir))?;
+    paths.sort_unstable();
+    Ok(paths)
+}
+
+/// Returns the metadata of an entry, without following a symbolic link.
+pub(super) fn inspect(path: &Path) -> TestResult<Metadata> {
+    fs::symlink_metadata(path).map_err(TestError::file("inspect", path))
+}
+
+/// Like [`inspect`], but returns `None` if the entry does not exist.
+pub(super) fn find(path: &Path) -> TestResult<Option<Metadata>> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        found => found.map(Some).map_err(TestError::file("inspect", path)),
+    }
+}
+
+/// Creates a file with these bytes. Fails if the name exists.
+pub(super) fn create_file(path: &Path, bytes: &[u8]) -> TestResult<File> {
+    let create = || -> io::Result<File> {
+        let mut file = File::create_new(path)?;
+        file.write_all(bytes)?;
+        Ok(file)
+    };
+    create().map_err(TestError::file("create", path))
+}
+
+/// Changes the permissions of a directory, unless they are already right.
+fn change_mode(dir: &Path, change: impl FnOnce(u32) -> u32) -> TestResult {
+    let old_mode = inspect(dir)?.mode() & PERMISSION_BITS;
+    match change(old_mode) & PERMISSION_BITS {
+        mode if mode == old_mode => Ok(()),
+        mode => fs::set_permissions(dir, Permissions::from_mode(mode))
+            .map_err(TestError::file("change the permissions of", dir)),
+    }
+}
+
+/// Creates a file. Unless it must be allocated, each page of zeros becomes a hole.
+fn write_file(path: &Path, content: &FileContent, is_allocated: bool) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    if is_allocated {
+        return file.write_all(&content.to_vec());
+    }
+    let mut writer = BufWriter::with_capacity(256 << 10, &file);
+    let mut position = 0;
+    for (offset, bytes) in content.nonzero_pages() {
+        if offset != position {
+            writer.seek(SeekFrom::Start(offset))?;
+        }
+        writer.write_all(bytes)?;
+        position = offset + bytes.len() as u64;
+    }
+    writer.flush()?;
+    if position == content.size() { Ok(()) } else { file.set_len(content.size()) }
+}
+
+fn is_on_tmpfs(dir: &Path) -> bool {
+    let Ok(metadata) = fs::metadata(dir) else { return false };
+    let device = format!("{}:{}", libc::major(metadata.dev()), libc::minor(metadata.dev()));
+    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let is_match =
+        |line: &str| line.split(' ').nth(2) == Some(device.as_str()) && line.contains(" - tmpfs ");
+    String::from_utf8_lossy(&mounts).lines().any(is_match)
+}

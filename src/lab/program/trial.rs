@@ -1,0 +1,205 @@
+//! The steps that the tests of a power loss and of a full disk share: claim the directory, run the
+//! setup, and record the program.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Component, Path, PathBuf};
+use std::time::Duration;
+
+use super::CANNOT_TRACE;
+use super::commands::{CommandRunner, UserCommand};
+use super::contents::{ContentSource, DumpParser};
+use super::judge::Method;
+use super::kept_states::KeptStates;
+use super::recorder::{self, Disk, Recorded};
+use super::scripts::ScriptFinder;
+use super::server::ServerCommands;
+use super::workspace::Workspace;
+use crate::lab::error::{Interrupt, TestError, TestResult};
+use crate::lab::power_loss::DiskState;
+use crate::text::glob;
+
+/// The settings of a trial.
+pub(crate) struct TrialOptions<'a> {
+    /// The working directory, as the user named it.
+    pub(crate) dir: &'a Path,
+    pub(crate) setup: Option<&'a str>,
+    pub(crate) criterion: Criterion<'a>,
+    pub(crate) server: Option<ServerCommands>,
+    /// The time limit of a command, and of the wait for the program's next call.
+    pub(crate) wait: Duration,
+    /// The patterns of the files that are left out.
+    pub(crate) ignore: &'a [OsString],
+    /// The program and its arguments.
+    pub(crate) program: &'a [OsString],
+    pub(crate) interrupt: Interrupt,
+}
+
+/// How the user wants a state to be judged.
+#[derive(Clone, Copy)]
+pub(crate) enum Criterion<'a> {
+    Check(&'a str),
+    Dump(&'a str, DumpParser),
+    /// The path of a BeachDB store, relative to the directory.
+    Db(&'a Path),
+}
+
+/// A claimed directory in which the setup has run.
+pub(crate) struct Trial<'a> {
+    pub(crate) options: TrialOptions<'a>,
+    pub(super) runner: CommandRunner,
+    pub(super) workspace: Workspace,
+    pub(super) method: Method,
+    /// The directory in which `beach-crash` was started.
+    pub(super) start_dir: PathBuf,
+    kept: KeptStates,
+    /// The program and its arguments, with the path of its script.
+    words: Vec<OsString>,
+}
+
+impl<'a> Trial<'a> {
+    pub(crate) fn begin(options: TrialOptions<'a>) -> TestResult<Trial<'a>> {
+        let mut runner = CommandRunner::new(true, options.wait, options.interrupt)?;
+        if !runner.supervisor.is_tracing {
+            return Err(TestError::NoVerdict(CANNOT_TRACE.to_owned()));
+        }
+        let start_dir =
+            std::env::current_dir().map_err(TestError::trying("find the current directory"))?;
+        let workspace = Workspace::claim(options.dir, &start_dir)?;
+        let dir = workspace.path();
+        runner.dir = Some(dir.to_owned());
+        runner.variables.push(("BEACH_START_DIR", start_dir.clone().into()));
+        if let Criterion::Db(db) = options.criterion {
+            runner.variables.push(("BEACH_DB", store_path(db, dir)?.into()));
+        }
+        let kept = KeptStates::prepare(dir, options.dir, &start_dir)?;
+
+        let scripts = ScriptFinder { start_dir: &start_dir, dir };
+        if let Some(setup) = options.setup {
+            run_setup(&runner, &scripts, setup)?;
+        }
+        // The setup may have created a link on the way to the store, and scripts in the directory.
+        let method = match options.criterion {
+            Criterion::Check(text) => {
+                Method::Check(UserCommand::new("--check", &scripts.in_shell(text)))
+            }
+            Criterion::Dump(text, parser) => {
+                Method::Compare(ContentSource::dump(&scripts.in_shell(text), parser))
+            }
+            Criterion::Db(db) => Method::Compare(ContentSource::Store(store_path(db, dir)?)),
+        };
+        if let Some(ServerCommands { start, ready }) = &options.server {
+            runner.add_server(ServerCommands {
+                start: scripts.in_shell(start),
+                ready: scripts.in_shell(ready),
+            })?;
+        }
+        let words = scripts.in_words(options.program);
+        Ok(Trial { options, runner, workspace, method, start_dir, kept, words })
+    }
+
+    /// Runs the program on the present contents of the directory, with plenty of space.
+    pub(crate) fn record(&self) -> TestResult<Recorded> {
+        self.record_on(Disk::Unlimited)
+    }
+
+    pub(super) fn record_on(&self, disk: Disk) -> TestResult<Recorded> {
+        let command = self.runner.program(&self.words, 1)?;
+        let patterns = self.options.ignore;
+        recorder::record(
+            &self.runner,
+            command,
+            self.workspace.path(),
+            &|path| is_ignored(patterns, path),
+            disk,
+        )
+    }
+
+    /// Fails with [`TestError::NoVerdict`] unless the last run, which met no fault, has succeeded and
+    /// has changed a file.
+    pub(crate) fn expect_success(&self, run: &Recorded) -> TestResult {
+        let Recorded { record, status, errors, .. } = run;
+        let reason = if let Some(why) = self.runner.server_failure() {
+            indented(&why)
+        } else if run.has_hung {
+            let wait = self.options.wait.as_secs_f64();
+            format!(
+                "the program was killed because it changed no file and printed no line for {wait} s; if it needs longer, raise --wait{errors}"
+            )
+        } else if !status.success() {
+            format!("the program failed ({status}){errors}")
+        } else if record.calls.iter().all(|call| call.effect.sync_target().is_none()) {
+            let dir = self.options.dir.display();
+            format!(
+                "the program changed nothing in {dir}; it runs in that directory, and must write its files there"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(self.no_verdict(reason))
+    }
+
+    /// Returns the error for a check that did `what`, with this complaint, and so cannot be trusted.
+    pub(crate) fn faulty_check(&self, what: &str, complaint: &str) -> TestError {
+        self.no_verdict(format!("the check {what}: {}", indented(complaint)))
+    }
+
+    /// Saves the failing state of a cause, and returns the path to show to the user.
+    pub(crate) fn keep(
+        &mut self,
+        number: usize,
+        disk: &DiskState,
+        printed: &[u8],
+    ) -> TestResult<PathBuf> {
+        self.kept.keep(number, disk, printed)
+    }
+
+    fn no_verdict(&self, reason: String) -> TestError {
+        let advice =
+            ScriptFinder { start_dir: &self.start_dir, dir: self.workspace.path() }.advice(&reason);
+        TestError::NoVerdict(reason + &advice)
+    }
+}
+
+/// Returns the absolute path of `--db`, which must lie inside `dir`.
+fn store_path(db: &Path, dir: &Path) -> TestResult<PathBuf> {
+    let path: PathBuf = dir.join(db).components().collect();
+    let existing = path.ancestors().find_map(|part| part.canonicalize().ok());
+    if path.components().any(|part| part == Component::ParentDir)
+        || !existing.is_some_and(|existing| existing.starts_with(dir))
+    {
+        return Err(TestError::Usage(format!(
+            "--db {} must lie inside --dir; give a path relative to that directory",
+            db.display()
+        )));
+    }
+    Ok(path)
+}
+
+fn run_setup(runner: &CommandRunner, scripts: &ScriptFinder<'_>, text: &str) -> TestResult {
+    let dir = scripts.dir;
+    let reason = match runner
+        .complaint(&UserCommand::new("--setup", &scripts.in_shell(text)), &[])?
+    {
+        Some(complaint) => {
+            format!("--setup failed: {}{}", indented(&complaint), scripts.advice(&complaint))
+        }
+        None if dir.is_dir() && dir.canonicalize().is_ok_and(|found| found == dir) => return Ok(()),
+        None => "--setup removed the directory that --dir names".to_owned(),
+    };
+    Err(TestError::NoVerdict(reason))
+}
+
+/// Whether a pattern matches the path or the name of this entry, or of a directory above it.
+fn is_ignored(patterns: &[OsString], path: &Path) -> bool {
+    let matches = |text: &OsStr| {
+        patterns.iter().any(|it| glob::matches(it.as_encoded_bytes(), text.as_encoded_bytes()))
+    };
+    path.ancestors().any(|entry| {
+        entry.file_name().is_some_and(|name| matches(name) || matches(entry.as_os_str()))
+    })
+}
+
+/// Indents the continuation lines of a text, as an error message requires.
+fn indented(text: &str) -> String {
+    text.trim().replace('\n', "\n  ")
+}

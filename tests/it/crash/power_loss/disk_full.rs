@@ -1,0 +1,160 @@
+//! `beach-crash disk-full` with programs that show the mistakes of real ones.
+
+use serde_json::Value;
+
+use super::{SCRIPTS, Trial, can_trace, can_trace_python, python};
+use crate::inspect::schema::assert_valid;
+use crate::support::skips::{Need, has};
+
+const SETUP: &str = "seq 1000 > settings";
+
+/// Accepts the old settings after a failure, and the new settings in any case.
+const CHECK: &str = r#"seq 2000 | cmp -s - settings && exit 0
+[ "$BEACH_STATUS" != 0 ] && seq 1000 | cmp -s - settings || { echo "settings is damaged"; exit 1; }"#;
+
+/// Returns a Python program that runs `write` for the descriptor `file` and the bytes `data`, and then
+/// renames the file.
+fn replacing(write: &str) -> String {
+    python(&format!(
+        "import os
+data = b''.join(b'%d\\n' % n for n in range(1, 2001))
+file = os.open('settings.tmp', os.O_WRONLY | os.O_CREAT)
+{write}
+os.fsync(file)
+os.rename('settings.tmp', 'settings')"
+    ))
+}
+
+impl Trial {
+    /// Tests the scripts on a full disk, and returns the objects of the JSON report.
+    #[track_caller]
+    fn on_full_disk(&self, options: &str, code: i32) -> Vec<Value> {
+        let (out, _) = self.run(&format!("beach-crash disk-full --json {options} {SCRIPTS}"), code);
+        assert_valid("crash-disk-full", &out);
+        self.assert_cleaned_up();
+        out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    }
+}
+
+#[test]
+fn an_ignored_short_write_is_reported_with_its_call_and_the_next_one() {
+    if !can_trace_python() {
+        return;
+    }
+    let trial = Trial::new(SETUP, &replacing("os.write(file, data)"), CHECK);
+    let (out, err) = trial.run(&format!("beach-crash disk-full {SCRIPTS}"), 7);
+    let expected = [
+        "1. A full disk destroys data.",
+        "      2  write settings.tmp    only 4,096 of 8,893 bytes fit",
+        "      4  rename settings.tmp -> settings",
+        "   Your program exited with 0. Your check said: settings is damaged",
+        "   Fix: call 2 wrote fewer bytes than it was given; write the rest, or fail.",
+        "   The state is kept in scratch.failed/1.",
+        "",
+        "2 calls needed space in scratch; ran the program 3 times on a full disk\n",
+    ];
+    assert_eq!(out, expected.join("\n"));
+    assert_eq!(err, "error: 1 failure on a full disk\n");
+    assert_eq!(trial.read("scratch.failed/1/settings").len(), 4096);
+}
+
+/// Each way of writing must be shortened, and must get its arguments back: a loop that writes the rest
+/// then fails cleanly.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn every_kind_of_write_is_shortened() {
+    if !can_trace_python() {
+        return;
+    }
+    let source = "source = os.memfd_create('source'); os.write(source, data)";
+    for write in [
+        "os.pwrite(file, data[done:], done)",
+        "os.writev(file, [data[done:done + 100], data[done + 100:]])",
+        "os.sendfile(file, source, done, 1 << 30)",
+    ] {
+        let trial = |program: String| {
+            Trial::new(SETUP, &replacing(&format!("{source}; done = 0\n{program}")), CHECK)
+        };
+        assert_eq!(trial(write.to_owned()).on_full_disk("", 7)[0]["fitted"], 4096, "{write}");
+        let report = trial(format!("while done < len(data): done += {write}")).on_full_disk("", 0);
+        assert!(report[0]["runs"] == 4 && report[0]["search_complete"] == true, "{report:?}");
+    }
+}
+
+#[test]
+fn a_rewrite_in_place_and_an_ignored_error_get_their_own_advice() {
+    if !can_trace() {
+        return;
+    }
+    for (program, fix) in [
+        ("seq 2000 > settings", "call 1 gave up the old contents of settings"),
+        ("seq 2000 > new || true; mv new settings", "failed, but the program went on"),
+    ] {
+        let report = Trial::new(SETUP, program, CHECK).on_full_disk("", 7);
+        assert!(report[0]["fix"].as_str().is_some_and(|it| it.contains(fix)), "{report:?}");
+    }
+    Trial::new(SETUP, "seq 2000 > new; mv new settings", CHECK).on_full_disk("", 0);
+}
+
+/// Recovery stops at the first incomplete line, so it loses every record that follows one.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn an_append_after_a_failed_one_is_found_when_the_space_comes_back() {
+    if !can_trace() {
+        return;
+    }
+    let program = "for n in 1 2 3; do printf '%03000d\\n' $n | dd of=log bs=8k oflag=append conv=notrunc && echo saved; done; true";
+    let check = r#"[ "$(awk 'length != 3000 { exit } { print }' log | wc -l)" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
+    let report = Trial::new(": > log", program, check).on_full_disk("", 7);
+    assert!(report[0]["temporary"] == true && report[0]["fitted"] == 1095, "{report:?}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_program_that_retries_for_ever_hangs() {
+    if !can_trace() {
+        return;
+    }
+    let program = "until seq 2000 > new; do sleep 0.05; done; mv new settings";
+    assert_eq!(Trial::new(SETUP, program, CHECK).on_full_disk("--wait 2", 7)[0]["kind"], "hang");
+}
+
+#[test]
+fn a_write_needs_no_space_inside_an_existing_block_and_the_report_says_so() {
+    if !can_trace() {
+        return;
+    }
+    let line = format!("beach-crash disk-full {SCRIPTS}");
+    let (_, err) = Trial::new("echo 1 > log", "echo 2 >> log", "true").run(&line, 4);
+    assert!(err.contains("the program needed no new space"), "{err}");
+    let (_, err) = Trial::new("echo 1 > log", "echo 2 >> log; mkdir x", "true").run(&line, 0);
+    assert!(err.contains("log grew only within its last block"), "{err}");
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn sqlite_passes() {
+    if !can_trace() || !has(Need::Sqlite, "sqlite3 --version") {
+        return;
+    }
+    let program = "sqlite3 shop.db 'insert into orders values (randomblob(20000))'; echo saved";
+    let check = r#"set -- $(sqlite3 shop.db 'pragma integrity_check; select count(*) from orders')
+        [ "$1" = ok ] && [ "$2" -ge "$(wc -l < "$BEACH_PRINTED")" ]"#;
+    Trial::new("sqlite3 shop.db 'create table orders (n)'", program, check)
+        .on_full_disk("--require-complete", 0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn beach_put_load_compact_and_backup_pass() {
+    if !can_trace() {
+        return;
+    }
+    let program = r#"value=$(printf %070000d 3)
+        echo '{"op":"put","key":"a","value":"'$value'"}'; beach put a $value; echo ok
+        echo '{"op":"put","key":"c","value":"'$value'"}'; printf 'c\t%s\n' $value | beach load >&2; echo ok
+        beach compact >&2
+        beach backup backups >&2"#;
+    let line = "beach-crash disk-full --dir scratch --setup 'sh setup.sh' --db shop -- sh run.sh";
+    Trial::new("beach put a 1; beach flush; beach put b 2", program, "").run(line, 0);
+}
