@@ -121,7 +121,7 @@ fn existing_log<T>(log: Result<T>, dir: &Path, options: &NodeOptions) -> Result<
     match log {
         Err(Error::NoStore { .. }) if options.start == NodeStart::Again => {
             Err(invalid_argument(format!(
-                "{} does not belong to a cluster yet; start a cluster with --bootstrap, or join one with --join",
+                "{} does not belong to a cluster yet; join one with --join, or create a new one with --bootstrap",
                 dir.display()
             )))
         }
@@ -140,7 +140,7 @@ fn check_start_options(
 ) -> Result<()> {
     let has_joined = known.is_some_and(|it| !it.cluster.is_empty());
     match known {
-        Some(known) if options.number.is_some_and(|it| it != known.node) => {
+        Some(known) if has_joined && options.number.is_some_and(|it| it != known.node) => {
             Err(invalid_argument(format!(
                 "--node does not match: {} is node {} of its cluster",
                 dir.display(),
@@ -154,7 +154,7 @@ fn check_start_options(
                 known.node
             )))
         }
-        None if options.number.is_none_or(|it| it == 0) => {
+        _ if options.number.map_or(known.is_none(), |number| number == 0) => {
             Err(invalid_argument("a server needs a number in its cluster: give --node, 1 or more"))
         }
         _ if has_joined => Ok(()),
@@ -200,7 +200,10 @@ pub(super) fn open_raft_log(
     remove(&incoming_dir(dir))?;
     let mut log = log.map_or_else(|| open(true), Ok)?;
     let random = ThreadRuntime::default();
-    let mut me = known.unwrap_or_else(|| NodeIdentity {
+    // A server that has not joined yet may try again under another number.
+    let keeps_identity =
+        |known: &NodeIdentity| options.number.is_none_or(|number| number == known.node);
+    let mut me = known.filter(keeps_identity).unwrap_or_else(|| NodeIdentity {
         cluster: String::new(),
         node: options.number.unwrap_or_default(),
         life: random.random_u64(),
@@ -223,7 +226,15 @@ pub(super) fn open_raft_log(
     let own = ClusterNode { address: address.to_owned(), life: me.life };
     if let NodeStart::Join(other) = &options.start {
         log.set_owner(&me).map_err(failed)?;
-        me.cluster = runtime.block_on(join(me.node, other, transport, own))?;
+        me.cluster = match runtime.block_on(join(me.node, other, transport, own))? {
+            Ok(cluster) => cluster,
+            Err(refusal) => {
+                // Without its Raft log, the store is free for any other use again.
+                drop(log);
+                retire(&log_path)?;
+                return Err(invalid_argument(refusal));
+            }
+        };
     } else {
         me.cluster = format!("{:016x}", random.random_u64());
         // Treat the store's existing contents as the first log entry.
@@ -254,19 +265,19 @@ async fn check_same_cluster(
 }
 
 /// Sends join requests until one is accepted or `JOIN_MAX` has passed, and returns the cluster's
-/// id.
+/// id, or else its reason for a refusal. After an error, a request may still have been accepted.
 async fn join(
     number: u64,
     other: &str,
     transport: &Arc<PeerTransport>,
     own: ClusterNode,
-) -> Result<String> {
+) -> Result<Result<String, String>> {
     let (mut address, mut last_logged, began) = (other.to_owned(), String::new(), Instant::now());
     let handshake = transport.handshake("", number, None, ConnectionPurpose::Join(own));
     loop {
         let why = match PeerConnection::connect(&address, transport, &handshake).await {
-            Ok(Ok((_, cluster))) => return Ok(cluster),
-            Ok(Err(PeerRejection::Refused(why))) => return Err(invalid_argument(why)),
+            Ok(Ok((_, cluster))) => return Ok(Ok(cluster)),
+            Ok(Err(PeerRejection::Refused(why))) => return Ok(Err(why)),
             Ok(Err(PeerRejection::Elsewhere(leader))) => {
                 address = leader.unwrap_or_else(|| other.to_owned());
                 "the cluster has no leader".to_owned()

@@ -3,8 +3,7 @@
 //!
 //! Raft's own state is not enough. A follower names its last leader until another is elected, a
 //! leader keeps its role without a majority, and a removed server never receives the commit of its
-//! removal. Every server therefore probes its peers. The results are only reported, and never
-//! affect what Raft commits.
+//! removal. Every server therefore probes its peers. The results never affect what Raft commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,8 +15,10 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::clock::PeerClock;
+use super::fitness::Impairment;
 use super::io_error;
-use super::members::{Metrics, REMOVED, since_last_contact};
+use super::members::{Metrics, REMOVED, index, since_last_contact};
 use super::shared::{ClusterEvent, NodeShared};
 use super::status::{MemberHealth, VERSION};
 use super::timing::Timing;
@@ -39,6 +40,12 @@ pub(super) struct PeerReport {
     has_read_index: bool,
     /// The health of each member. Only the leader reports it.
     pub(super) health: BTreeMap<u64, MemberHealth>,
+    /// The reasons why the sender should not lead.
+    pub(super) impairments: BTreeSet<Impairment>,
+    /// The last entry that is durable in the sender's store. An older server reports none, as 0.
+    durable: u64,
+    /// The time of the sender's system clock, in milliseconds since 1970.
+    now_ms: Option<u64>,
 }
 
 /// The results of probing one peer.
@@ -52,6 +59,10 @@ struct PeerState {
     report: Option<PeerReport>,
     /// Whether the server log last described the peer as unreachable.
     is_logged_unreachable: bool,
+    /// The peer's clock at its latest report.
+    clock: Option<PeerClock>,
+    /// Whether the server log last described that clock as different from this server's.
+    is_logged_skewed: bool,
 }
 
 /// One server's observations of its peers and its leader.
@@ -67,6 +78,8 @@ pub(super) struct Observations {
     leaderless_since: Option<Instant>,
     /// How many times a different server has become the leader.
     pub(super) leader_changes: u64,
+    /// The reasons why this server should not lead.
+    pub(super) impairments: BTreeSet<Impairment>,
 }
 
 impl Observations {
@@ -78,6 +91,7 @@ impl Observations {
             last_leader: None,
             leaderless_since: Some(Instant::now()),
             leader_changes: 0,
+            impairments: BTreeSet::new(),
         }
     }
 
@@ -98,6 +112,46 @@ impl Observations {
 
     pub(super) fn report_of(&self, node: u64) -> Option<&PeerReport> {
         self.peers.get(&node)?.report.as_ref()
+    }
+
+    /// Whether a peer has reported no reason not to lead.
+    pub(super) fn is_fit(&self, node: u64) -> bool {
+        self.report_of(node).is_none_or(|report| report.impairments.is_empty())
+    }
+
+    /// Returns an impairment of a peer, provided that this server has none.
+    pub(super) fn worse_than_this_server(&self, node: u64) -> Option<Impairment> {
+        self.report_of(node)?.impairments.first().copied().filter(|_| self.impairments.is_empty())
+    }
+
+    pub(super) fn clock_of(&self, node: u64) -> Option<PeerClock> {
+        self.peers.get(&node)?.clock
+    }
+
+    /// Returns the last entry that is known to be durable in the stores of all other members.
+    pub(super) fn durable_elsewhere(&self, metrics: &Metrics) -> u64 {
+        let others = metrics.membership_config.nodes().filter(|(node, _)| **node != metrics.id);
+        let durable =
+            others.map(|(node, _)| self.report_of(*node).map_or(0, |report| report.durable));
+        durable.min().unwrap_or(u64::MAX)
+    }
+
+    /// Logs the peers whose clocks have begun or ceased to differ from this server's origin.
+    pub(super) fn log_skew(&mut self, origin_ms: i64) {
+        for (&node, peer) in &mut self.peers {
+            let Some(clock) = peer.clock else { continue };
+            let ahead_ms = clock.origin_ms.saturating_sub(origin_ms);
+            let is_skewed = clock.disagrees_with(origin_ms);
+            match (std::mem::replace(&mut peer.is_logged_skewed, is_skewed), is_skewed) {
+                (false, true) => {
+                    tracing::warn!(node, ahead_ms, "a member's clock differs from this server's")
+                }
+                (true, false) => {
+                    tracing::info!(node, "a member's clock agrees with this server's again")
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Whether a peer is known to be too old for [`PeerRequest::ReadIndex`].
@@ -199,6 +253,9 @@ impl NodeShared {
             has_lost_quorum,
             has_read_index: true,
             health: members.map(|member| (member.node, member.health)).collect(),
+            impairments: self.observations.lock().impairments.clone(),
+            durable: index(metrics.snapshot.as_ref()),
+            now_ms: Some(self.clock.system_ms()),
         })
     }
 
@@ -236,6 +293,8 @@ impl NodeShared {
                     failed_at: None,
                     report: None,
                     is_logged_unreachable: false,
+                    clock: None,
+                    is_logged_skewed: false,
                 };
                 observations.peers.insert(node, state);
                 tokio::spawn(Arc::clone(self).probe_repeatedly(node))
@@ -247,6 +306,7 @@ impl NodeShared {
     async fn probe_repeatedly(self: Arc<Self>, node: u64) {
         let (timing, mut connection) = (self.transport.timing, None);
         loop {
+            let sent_ms = self.clock.monotonic_ms();
             let answer = timeout(timing.failure(), self.probe(node, &mut connection)).await;
             if let Ok(Ok(Some(report))) = &answer
                 && report.removed.contains(&self.me.node)
@@ -255,7 +315,14 @@ impl NodeShared {
             }
             if let Some(peer) = self.observations.lock().peers.get_mut(&node) {
                 match answer {
-                    Ok(Ok(report)) => (peer.answered_at, peer.report) = (Instant::now(), report),
+                    Ok(Ok(report)) => {
+                        let now_ms = report.as_ref().and_then(|report| report.now_ms);
+                        peer.clock = now_ms.map(|now_ms| {
+                            PeerClock::measure(now_ms, sent_ms, self.clock.monotonic_ms())
+                        });
+                        peer.answered_at = Instant::now();
+                        peer.report = report;
+                    }
                     _ => peer.failed_at = Some(Instant::now()),
                 }
             }

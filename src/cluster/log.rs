@@ -78,6 +78,8 @@ struct SharedLog {
     write_done: Notify,
     /// How many writes were submitted.
     submitted: AtomicU64,
+    /// How many writes have finished, failed or not.
+    finished: AtomicU64,
     last_write: Mutex<LastWrite>,
     /// The index of the last entry that the state machine has applied.
     applied: Arc<AtomicU64>,
@@ -205,6 +207,25 @@ impl RaftLog {
         self.db.approximate_size(key(index)..=key(u64::MAX)).map_err(io_error)
     }
 
+    /// The size of the log's SSTables and WALs, including purged entries that still take space.
+    pub(super) fn disk_size(&self) -> u64 {
+        let stats = self.db.stats();
+        stats.levels.iter().map(|level| level.bytes).sum::<u64>()
+            + stats.logs.map_or(0, |(_, size)| size)
+    }
+
+    /// Frees the disk space of the purged entries before an index. This blocks until it is done.
+    pub(super) fn free_before(&self, index: u64) -> Result<()> {
+        self.db.flush()?;
+        self.db.compact(key(0)..key(index))
+    }
+
+    /// Returns the position of the oldest write that has not finished, if there is one.
+    pub(super) fn oldest_waiting_write(&self) -> Option<u64> {
+        let finished = self.shared.finished.load(Ordering::Relaxed);
+        (self.shared.submitted.load(Ordering::Relaxed) > finished).then_some(finished)
+    }
+
     /// Queues a write behind all earlier ones, and passes its result to `done`.
     fn submit(
         &self,
@@ -226,6 +247,7 @@ impl RaftLog {
         };
         let shared = Arc::clone(&self.shared);
         let on_complete = move |written: Result<()>| {
+            shared.finished.fetch_add(1, Ordering::Relaxed);
             shared.ends.lock().has_failed |= written.is_err();
             done(written.map_err(io_error));
             shared.write_done.notify_waiters();

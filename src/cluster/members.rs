@@ -18,7 +18,7 @@ use super::state_machine::StoreSnapshot;
 use super::timing::Timing;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
 
-/// How often to check which learners have caught up, and whether the Raft log needs to be purged.
+/// How often to check which learners have caught up.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A server that is at most this many entries behind has caught up.
@@ -55,7 +55,7 @@ pub(super) fn since_last_contact(metrics: &Metrics, node: u64) -> Option<Duratio
     metrics.heartbeat.as_ref()?.get(&node)?.as_ref().map(|contact| contact.elapsed())
 }
 
-/// The best voter to hand leadership to, if one is reachable.
+/// The best voter to hand leadership to, if one is reachable. A fit voter is always better.
 fn transfer_target(metrics: &Metrics, observations: &Observations, timing: Timing) -> Option<u64> {
     let others = metrics.membership_config.voter_ids().filter(|it| *it != metrics.id);
     let reachable = others.filter(|it| {
@@ -63,7 +63,7 @@ fn transfer_target(metrics: &Metrics, observations: &Observations, timing: Timin
             && !observations.is_unreachable(metrics, *it)
     });
     let matched = |node: &u64| metrics.replication.as_ref().and_then(|all| all.get(node).copied());
-    reachable.max_by_key(|node| matched(node).flatten())
+    reachable.max_by_key(|node| (observations.is_fit(*node), matched(node).flatten()))
 }
 
 fn error_text(error: impl fmt::Display) -> String {
@@ -179,6 +179,13 @@ impl NodeShared {
                 return Err(format!("node {node} is not a voter yet"));
             }
             MemberChange::Transfer(_) => {
+                let impairment = self.observations.lock().worse_than_this_server(node);
+                if let Some(impairment) = impairment {
+                    return Err(format!(
+                        "node {node} is unfit to lead: {}",
+                        impairment.description()
+                    ));
+                }
                 // A failed transfer deposes the leader, so check that the target responds now.
                 if !is_reachable(&&node) || !self.accepts_connections(node, &members[&node]).await {
                     return Err(format!("node {node} cannot be reached"));
@@ -200,19 +207,27 @@ impl NodeShared {
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub(super) async fn transfer_leadership(&self) {
+        self.transfer_if(|_| true).await;
+    }
+
+    /// Like [`NodeShared::transfer_leadership`], but keeps leading unless that voter is fit.
+    pub(super) async fn step_aside(&self) {
+        self.transfer_if(|node| self.observations.lock().is_fit(node)).await;
+    }
+
+    async fn transfer_if(&self, is_acceptable: impl Fn(u64) -> bool) {
         let (Ok(raft), Some(metrics)) = (self.raft(), self.metrics()) else { return };
         let timing = self.transport.timing;
         let target = transfer_target(&metrics, &self.observations.lock(), timing);
-        if let Some(heir) = target.filter(|_| self.term() > 0) {
+        if let Some(heir) = target.filter(|target| self.term() > 0 && is_acceptable(*target)) {
             // If the transfer fails, the other servers notice that this leader is gone.
             let _ = transfer_leadership_to(raft, heir, timing).await;
         }
     }
 
-    /// Periodic maintenance: promotes learners that have caught up, trims the Raft log, and
-    /// announces this server's address if it has changed.
-    pub(super) async fn maintain_membership(self: Arc<Self>, log_size: u64) {
-        let Ok(raft) = self.raft() else { return };
+    /// Periodic maintenance: promotes learners that have caught up, and announces this server's
+    /// address if it has changed.
+    pub(super) async fn maintain_membership(self: Arc<Self>) {
         loop {
             sleep(MAINTENANCE_INTERVAL).await;
             let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) else {
@@ -246,18 +261,6 @@ impl NodeShared {
             } else if let Some(own_node) = own_node {
                 self.announce_address(own_node).await;
             }
-            let first = index(metrics.purged.as_ref()) + 1;
-            let size = self.log.size_from(first).unwrap_or(0);
-            if size > log_size {
-                // A server that is receiving a snapshot needs the entries after it. Keep them, up
-                // to a limit.
-                let kept =
-                    self.first_pinned_index().filter(|_| size < 4 * log_size).unwrap_or(u64::MAX);
-                // Taking a snapshot syncs the store. Only entries that are durable in the store are
-                // purged.
-                let _ = raft.trigger().snapshot().await;
-                let _ = raft.trigger().purge_log((first + (last - first) / 2).min(kept)).await;
-            }
         }
     }
 
@@ -265,11 +268,6 @@ impl NodeShared {
     pub(super) fn pin_log_from(&self, index: u64) -> LogPin<'_> {
         self.log_pins.lock().push(index);
         LogPin { node: self, index }
-    }
-
-    /// Returns the index of the first entry that another server still needs.
-    fn first_pinned_index(&self) -> Option<u64> {
-        self.log_pins.lock().iter().min().copied()
     }
 
     /// Returns this server's current address, if the membership has an outdated address for it.

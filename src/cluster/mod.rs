@@ -12,12 +12,15 @@
 
 mod bootstrap;
 mod catch_up;
+mod clock;
 mod entry;
+mod fitness;
 mod forward;
 mod health;
 mod log;
 mod members;
 mod node;
+mod purge;
 mod rpc_client;
 mod rpc_server;
 mod shared;
@@ -34,6 +37,7 @@ mod transport;
 pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub(crate) use catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
+pub(crate) use fitness::{Impairment, is_nearly_full};
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub(crate) use log::NODE as RAFT_LOG_KEY;
 pub use log::{RaftLog, is_raft_log};

@@ -21,7 +21,9 @@ use tokio::time::timeout;
 
 use super::bootstrap::{NodeOptions, incoming_dir, open_raft_log};
 use super::catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
+use super::clock::ClusterClock;
 use super::entry::{Proposal, ProposalEnd, RaftTypes};
+use super::fitness::Impairment;
 use super::health::Observations;
 use super::members::MemberChange;
 use super::rpc_client::Peers;
@@ -32,12 +34,10 @@ use super::status::{ClusterStatus, DetailedStatus};
 use super::timing::{ELECTION_TIMEOUT, Timing, check_election_timeout};
 use super::transport::PeerTransport;
 use super::{forward, invalid_argument, io_error};
-use crate::runtime::Runtime as _;
 use crate::runtime::limits::processors;
-use crate::runtime::threads::ThreadRuntime;
 use crate::{Db, Error, Result};
 
-/// How long to wait for a commit.
+/// How long to wait for a commit, or for the confirmation of a read.
 const COMMIT_MAX: Duration = Duration::from_secs(5);
 
 /// How long a backup or a new consumer of the change feed waits for this server to catch up.
@@ -57,7 +57,6 @@ pub enum CommitFailure {
 pub struct Replica {
     shared: Arc<NodeShared>,
     runtime: Option<Runtime>,
-    clock: ThreadRuntime,
     /// The largest offset seen so far between the replicated store's time and the monotonic clock,
     /// in milliseconds. It keeps `now_ms` from going backwards.
     behind_ms: AtomicU64,
@@ -173,6 +172,7 @@ impl Replica {
             log_pins: Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),
             observations: Mutex::new(Observations::new(timing)),
+            clock: ClusterClock::new(),
             proposals_failed: AtomicU64::new(0),
             on_event,
         });
@@ -181,9 +181,10 @@ impl Replica {
         runtime.spawn(accept_peers(Arc::clone(&shared), listener));
         runtime.spawn(Arc::clone(&shared).track_leader());
         runtime.spawn(Arc::clone(&shared).monitor_health());
-        runtime.spawn(Arc::clone(&shared).maintain_membership(options.log_size));
-        let clock = ThreadRuntime::default();
-        Ok(Replica { shared, runtime: Some(runtime), clock, behind_ms: AtomicU64::new(0) })
+        runtime.spawn(Arc::clone(&shared).maintain_membership());
+        runtime.spawn(Arc::clone(&shared).monitor_fitness());
+        runtime.spawn(Arc::clone(&shared).purge_log(options.log_size));
+        Ok(Replica { shared, runtime: Some(runtime), behind_ms: AtomicU64::new(0) })
     }
 
     /// Returns the term in which this server is the leader. Returns 0 if it is not the leader, or
@@ -207,6 +208,16 @@ impl Replica {
     /// Whether this server has had no leader for longer than a failover takes.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.shared.observations.lock().is_cut_off()
+    }
+
+    /// Returns the reasons why this server should not lead.
+    pub(crate) fn impairments(&self) -> Vec<Impairment> {
+        self.shared.observations.lock().impairments.iter().copied().collect()
+    }
+
+    /// Makes this server unfit to lead, if an error of its store reports corruption.
+    pub(crate) fn note_error(&self, error: &Error) {
+        self.shared.note_error(error);
     }
 
     /// Waits up to `limit` until this server has applied every write that the cluster has
@@ -233,17 +244,17 @@ impl Replica {
     /// decreases, even when the leader changes.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        let ticks_ms = self.clock.monotonic_us() / 1000;
+        let ticks_ms = self.shared.clock.monotonic_ms();
         let behind_ms = self.shared.db.now_ms().saturating_sub(ticks_ms);
         let behind_ms = self.behind_ms.fetch_max(behind_ms, Ordering::AcqRel).max(behind_ms);
-        self.clock.now_ms().max(behind_ms + ticks_ms)
+        self.shared.clock.now_ms().max(behind_ms + ticks_ms)
     }
 
-    /// Returns how many milliseconds [`Replica::now_ms`] is ahead of this server's system clock.
-    /// That happens when another server's clock was ahead.
+    /// Returns how many milliseconds [`Replica::now_ms`] is ahead of this server's system clock,
+    /// or of the majority's if that overrules it. That happens when another server's clock was ahead.
     #[must_use]
     pub fn ahead_ms(&self) -> u64 {
-        self.now_ms().saturating_sub(self.clock.now_ms())
+        self.now_ms().saturating_sub(self.shared.clock.now_ms())
     }
 
     /// Commits a proposal that was evaluated in `term`, and then calls `done` with the entry's
@@ -268,7 +279,17 @@ impl Replica {
                     }
                     end.map(Some)
                 }
-                None => confirm_read(raft, term).await.map(|()| None),
+                None => {
+                    // Raft answers nothing while it waits for the fsync of a vote.
+                    let limit = shared.transport.timing.scaled(COMMIT_MAX);
+                    let late = |_| {
+                        Err(not_written("timed out waiting for the cluster to confirm the read"))
+                    };
+                    timeout(limit, confirm_read(raft, term))
+                        .await
+                        .unwrap_or_else(late)
+                        .map(|()| None)
+                }
             }
         };
         self.runtime().spawn(async move { done(commit.await) });
@@ -305,11 +326,11 @@ impl Replica {
         self.runtime().block_on(self.shared.transfer_leadership());
     }
 
-    /// Starts a leadership transfer without waiting for it. Used when this server cannot write,
-    /// since another server may be able to.
+    /// Starts a leadership transfer to a fit voter, without waiting for it. Used when this server
+    /// cannot write, since another server may be able to.
     pub fn step_aside(&self) {
         let shared = Arc::clone(&self.shared);
-        self.runtime().spawn(async move { shared.transfer_leadership().await });
+        self.runtime().spawn(async move { shared.step_aside().await });
     }
 
     /// Starts or ends a simulated network partition between this server and its peers.
@@ -362,7 +383,7 @@ async fn commit(
         Ok(end) => end,
         Err(_) => {
             // If this server's own disk is the bottleneck, another server is a better leader.
-            shared.transfer_leadership().await;
+            shared.step_aside().await;
             Err(CommitFailure::Unknown(
                 "timed out waiting for the cluster to commit the write".to_owned(),
             ))
@@ -427,12 +448,15 @@ pub(super) fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Confi
         heartbeat_interval: timing.heartbeat().as_millis() as u64,
         election_timeout_min: election_ms,
         election_timeout_max: 2 * election_ms,
-        // `NodeShared::maintain_membership` purges the log, based on its size.
+        // `NodeShared::purge_log` purges the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
         backoff: "50ms".parse().map_err(io_error)?,
         enable_pre_vote: Some(true),
+        // A leader without a majority pauses its heartbeats. The followers that it still reaches
+        // would otherwise refuse to vote for another. This is the shortest pause that Raft allows.
+        quorum_loss_probe_interval: Some(4 * election_ms),
         // Require a new election after a restart. A power loss may undo applied entries, and a
         // leader that simply resumed would not detect that.
         enable_leader_restore: Some(false),

@@ -142,7 +142,8 @@ impl PeerClient {
                 while chunk.size_bytes() < CHUNK_SIZE
                     && let Some(pair) = pairs.next()
                 {
-                    let (key, value) = pair.map_err(io_error)?;
+                    let (key, value) =
+                        pair.inspect_err(|error| self.node.note_error(error)).map_err(io_error)?;
                     chunk.put_with(StoredKey::from_stored(key), &value, value.attributes());
                 }
                 chunk.check().map_err(io_error)

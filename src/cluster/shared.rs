@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 
+use super::clock::ClusterClock;
 use super::entry::{ClusterNode, NodeIdentity, RaftTypes};
 use super::health::Observations;
 use super::io_error;
@@ -63,6 +64,7 @@ pub(super) struct NodeShared {
     /// Held during a membership change: see [`NodeShared::change_membership`].
     pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) observations: Mutex<Observations>,
+    pub(super) clock: ClusterClock,
     /// How many proposals have failed or timed out.
     pub(super) proposals_failed: AtomicU64,
     pub(super) on_event: ClusterEventSink,

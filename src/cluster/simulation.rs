@@ -37,7 +37,6 @@ use crate::support::by_tier;
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Clock, Db, Durability, Error, Key, Keyspace, Transaction};
 
-const NODES: u64 = 3;
 const CLIENTS: u64 = 4;
 const KEYS: u64 = 3;
 
@@ -59,6 +58,7 @@ struct SimNode {
 
 /// The state shared by all tasks of a simulation.
 struct World {
+    node_count: u64,
     rng: Mutex<SeededRng>,
     nodes: Mutex<BTreeMap<u64, SimNode>>,
     incarnations: Mutex<u64>,
@@ -221,8 +221,8 @@ async fn boot(world: &Arc<World>, number: u64, disk: SimVfs, is_new: bool) -> io
     let timing = Arc::clone(world);
     run_threads(&lab, &db, move |most| timing.below(most));
     if is_new {
-        let all = (1..=NODES).map(|number| (number, ClusterNode::default()));
-        let voters = vec![(1..=NODES).collect::<BTreeSet<u64>>()];
+        let all = (1..=world.node_count).map(|number| (number, ClusterNode::default()));
+        let voters = vec![(1..=world.node_count).collect::<BTreeSet<u64>>()];
         let members = Membership::new(voters, all.collect::<BTreeMap<_, _>>()).map_err(io_error)?;
         let first = StoredLogId { term: 0, leader: 0, index: 0 };
         let members = Members::of(Some(&first.id()), &members);
@@ -346,7 +346,7 @@ async fn run_client(world: Arc<World>, client: u64, until: u64) {
             _ => KeyAction::Increment(None),
         };
         let began = now();
-        let done = act(&world, 1 + world.below(NODES), &key, action).await;
+        let done = act(&world, 1 + world.below(world.node_count), &key, action).await;
         let ended = now();
         let (is_acknowledged, action) = done.unwrap_or((false, KeyAction::Read(None)));
         if is_acknowledged || !matches!(action, KeyAction::Read(_)) {
@@ -360,7 +360,7 @@ async fn run_client(world: Arc<World>, client: u64, until: u64) {
 
 /// Makes random servers purge their applied entries, so that lagging servers need a snapshot.
 async fn purge_logs(world: &World) {
-    for number in (1..=NODES).filter(|_| world.below(2) == 0) {
+    for number in (1..=world.node_count).filter(|_| world.below(2) == 0) {
         let Some(node) = world.node(number) else { continue };
         let last = node.raft.metrics().borrow_watched().last_applied;
         let _ = node.raft.trigger().snapshot().await;
@@ -373,11 +373,11 @@ async fn purge_logs(world: &World) {
 async fn inject_faults(world: Arc<World>, until: u64) -> io::Result<()> {
     while now() < until {
         SimRuntime::sleep(ms(world.below(800))).await;
-        let victim = 1 + world.below(NODES);
+        let victim = 1 + world.below(world.node_count);
         match world.below(6) {
             0..2 => {
                 let is_hit = |it: &u64| *it == victim || world.below(3) == 0;
-                let victims: Vec<u64> = (1..=NODES).filter(is_hit).collect();
+                let victims: Vec<u64> = (1..=world.node_count).filter(is_hit).collect();
                 let left: Vec<_> =
                     victims.iter().filter_map(|it| Some((*it, crash_node(&world, *it)?))).collect();
                 for (number, disk) in left {
@@ -395,9 +395,9 @@ async fn inject_faults(world: Arc<World>, until: u64) -> io::Result<()> {
                         it.raft.server_metrics().borrow_watched().state.is_leader()
                     })
                 };
-                let leader = (1..=NODES).find(leads).filter(|_| world.below(4) > 0);
+                let leader = (1..=world.node_count).find(leads).filter(|_| world.below(4) > 0);
                 let (victim, is_alone) = (leader.unwrap_or(victim), world.below(2) == 0);
-                for other in (1..=NODES).filter(|it| *it != victim) {
+                for other in (1..=world.node_count).filter(|it| *it != victim) {
                     let ways = [(victim, other), (other, victim)];
                     let cut = ways.into_iter().filter(|_| is_alone || world.below(3) > 0);
                     world.broken_links.lock().extend(cut.collect::<Vec<_>>());
@@ -424,8 +424,9 @@ fn content(db: &Db) -> Vec<(Vec<u8>, Vec<u8>)> {
     pairs.map(|(key, value)| (key, value.to_vec())).filter(|(key, _)| *key != own).collect()
 }
 
-async fn start_cluster(seed: u64) -> Arc<World> {
+async fn start_cluster(seed: u64, node_count: u64) -> Arc<World> {
     let world = Arc::new(World {
+        node_count,
         rng: Mutex::new(SeededRng::new(seed, 0)),
         nodes: Mutex::default(),
         incarnations: Mutex::default(),
@@ -433,7 +434,7 @@ async fn start_cluster(seed: u64) -> Arc<World> {
         ready_leaders: Mutex::default(),
         histories: Mutex::default(),
     });
-    for number in 1..=NODES {
+    for number in 1..=world.node_count {
         boot(&world, number, SimVfs::new(), true).await.expect("it begins");
     }
     world
@@ -442,7 +443,7 @@ async fn start_cluster(seed: u64) -> Arc<World> {
 /// Waits until one of the selected servers is the leader.
 async fn leader_of(world: &World, numbers: impl Fn(u64) -> bool) -> (SimNode, u64, u64) {
     loop {
-        for number in (1..=NODES).filter(|it| numbers(*it)) {
+        for number in (1..=world.node_count).filter(|it| numbers(*it)) {
             let Some(node) = world.node(number) else { continue };
             if let Some(term) = term_of(world, &node).await {
                 return (node, number, term);
@@ -457,10 +458,10 @@ async fn leader_of(world: &World, numbers: impl Fn(u64) -> bool) -> (SimNode, u6
 #[test]
 fn reads_from_an_earlier_term_are_not_confirmed() {
     SimRuntime::with_seed(1).block_on(async {
-        let world = start_cluster(1).await;
+        let world = start_cluster(1, 3).await;
         let (first, number, term) = leader_of(&world, |_| true).await;
         assert_eq!(confirm_read(&first.raft, term).await, Ok(()));
-        for other in (1..=NODES).filter(|it| *it != number) {
+        for other in (1..=world.node_count).filter(|it| *it != number) {
             world.broken_links.lock().extend([(number, other), (other, number)]);
         }
         leader_of(&world, |it| it != number).await;
@@ -479,8 +480,26 @@ fn reads_from_an_earlier_term_are_not_confirmed() {
     });
 }
 
+/// One of five servers is down, and the leader reaches only one follower. That follower is part of
+/// the only connected majority.
+#[test]
+fn a_connected_majority_elects_a_leader_in_a_partial_partition() {
+    SimRuntime::with_seed(1).block_on(async {
+        let world = start_cluster(1, 5).await;
+        let (_, leader, _) = leader_of(&world, |_| true).await;
+        SimRuntime::sleep(ms(1000)).await;
+        let others: Vec<u64> = (1..=5).filter(|it| *it != leader).collect();
+        crash_node(&world, others[0]);
+        for other in &others[2..] {
+            world.broken_links.lock().extend([(leader, *other), (*other, leader)]);
+        }
+        let elected = SimRuntime::timeout(ms(10_000), leader_of(&world, |it| it != leader)).await;
+        assert!(elected.is_ok(), "{}", world.describe());
+    });
+}
+
 async fn simulate(seed: u64) {
-    let world = start_cluster(seed).await;
+    let world = start_cluster(seed, if seed % 3 == 2 { 5 } else { 3 }).await;
     let until = now() + WORKLOAD_TIME.as_nanos() as u64;
     let clients =
         (0..CLIENTS).map(|it| SimRuntime::spawn(run_client(Arc::clone(&world), it, until)));
@@ -495,7 +514,7 @@ async fn simulate(seed: u64) {
     for key in keys {
         let began = now();
         let last = loop {
-            let number = 1 + world.below(NODES);
+            let number = 1 + world.below(world.node_count);
             let asked = now();
             if let Some((true, action)) = act(&world, number, &key, KeyAction::Read(None)).await {
                 break ClientAction { client: CLIENTS, began: asked, ended: Some(now()), action };

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use serde::{Deserialize, Serialize};
 
 use super::entry::ClusterNode;
+use super::fitness::Impairment;
 use super::members::{CAUGHT_UP, index};
 use super::shared::NodeShared;
 
@@ -80,6 +81,8 @@ pub(crate) struct DetailedStatus {
     pub(crate) proposals_failed: u64,
     /// The server's election timeout in milliseconds. Older servers do not report it.
     pub(crate) election_timeout_ms: Option<u64>,
+    /// The disk space of the server's Raft log. Older servers do not report it.
+    pub(crate) log_bytes: Option<u64>,
 }
 
 /// A [`MemberStatus`] with the member's version and health.
@@ -93,6 +96,11 @@ pub(crate) struct DetailedMember {
     /// Whether the member is reachable and has caught up.
     #[serde(default)]
     pub(crate) health: MemberHealth,
+    /// The reasons why the member should not lead.
+    #[serde(default)]
+    pub(crate) impairments: Vec<Impairment>,
+    /// How far the member's clock is ahead of the server's. It is negative for a slower clock.
+    pub(crate) clock_ahead_ms: Option<i64>,
 }
 
 impl Deref for DetailedMember {
@@ -114,6 +122,8 @@ pub(crate) enum MemberHealth {
     Healthy,
     /// The member responds, but lacks many entries or does not vote yet.
     Behind,
+    /// The member responds, but has an [`Impairment`].
+    Unfit,
     /// The member does not respond.
     Unreachable,
     /// No leader has reported the member's progress.
@@ -152,13 +162,22 @@ impl NodeShared {
         // Use the applied membership, not the latest in the log: until a change is committed, the
         // previous voters may still be needed.
         let applied = self.applied_members().ok()?;
+        let log_bytes = Some(self.log.disk_size());
+        let origin_ms = self.clock.own_origin_ms();
         let observations = self.observations.lock();
+        let impairments = |node: u64| -> Vec<Impairment> {
+            let reported = observations.report_of(node).map(|report| &report.impairments);
+            let own = (node == self.me.node).then_some(&observations.impairments);
+            own.or(reported).into_iter().flatten().copied().collect()
+        };
         let (is_leader, last) = (metrics.state.is_leader(), metrics.last_log_index.unwrap_or(0));
         let matched = |node: u64| Some(metrics.replication.as_ref()?.get(&node)?.as_ref()?.index);
         let health = |node: u64| {
             let is_near = matched(node).is_some_and(|matched| matched + CAUGHT_UP >= last);
             if observations.is_unreachable(&metrics, node) {
                 MemberHealth::Unreachable
+            } else if !impairments(node).is_empty() {
+                MemberHealth::Unfit
             } else if leader != Some(self.me.node) {
                 let report = leader.and_then(|leader| observations.report_of(leader));
                 report.and_then(|report| report.health.get(&node).copied()).unwrap_or_default()
@@ -183,6 +202,10 @@ impl NodeShared {
             },
             version: version(*node),
             health: health(*node),
+            impairments: impairments(*node),
+            clock_ahead_ms: observations
+                .clock_of(*node)
+                .map(|it| it.origin_ms.saturating_sub(origin_ms)),
         };
         let members: Vec<DetailedMember> = metrics.membership_config.nodes().map(member).collect();
         let numbers = members.iter().map(|it| it.node).chain(applied.former.iter().copied());
@@ -200,6 +223,7 @@ impl NodeShared {
             is_cut_off: observations.is_cut_off(),
             leader_changes: observations.leader_changes,
             proposals_failed: self.proposals_failed.load(Ordering::Relaxed),
+            log_bytes,
             election_timeout_ms: Some(self.transport.timing.election.as_millis() as u64),
         })
     }

@@ -54,6 +54,8 @@ pub use crate::format::batch::Op;
 pub use crate::format::block::Compression;
 pub use crate::format::bloom_filter::Filter;
 pub use crate::format::edit::{Counters, Edit, Lineage, LogMeta, Reason, StoreInfo};
+#[cfg(feature = "cli")]
+pub(crate) use crate::format::filename::CLUSTER_LOG;
 pub use crate::format::foreign::recognise;
 pub use crate::format::frame::{ClosePayload, EndPayload, FrameKind, GapPayload, MarkPayload};
 pub use crate::format::header::{FileKind, Header};

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
 use super::state::ServerState;
-use crate::cluster::{DetailedStatus, MemberHealth, Replica};
+use crate::cluster::{DetailedStatus, Impairment, MemberHealth, Replica};
 use crate::runtime::limits;
 use crate::runtime::usage::{self, Usage};
 
@@ -223,8 +223,26 @@ fn cluster_metrics(out: &mut PrometheusText, status: &DetailedStatus) {
     let help = "Proposals of this server that failed or timed out.";
     out.metric("beachdb_raft_proposals_failed_total", help, status.proposals_failed as f64);
     let unhealthy = status.members.iter().filter(|it| it.health != MemberHealth::Healthy).count();
-    let help = "Members that are unreachable or behind; 0 unless this server is the leader.";
+    let help = "Members that are unreachable, unfit or behind; 0 unless this server is the leader.";
     out.metric("beachdb_raft_members_unhealthy", help, leads * unhealthy as f64);
+    let own = status.members.iter().find(|it| it.node == status.node);
+    let has = |reason| f64::from(u8::from(own.is_some_and(|it| it.impairments.contains(&reason))));
+    let reasons = Impairment::KNOWN.map(|reason| (<&str>::from(reason), has(reason)));
+    out.labelled(
+        "beachdb_raft_unfit",
+        "Whether this server should not lead, by the reason.",
+        "reason",
+        reasons,
+    );
+    let clocks =
+        status.members.iter().filter_map(|it| Some((it.node, it.clock_ahead_ms? as f64 / 1000.0)));
+    let help = "How far another server's clock is ahead of this server's.";
+    out.labelled("beachdb_raft_clock_ahead_seconds", help, "node", clocks);
+    out.metric(
+        "beachdb_raft_log_bytes",
+        "Disk space of the Raft log.",
+        status.log_bytes.unwrap_or(0) as f64,
+    );
     out.metric("beachdb_raft_term", "Current term.", status.term as f64);
     let entries = [
         ("last", status.last as f64),

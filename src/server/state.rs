@@ -9,6 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use super::auth::{User, UserFile};
 use super::cursors::ScanCursors;
 use super::databases::Databases;
+use super::dataset::RequestError;
 use super::log::ClientLog;
 use super::memory_pool::LargeValues;
 use super::metrics::ServerMetrics;
@@ -16,7 +17,7 @@ use super::parameters::Parameters;
 use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
 use super::watches::Watches;
-use crate::cluster::Replica;
+use crate::cluster::{Replica, is_nearly_full};
 use crate::live::EventFeed;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, limits};
@@ -25,10 +26,6 @@ use crate::{Db, Durability, Key, KeyRef, Result, Transaction, Value};
 
 /// The number of databases for `SELECT`.
 pub(crate) const DATABASES: usize = 16;
-
-/// Disk space reserved for deletes, in bytes, because a delete must write before it frees space.
-/// The reserve is capped at a quarter of the disk.
-const DISK_RESERVE: u64 = 256 << 20;
 
 /// The disk space that a flush needs besides the size of the memtables, in bytes.
 const FLUSH_MARGIN: u64 = 1 << 20;
@@ -343,8 +340,7 @@ impl ServerState {
     /// Updates `is_disk_full`. If only the space reserved for deletes is left, first tries to free
     /// space by deleting the retained WAL.
     pub(crate) fn check_disk_space(&self) {
-        let is_full =
-            || self.db.disk_space().is_some_and(|(free, all)| free < DISK_RESERVE.min(all / 4));
+        let is_full = || is_nearly_full(&self.db);
         let is_full = is_full() && (!self.db.remove_old_logs() || is_full());
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
@@ -358,6 +354,14 @@ impl ServerState {
             }
             (true, false) => tracing::info!("the disk has enough free space again"),
             _ => {}
+        }
+    }
+
+    /// Tells the cluster about a command's error, which may reveal corruption.
+    #[cold]
+    pub(crate) fn note_error(&self, error: &RequestError) {
+        if let (RequestError::Store(error), Some(node)) = (error, self.node.get()) {
+            node.note_error(error);
         }
     }
 

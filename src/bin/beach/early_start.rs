@@ -20,12 +20,12 @@ extern "C" fn run_short_command() {
     // The runtime replaces a closed standard stream, so that no file of the store takes its place.
     if !is_short_command() || !(0..3).all(is_open) {
         // A server could have run out of file descriptors by the time that it needs the library.
-        super::lazy_math::load();
+        crate::lazy_math::load();
         return;
     }
     // SAFETY: the process has one thread, and no handler is installed. The runtime does the same.
     unsafe { libc::signal(libc::SIGPIPE, libc::SIG_IGN) };
-    let code = std::panic::catch_unwind(super::main).ok();
+    let code = std::panic::catch_unwind(crate::main).ok();
     let status = (0..=u8::MAX).find(|status| code == Some(ExitCode::from(*status)));
     std::process::exit(status.unwrap_or(PANIC_STATUS).into());
 }

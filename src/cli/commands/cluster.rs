@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::store;
-use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural};
+use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
 use crate::cluster::{DetailedStatus, leave};
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespClient, RespValue};
@@ -136,16 +136,29 @@ fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {
             (<&str>::from(it.health), it.version.as_deref().unwrap_or("unknown"));
         let (node, address) = (it.node, &it.address);
         rows.row(format_args!("{node}\t{address}\t{role}\t{health}\t{version}\t{last}\t{heard}"));
-        out.report(fields!("member", node, address, role, health, version: &it.version, last: it.last, silent_ms: it.silent_ms))?;
+        out.report(fields!("member", node, address, role, health, version: &it.version, last: it.last, silent_ms: it.silent_ms, impairments: &it.impairments, clock_ahead_ms: it.clock_ahead_ms))?;
     }
     out.table(&rows)?;
+    for member in &status.members {
+        for impairment in &member.impairments {
+            out.line(format_args!(
+                "server {} is unfit to lead: {}",
+                member.node,
+                impairment.description()
+            ))?;
+        }
+    }
+    let log_bytes = status.log_bytes;
+    if let Some(bytes) = log_bytes {
+        out.line(format_args!("the Raft log of server {} takes {}", status.node, size(bytes)))?;
+    }
     let DetailedStatus { cluster, node, term, leader, last, committed, applied, .. } = status;
     let lead = leader.map_or_else(|| "no leader".to_owned(), |it| format!("server {it} leads"));
     out.line(format_args!(
         "as seen by server {node}: {lead} in term {term}; {committed} of {last} entries committed, {applied} applied"
     ))?;
     let done = if is_good { Status::Done } else { Status::Negative };
-    out.end(done, fields!(cluster, node, term, leader, last, committed, applied))
+    out.end(done, fields!(cluster, node, term, leader, last, committed, applied, log_bytes))
 }
 
 fn change(args: &Args, what: &str, node: u64, out: &mut Output) -> CliResult {

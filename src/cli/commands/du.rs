@@ -1,5 +1,7 @@
 //! `du`: shows what takes up the disk space of a store.
 
+use std::path::Path;
+
 use serde::Serialize;
 
 use crate::Keyspace;
@@ -11,12 +13,14 @@ use crate::cli::store::kind::StoreKind;
 use crate::cli::{
     Args, CliResult, CommandError, KeyFields, Output, TextTable, fields, plural, size,
 };
+use crate::inspect::CLUSTER_LOG;
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::du::{
     Du, DuItem, LargestPrefixes, PrefixCut, PrefixSum, du as count, du_foreign,
 };
 use crate::inspect::versions::VersionQuery;
 use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, Vfs};
 
 /// How many of the largest prefixes `du` shows by default.
 const PREFIXES_SHOWN: usize = 20;
@@ -60,7 +64,9 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
     for &reason in ByteUse::ALL {
         out.report(fields!("use", reason, ..sum: total.sums.of(reason)))?;
     }
+    let raft_log_bytes = raft_log_size(dir);
     out.summary(fields!(
+        raft_log_bytes,
         bytes: total.sums.total(),
         files: total.files,
         compaction_frees: total.sums.compaction_frees(),
@@ -69,9 +75,18 @@ pub(super) fn du(args: &Args, options: &DuArgs, kind: StoreKind, out: &mut Outpu
     // Omit the overview after a list of prefixes, whose lines are meant for `sort` and similar
     // tools.
     if !streams && limit.is_none() {
-        print_uses(&total, kind, out)?;
+        print_uses(&total, raft_log_bytes, kind, out)?;
     }
     Ok(status)
+}
+
+/// Returns the size of the files in a cluster member's Raft log, or `None` for any other store.
+fn raft_log_size(store: &Path) -> Option<u64> {
+    let dir = store.join(CLUSTER_LOG);
+    // The server may remove a file meanwhile.
+    let size_of =
+        |name: String| OsVfs.open(&dir.join(name), Access::Read).and_then(|file| file.size()).ok();
+    Some(OsVfs.list(&dir).ok()?.into_iter().filter_map(size_of).sum())
 }
 
 /// Parses `--by-prefix`. A number is a prefix length in bytes, and anything else is a separator.
@@ -116,7 +131,12 @@ fn print_largest(largest: LargestPrefixes, by_separator: bool, out: &mut Output)
     out.table(&table)
 }
 
-fn print_uses(total: &Du, kind: StoreKind, out: &mut Output) -> CliResult<()> {
+fn print_uses(
+    total: &Du,
+    raft_log_bytes: Option<u64>,
+    kind: StoreKind,
+    out: &mut Output,
+) -> CliResult<()> {
     let mut table = TextTable::new("what\tsize\tcount\tpercent");
     let all = total.sums.total();
     let mut row = |what: &str, bytes: u64, count: u64| {
@@ -132,6 +152,9 @@ fn print_uses(total: &Du, kind: StoreKind, out: &mut Output) -> CliResult<()> {
     }
     row("all files", all, total.files);
     out.table(&table)?;
+    if let Some(bytes) = raft_log_bytes {
+        out.lines(format_args!("\nthe Raft log in {CLUSTER_LOG}/ takes another {}", size(bytes)))?;
+    }
     let frees = total.sums.compaction_frees();
     if frees < all / 10 || kind.is_foreign() {
         return Ok(());

@@ -69,6 +69,7 @@ fn get(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     if view.is_too_large {
         return Err(not_served().into());
     }
+    let found = found.inspect_err(|error| call.server().note_error(error));
     let found = found.map_err(|error| Failure::reply_for(error, None, call.session))?;
     call.reply.array(2 + keys.len()).bulk(found.now_ms.to_string()).flag(has_keyspace);
     for found in found.values {

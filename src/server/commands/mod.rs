@@ -406,6 +406,7 @@ impl CommandContext<'_, '_> {
         attempt: impl Fn(&mut Self) -> Result<(), RequestError>,
     ) -> Result<(), RequestError> {
         if let Err(error) = attempt(self) {
+            self.server().note_error(&error);
             let text = error.into_text()?;
             self.reply.error(&text);
             self.data.count_error(text);

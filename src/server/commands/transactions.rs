@@ -90,8 +90,10 @@ fn run_queued(
         };
         match is_atomic || command.name == EXPECT {
             true if is_typed => attempt(&mut call)
+                .inspect_err(|why| call.server().note_error(why))
                 .map_err(|why| Failure::reply_for(why, Some(number), call.session)),
             true => attempt(&mut call)
+                .inspect_err(|why| call.server().note_error(why))
                 .or_else(|why| refuse(format!("{UNDONE}{number}: {}", why.into_text()?))),
             false => call.run_and_reply(attempt),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{BlockReason, BlockingTask, EventLoop, Replica, TICK_MS, count};
+use super::{BlockReason, BlockingTask, EventLoop, TICK_MS, count};
 
 /// The maximum unsent output of a `MONITOR` client.
 const MONITORED_SIZE_MAX: usize = 32 << 20;
@@ -125,14 +125,6 @@ impl EventLoop {
             tracing::info!("writes are accepted again");
         }
         let is_full = self.state.is_disk_full.load(Ordering::Acquire);
-        // If the disk is full, hand over leadership, because another server may have space. Do so
-        // only every fifth tick, so that leadership does not keep moving if all disks are full.
-        if is_full
-            && (now_ms / TICK_MS).is_multiple_of(5)
-            && self.state.term.load(Ordering::Acquire) > 0
-        {
-            self.state.node.get().into_iter().for_each(Replica::step_aside);
-        }
         if self.is_dirty && is_full {
             // Deletes free disk space only after they are flushed to an SSTable.
             self.state.wants_flush.store(true, Ordering::Release);

@@ -28,7 +28,7 @@ use super::client_socket::ClientHandle;
 use super::listener_state::ListenerState;
 use super::resp::async_client::AsyncRespClient;
 use super::resp::client::RespValue;
-use crate::cluster::{NO_LEADER_ERROR, Replica};
+use crate::cluster::{Impairment, NO_LEADER_ERROR, Replica};
 use crate::text::encode::decode_base64;
 use crate::text::{fields, parse_duration};
 use response::{HttpError, HttpResponse, object, text};
@@ -202,6 +202,16 @@ impl<'a> HttpClient<'a> {
         let has_leader = self.state.server.with(|it| it.node.get().map(Replica::has_leader));
         if has_leader.flatten() == Some(false) {
             return Err(HttpError::unavailable(NO_LEADER_ERROR.to_owned()));
+        }
+        // A member with a wrong clock serves its clients as well as any other.
+        let impairments = self.state.server.with(|it| it.node.get().map(Replica::impairments));
+        if let Some(found) =
+            impairments.into_iter().flatten().flatten().find(|it| *it != Impairment::ClockSkew)
+        {
+            return Err(HttpError::unavailable(format!(
+                "this server is unfit: {}",
+                found.description()
+            )));
         }
         match self.probe("READY").await {
             Ok(RespValue::Refusal(why)) => Err(HttpError::unavailable(why)),

@@ -3,6 +3,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests start servers and lose their disks")]
 
 mod commands;
+mod fitness;
 mod health;
 mod scripts;
 

@@ -6,7 +6,7 @@ use crate::support::process::Command;
 
 impl TestCluster {
     /// Starts three servers that write their server logs to files.
-    fn with_logs(election_timeout: &str) -> TestCluster {
+    pub(super) fn with_logs(election_timeout: &str) -> TestCluster {
         let home = tempfile::tempdir().expect("a directory");
         let peer_ports = vec![free_port(), free_port(), free_port()];
         let first = format!("127.0.0.1:{}", peer_ports[0]);
@@ -18,7 +18,7 @@ impl TestCluster {
         servers
     }
 
-    fn start_with_log(&mut self, number: usize, election_timeout: &str, words: &[&str]) {
+    pub(super) fn start_with_log(&mut self, number: usize, election_timeout: &str, words: &[&str]) {
         let own = format!("127.0.0.1:{}", self.peer_ports[number - 1]);
         let path = self.dir(number).with_extension("log");
         let log = fs::File::options().create(true).append(true).open(path).expect("a file");
@@ -34,11 +34,11 @@ impl TestCluster {
         fs::read_to_string(self.dir(number).with_extension("log")).expect("a server log")
     }
 
-    fn wait_for_log(&self, number: usize, text: &str) {
+    pub(super) fn wait_for_log(&self, number: usize, text: &str) {
         until(text, || self.log(number).contains(text).then_some(()));
     }
 
-    fn wait_for_metric(&self, number: usize, line: &str) {
+    pub(super) fn wait_for_metric(&self, number: usize, line: &str) {
         let wanted = format!("\n{line}\n");
         until(line, || self.call(number, &["METRICS"]).contains(&wanted).then_some(()));
     }

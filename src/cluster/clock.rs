@@ -1,0 +1,132 @@
+//! Compares this member's system clock with those of its peers.
+//!
+//! A leader's clock decides when keys expire, and the store's time never goes back. One wrong clock
+//! could therefore expire every lock for good. A member whose clock disagrees with the majority uses
+//! the majority's time instead.
+//!
+//! A clock is described by its *origin*: its time minus this member's monotonic time. An origin stays
+//! valid between two probes, so a jump of the local clock shows at once.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use crate::runtime::Runtime;
+use crate::runtime::threads::ThreadRuntime;
+
+/// Two clocks agree if they differ by at most this many milliseconds.
+const SKEW_MS_MAX: u64 = 1000;
+
+/// The measurement of a peer's clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PeerClock {
+    pub(super) origin_ms: i64,
+    /// The greatest possible error, which is half of the probe's round trip.
+    error_ms: u64,
+}
+
+impl PeerClock {
+    /// The peer's clock showed `now_ms` between the monotonic times `sent_ms` and `received_ms`.
+    pub(super) fn measure(now_ms: u64, sent_ms: u64, received_ms: u64) -> PeerClock {
+        let origin_ms = now_ms.wrapping_sub(sent_ms.midpoint(received_ms)).cast_signed();
+        PeerClock { origin_ms, error_ms: (received_ms - sent_ms).div_ceil(2) }
+    }
+
+    pub(super) fn disagrees_with(self, origin_ms: i64) -> bool {
+        self.origin_ms.abs_diff(origin_ms) > SKEW_MS_MAX + self.error_ms
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ClusterClock {
+    system: ThreadRuntime,
+    /// The origin that the last comparison has chosen.
+    trusted_origin_ms: AtomicI64,
+}
+
+impl ClusterClock {
+    pub(super) fn new() -> ClusterClock {
+        let clock =
+            ClusterClock { system: ThreadRuntime::default(), trusted_origin_ms: AtomicI64::new(0) };
+        clock.trusted_origin_ms.store(clock.own_origin_ms(), Ordering::Relaxed);
+        clock
+    }
+
+    /// The time of the system clock, in milliseconds since 1970.
+    pub(super) fn system_ms(&self) -> u64 {
+        self.system.now_ms()
+    }
+
+    pub(super) fn monotonic_ms(&self) -> u64 {
+        self.system.monotonic_us() / 1000
+    }
+
+    pub(super) fn own_origin_ms(&self) -> i64 {
+        self.system_ms().wrapping_sub(self.monotonic_ms()).cast_signed()
+    }
+
+    /// The system time, unless it is far from the trusted time.
+    pub(super) fn now_ms(&self) -> u64 {
+        let system_ms = self.system_ms();
+        let trusted_ms = self
+            .monotonic_ms()
+            .saturating_add_signed(self.trusted_origin_ms.load(Ordering::Relaxed));
+        if system_ms.abs_diff(trusted_ms) <= SKEW_MS_MAX { system_ms } else { trusted_ms }
+    }
+
+    /// Chooses the trusted time, and returns whether this member's clock disagrees with a majority.
+    /// `peers` has the known clocks of the other voters.
+    pub(super) fn compare(&self, peers: Vec<PeerClock>, voter_count: usize) -> bool {
+        let own_ms = self.own_origin_ms();
+        let majority_ms = majority_origin(own_ms, peers, voter_count);
+        self.trusted_origin_ms.store(majority_ms.unwrap_or(own_ms), Ordering::Relaxed);
+        majority_ms.is_some()
+    }
+}
+
+/// Returns the median of all clocks, if a majority of the voters disagrees with the origin `own_ms`.
+fn majority_origin(own_ms: i64, peers: Vec<PeerClock>, voter_count: usize) -> Option<i64> {
+    let disagreeing = peers.iter().filter(|peer| peer.disagrees_with(own_ms)).count();
+    let mut origins: Vec<i64> = peers.iter().map(|peer| peer.origin_ms).chain([own_ms]).collect();
+    origins.sort_unstable();
+    // Of two middle values, the earlier one expires nothing too soon.
+    (2 * disagreeing > voter_count).then(|| origins[(origins.len() - 1) / 2])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn majority(own_ms: i64, peers_ms: &[i64], voter_count: usize) -> Option<i64> {
+        let peers =
+            peers_ms.iter().map(|origin_ms| PeerClock { origin_ms: *origin_ms, error_ms: 0 });
+        majority_origin(own_ms, peers.collect(), voter_count)
+    }
+
+    #[test]
+    fn a_clock_is_overruled_only_by_a_majority() {
+        assert_eq!(majority(HOUR_MS, &[0, 20], 3), Some(20));
+        assert_eq!(majority(-HOUR_MS, &[0, 20], 3), Some(0));
+        assert_eq!(majority(0, &[HOUR_MS, 20], 3), None);
+        assert_eq!(majority(HOUR_MS, &[0], 2), None);
+        assert_eq!(majority(HOUR_MS, &[0, 0], 5), None);
+        assert_eq!(majority(900, &[0, 0], 3), None);
+    }
+
+    #[test]
+    fn a_slow_probe_is_not_taken_for_skew() {
+        assert!(!PeerClock::measure(HOUR_MS as u64, 0, 4000).disagrees_with(HOUR_MS));
+        assert!(PeerClock::measure(HOUR_MS as u64, 1990, 2010).disagrees_with(HOUR_MS));
+    }
+
+    #[test]
+    fn an_overruled_member_uses_the_time_of_the_majority() {
+        let clock = ClusterClock::new();
+        let peer = PeerClock { origin_ms: clock.own_origin_ms() - HOUR_MS, error_ms: 0 };
+        let lead_ms = || clock.system_ms().cast_signed() - clock.now_ms().cast_signed();
+        assert!(clock.compare(vec![peer; 2], 3));
+        assert!(lead_ms() > HOUR_MS / 2);
+        assert!(!clock.compare(Vec::new(), 3));
+        assert!(lead_ms() < HOUR_MS / 2);
+    }
+}

@@ -1,0 +1,138 @@
+//! Keeps a member with a bad disk or a wrong clock from leading.
+//!
+//! An *unfit* member still votes and replicates. It starts no election and hands its leadership over,
+//! but only while a fit voter responds. If the cluster stays without a leader anyway, the member
+//! campaigns again, because it may have the only complete log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::members::Metrics;
+use super::shared::NodeShared;
+use crate::{Db, Error};
+
+/// Disk space reserved for deletes, in bytes, because a delete must write before it frees space.
+/// The reserve is capped at a quarter of the disk.
+const DISK_RESERVE: u64 = 256 << 20;
+
+/// The disk has stalled if the Raft log finishes none of its waiting writes for this long.
+const STALL_MIN: Duration = Duration::from_secs(3);
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A reason why a member should not lead.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum Impairment {
+    Corruption,
+    FullDisk,
+    StalledDisk,
+    ClockSkew,
+    /// A reason that only a later version knows.
+    #[serde(other)]
+    Other,
+}
+
+impl Impairment {
+    /// The reasons that this version detects.
+    pub(crate) const KNOWN: [Impairment; 4] = [
+        Impairment::Corruption,
+        Impairment::FullDisk,
+        Impairment::StalledDisk,
+        Impairment::ClockSkew,
+    ];
+
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Impairment::Corruption => "a read has found corruption in its store",
+            Impairment::FullDisk => "its disk is nearly full",
+            Impairment::StalledDisk => "an fsync of its Raft log does not return",
+            Impairment::ClockSkew => "its clock disagrees with a majority of the servers",
+            Impairment::Other => "it reports a problem that this version does not know",
+        }
+    }
+}
+
+/// Whether only the space that is reserved for deletes is left on a store's disk.
+pub(crate) fn is_nearly_full(db: &Db) -> bool {
+    db.disk_space().is_some_and(|(free, all)| free < DISK_RESERVE.min(all / 4))
+}
+
+impl NodeShared {
+    /// Makes this member unfit until its next start, if the error reports corruption.
+    pub(super) fn note_error(&self, error: &Error) {
+        if matches!(error, Error::Corruption(_))
+            && self.observations.lock().impairments.insert(Impairment::Corruption)
+        {
+            tracing::error!(%error, "this server is unfit to lead: its store is corrupt; replace it, see: beach cluster remove --help");
+        }
+    }
+
+    /// Checks the disk and the clock, and acts on the result, while Raft runs.
+    pub(super) async fn monitor_fitness(self: Arc<Self>) {
+        let Ok(raft) = self.raft() else { return };
+        let timing = self.transport.timing;
+        let mut progress = (None, Instant::now());
+        let mut next_handover = Instant::now();
+        while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
+            let waiting = self.log.oldest_waiting_write();
+            if waiting.is_none() || waiting != progress.0 {
+                progress = (waiting, Instant::now());
+            }
+            self.set_impairment(
+                Impairment::StalledDisk,
+                progress.1.elapsed() > timing.scaled(STALL_MIN),
+            );
+            self.set_impairment(Impairment::FullDisk, is_nearly_full(&self.db));
+            self.set_impairment(Impairment::ClockSkew, self.compare_clocks(&metrics));
+
+            let (gives_way, is_cut_off) = {
+                let observations = self.observations.lock();
+                let is_better = |node: u64| {
+                    node != metrics.id
+                        && !observations.is_unreachable(&metrics, node)
+                        && observations.is_fit(node)
+                };
+                let is_unfit = !observations.impairments.is_empty();
+                (
+                    is_unfit && metrics.membership_config.voter_ids().any(is_better),
+                    observations.is_cut_off(),
+                )
+            };
+            raft.runtime_config().elect(!gives_way || is_cut_off);
+            if gives_way && self.term() > 0 && Instant::now() >= next_handover {
+                next_handover = Instant::now() + timing.outage();
+                let node = Arc::clone(&self);
+                tokio::spawn(async move { node.step_aside().await });
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns whether this member's clock disagrees with a majority of the voters.
+    fn compare_clocks(&self, metrics: &Metrics) -> bool {
+        let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+        let mut observations = self.observations.lock();
+        observations.log_skew(self.clock.own_origin_ms());
+        let peers = voters.iter().filter_map(|node| observations.clock_of(*node)).collect();
+        self.clock.compare(peers, voters.len())
+    }
+
+    /// Records whether this member has an impairment, and logs a change.
+    fn set_impairment(&self, impairment: Impairment, is_present: bool) {
+        let impairments = &mut self.observations.lock().impairments;
+        let why = impairment.description();
+        if is_present && impairments.insert(impairment) {
+            tracing::error!(why, "this server is unfit to lead");
+        } else if !is_present && impairments.remove(&impairment) {
+            tracing::info!(why, "a reason for this server not to lead has ended");
+        }
+    }
+}
