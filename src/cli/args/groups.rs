@@ -8,7 +8,7 @@ use crate::cli::table::{self, GlobalOption};
 pub(super) type Group = (&'static str, Vec<&'static str>);
 
 const CRASH: &[(&str, &str)] = &[
-    ("Test your own program", "run power"),
+    ("Test your own program", "run power disk-full"),
     (
         "Test BeachDB itself",
         "faults variants mixed damage repair crowd bank server cluster mutants",
