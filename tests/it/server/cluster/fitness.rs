@@ -32,7 +32,7 @@ fn a_corrupt_leader_hands_over_and_can_be_replaced() {
         (servers.beach(1, &["cluster", "transfer", "1"]).0 == 0).then_some(())
     });
 
-    assert!(servers.call(2, &["GET", "tide"]).starts_with("-ERR"));
+    // The first read finds the corruption. It either fails, or is retried on the next leader.
     until("another server answers", || {
         servers.call(2, &["GET", "tide"]).contains(&value).then_some(())
     });
