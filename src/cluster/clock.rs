@@ -87,7 +87,7 @@ fn majority_origin(own_ms: i64, peers: Vec<PeerClock>, voter_count: usize) -> Op
     let disagreeing = peers.iter().filter(|peer| peer.disagrees_with(own_ms)).count();
     let mut origins: Vec<i64> = peers.iter().map(|peer| peer.origin_ms).chain([own_ms]).collect();
     origins.sort_unstable();
-    // Of two middle values, the earlier one expires nothing too soon.
+    // With an even number of clocks, the earlier median is chosen, so that no key expires too soon.
     (2 * disagreeing > voter_count).then(|| origins[(origins.len() - 1) / 2])
 }
 

@@ -114,7 +114,7 @@ impl Observations {
         self.peers.get(&node)?.report.as_ref()
     }
 
-    /// Whether a peer has reported no reason not to lead.
+    /// Whether a peer is fit to lead. A peer that has sent no report counts as fit.
     pub(super) fn is_fit(&self, node: u64) -> bool {
         self.report_of(node).is_none_or(|report| report.impairments.is_empty())
     }

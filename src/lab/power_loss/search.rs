@@ -54,8 +54,8 @@ pub(crate) enum CauseKind {
     /// The change `lost` may still be missing from the disk after the call `harm`. A sync of
     /// [`Call::sync_path`](super::Call::sync_path) between the two calls prevents that.
     MissingSync { lost: usize, harm: usize },
-    /// Of one group of stores to mapped memory, `kept` can reach the disk without `lost`. The
-    /// program must store `lost`, call `msync`, and only then store `kept`.
+    /// The program made two writes to mapped memory, and `kept` can reach the disk without `lost`.
+    /// The program must write `lost`, call `msync`, and only then write `kept`.
     UnorderedStores { lost: usize, kept: usize },
     /// Only a part of the write `call` reached the disk. No sync prevents that.
     TornWrite { call: usize, is_append: bool },

@@ -96,8 +96,8 @@ impl Candidate {
     }
 }
 
-/// What makes two states with the same calls around their cuts alike. A signature is that of the
-/// lost call, or else that of the last call.
+/// Two crash states count as alike if they have the same calls around their cuts and the same
+/// `Likeness`. Each signature describes the lost call, or the last call if none was lost.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Likeness {
     Everything(Vec<Signature>),
