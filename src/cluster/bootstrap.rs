@@ -10,16 +10,17 @@ use openraft::storage::RaftLogStorage;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
+use super::duplicate::{Origin, duplicate_reason};
 use super::entry::{ClusterNode, Members, NodeIdentity, StoredLogId};
 use super::invalid_argument;
-use super::log::{RaftLog, dir_creation_time_in, owner_in};
+use super::log::{RaftLog, dir_creation_time_in, origin_in, owner_in};
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTls, PeerTransport};
 use crate::backup::{creation_time_ns, remove, retire};
 use crate::format::filename::{CLUSTER_INCOMING, CLUSTER_LOG, CURRENT};
 use crate::runtime::Runtime as _;
 use crate::runtime::threads::ThreadRuntime;
-use crate::{Db, Error, Options, Result};
+use crate::{Db, Error, Options, Result, SeqNo};
 
 /// How long a server keeps trying to join.
 const JOIN_MAX: Duration = Duration::from_secs(30);
@@ -43,7 +44,8 @@ pub struct NodeOptions {
     /// The address on which the server listens for its peers.
     pub listen: SocketAddr,
     /// The host name that peers use for this server, if any. It is needed when the server's
-    /// certificate contains only that name and no IP address.
+    /// certificate contains only that name and no IP address. With a port, as in `db1:7381`, it is
+    /// the whole address that peers use.
     pub name: Option<String>,
     /// Whether the server bootstraps, joins or restarts.
     pub start: NodeStart,
@@ -64,6 +66,17 @@ impl NodeOptions {
         let log_options = Options::new().old_logs_size(0);
         let (number, name, tls, log_size) = (None, None, None, 1 << 30);
         NodeOptions { number, listen, name, start, tls, log_size, log_options }
+    }
+
+    /// Returns the address at which the peers reach a server that listens on `bound`.
+    pub(super) fn advertised(&self, bound: SocketAddr) -> String {
+        let has_port =
+            |name: &str| name.rsplit_once(':').is_some_and(|(_, it)| it.parse::<u16>().is_ok());
+        match &self.name {
+            Some(address) if has_port(address) => address.clone(),
+            Some(host) => format!("{host}:{}", bound.port()),
+            None => bound.to_string(),
+        }
     }
 }
 
@@ -88,11 +101,19 @@ pub fn check(db: Option<&Db>, dir: &Path, options: &NodeOptions) -> Result<()> {
     let log = options.log_options.clone().open_read_only(log_dir(dir));
     let log = existing_log(log, dir, options)?;
     let known = log.as_ref().map(owner_in).transpose()?.flatten();
+    check_not_duplicate(known.as_ref(), log.as_ref().map(origin_in).transpose()?.flatten())?;
     check_start_options(known.as_ref(), db, dir, options)?;
     match (known, db, log) {
         (Some(me), Some(db), Some(log)) => {
             check_not_copied(&me, db, dir, dir_creation_time_in(&log)?)
         }
+        _ => Ok(()),
+    }
+}
+
+fn check_not_duplicate(me: Option<&NodeIdentity>, origin: Option<Origin>) -> Result<()> {
+    match (me, origin) {
+        (Some(me), Some(Origin::Duplicate)) => Err(invalid_argument(duplicate_reason(me.node))),
         _ => Ok(()),
     }
 }
@@ -194,6 +215,7 @@ pub(super) fn open_raft_log(
     };
     let log = existing_log(open(false), dir, options)?;
     let known = log.as_ref().map(RaftLog::owner).transpose()?.flatten();
+    check_not_duplicate(known.as_ref(), log.as_ref().map(RaftLog::origin).transpose()?.flatten())?;
     // Check the options before creating the Raft log, because its existence marks this store as
     // part of a cluster.
     check_start_options(known.as_ref(), Some(db), dir, options)?;
@@ -237,6 +259,10 @@ pub(super) fn open_raft_log(
         };
     } else {
         me.cluster = format!("{:016x}", random.random_u64());
+        // A store that was recovered or restored has had writes, even if it has no keys.
+        if db.stats().last_seqno == SeqNo::default() {
+            log.set_origin(Origin::EmptyStore).map_err(failed)?;
+        }
         // Treat the store's existing contents as the first log entry.
         let first = StoredLogId { term: 0, leader: 0, index: 0 };
         StateMachine::bootstrap(db, &Members::alone(me.node, own, first), first)?;

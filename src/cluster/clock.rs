@@ -9,8 +9,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use crate::runtime::Runtime;
-use crate::runtime::threads::ThreadRuntime;
+use tokio::time::Instant;
 
 /// Two clocks agree if they differ by at most this many milliseconds.
 const SKEW_MS_MAX: u64 = 1000;
@@ -35,28 +34,28 @@ impl PeerClock {
     }
 }
 
-#[derive(Debug)]
+/// Returns the time of the system clock, in milliseconds since 1970.
+pub(super) type SystemClock = Box<dyn Fn() -> u64 + Send + Sync>;
+
 pub(super) struct ClusterClock {
-    system: ThreadRuntime,
+    system: SystemClock,
+    started: Instant,
     /// The origin that the last comparison has chosen.
     trusted_origin_ms: AtomicI64,
 }
 
 impl ClusterClock {
-    pub(super) fn new() -> ClusterClock {
-        let clock =
-            ClusterClock { system: ThreadRuntime::default(), trusted_origin_ms: AtomicI64::new(0) };
-        clock.trusted_origin_ms.store(clock.own_origin_ms(), Ordering::Relaxed);
-        clock
+    pub(super) fn new(system: SystemClock) -> ClusterClock {
+        let trusted_origin_ms = AtomicI64::new(system().cast_signed());
+        ClusterClock { system, started: Instant::now(), trusted_origin_ms }
     }
 
-    /// The time of the system clock, in milliseconds since 1970.
     pub(super) fn system_ms(&self) -> u64 {
-        self.system.now_ms()
+        (self.system)()
     }
 
     pub(super) fn monotonic_ms(&self) -> u64 {
-        self.system.monotonic_us() / 1000
+        self.started.elapsed().as_millis() as u64
     }
 
     pub(super) fn own_origin_ms(&self) -> i64 {
@@ -121,7 +120,7 @@ mod tests {
 
     #[test]
     fn an_overruled_member_uses_the_time_of_the_majority() {
-        let clock = ClusterClock::new();
+        let clock = ClusterClock::new(Box::new(|| 24 * HOUR_MS as u64));
         let peer = PeerClock { origin_ms: clock.own_origin_ms() - HOUR_MS, error_ms: 0 };
         let lead_ms = || clock.system_ms().cast_signed() - clock.now_ms().cast_signed();
         assert!(clock.compare(vec![peer; 2], 3));

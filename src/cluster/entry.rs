@@ -19,7 +19,7 @@ use crate::format::coding::{ByteReader, put_varint};
 #[cfg(not(test))]
 pub(super) type RaftRuntime = openraft_rt_tokio::TokioRuntime;
 #[cfg(test)]
-pub(super) type RaftRuntime = openraft_rt_sim::SimRuntime;
+pub(super) type RaftRuntime = super::simulation::runtime::SimRuntime;
 
 openraft::declare_raft_types!(
     /// The types openraft works with here.

@@ -51,7 +51,7 @@ impl Impairment {
 
     pub(crate) fn description(self) -> &'static str {
         match self {
-            Impairment::Corruption => "a read has found corruption in its store",
+            Impairment::Corruption => "it has found corruption in its store",
             Impairment::FullDisk => "its disk is nearly full",
             Impairment::StalledDisk => "an fsync of its Raft log does not return",
             Impairment::ClockSkew => "its clock disagrees with a majority of the servers",
@@ -90,6 +90,9 @@ impl NodeShared {
                 Impairment::StalledDisk,
                 progress.1.elapsed() > timing.scaled(STALL_MIN),
             );
+            if self.db.has_compaction_found_corruption() {
+                self.set_impairment(Impairment::Corruption, true);
+            }
             self.set_impairment(Impairment::FullDisk, is_nearly_full(&self.db));
             self.set_impairment(Impairment::ClockSkew, self.compare_clocks(&metrics));
 

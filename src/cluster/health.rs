@@ -16,13 +16,13 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::PeerClock;
+use super::entry::ClusterNode;
 use super::fitness::Impairment;
 use super::io_error;
 use super::members::{Metrics, REMOVED, index, since_last_contact};
 use super::shared::{ClusterEvent, NodeShared};
 use super::status::{MemberHealth, VERSION};
 use super::timing::Timing;
-use super::transport::{ConnectionPurpose, PeerConnection, PeerRequest};
 
 /// How often a server looks for changes to log.
 const MONITOR_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,7 +36,7 @@ pub(super) struct PeerReport {
     removed: BTreeSet<u64>,
     /// Whether the sender has the role of leader, but cannot reach a majority.
     has_lost_quorum: bool,
-    /// Whether the sender answers [`PeerRequest::ReadIndex`].
+    /// Whether the sender answers `PeerRequest::ReadIndex`.
     has_read_index: bool,
     /// The health of each member. Only the leader reports it.
     pub(super) health: BTreeMap<u64, MemberHealth>,
@@ -46,6 +46,12 @@ pub(super) struct PeerReport {
     durable: u64,
     /// The time of the sender's system clock, in milliseconds since 1970.
     now_ms: Option<u64>,
+}
+
+/// A connection on which a server probes one peer.
+pub(super) trait Prober: Send + 'static {
+    /// Asks the peer for its report. Returns `None` if the peer's version sends no reports.
+    fn probe(&mut self) -> impl Future<Output = io::Result<Option<PeerReport>>> + Send;
 }
 
 /// The results of probing one peer.
@@ -154,7 +160,7 @@ impl Observations {
         }
     }
 
-    /// Whether a peer is known to be too old for [`PeerRequest::ReadIndex`].
+    /// Whether a peer is known to be too old for `PeerRequest::ReadIndex`.
     pub(super) fn lacks_read_index(&self, node: u64) -> bool {
         self.report_of(node).is_some_and(|report| !report.has_read_index)
     }
@@ -166,7 +172,7 @@ impl Observations {
         since_last_contact(metrics, node).or(peer).filter(|_| node != metrics.id)
     }
 
-    fn is_silent(&self, metrics: &Metrics, node: u64) -> bool {
+    pub(super) fn is_silent(&self, metrics: &Metrics, node: u64) -> bool {
         self.silence(metrics, node).is_some_and(|silence| silence >= self.timing.failure())
     }
 
@@ -260,33 +266,40 @@ impl NodeShared {
     }
 
     /// Runs a probe for each peer, and logs changes of the members and the leader, while Raft runs.
-    pub(super) async fn monitor_health(self: Arc<Self>) {
+    pub(super) async fn monitor_health<P: Prober>(
+        self: Arc<Self>,
+        new_prober: impl Fn(u64, &ClusterNode) -> P,
+    ) {
         let Ok(raft) = self.raft() else { return };
         let mut changes = raft.server_metrics();
         let (mut probes, mut members) = (BTreeMap::new(), BTreeMap::new());
         while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
             members = log_membership(&members, &metrics);
-            self.update_probes(&mut probes, &metrics);
+            self.update_probes(&mut probes, &metrics, &new_prober);
             self.observations.lock().log_reachability(&metrics);
             self.working_leader();
             if let Ok(Err(_)) = timeout(MONITOR_INTERVAL, changes.changed()).await {
-                return;
+                break;
             }
         }
+        probes.values().for_each(JoinHandle::abort);
     }
 
     /// Starts probing new peers, and stops probing removed peers.
-    fn update_probes(
+    fn update_probes<P: Prober>(
         self: &Arc<Self>,
         probes: &mut BTreeMap<u64, JoinHandle<()>>,
         metrics: &Metrics,
+        new_prober: &impl Fn(u64, &ClusterNode) -> P,
     ) {
-        let nodes = metrics.membership_config.nodes().map(|(node, _)| *node);
-        let peers: BTreeSet<u64> = nodes.filter(|node| *node != self.me.node).collect();
+        let nodes = metrics.membership_config.nodes().map(|(node, peer)| (*node, peer));
+        let peers: BTreeMap<_, _> = nodes.filter(|(node, _)| *node != self.me.node).collect();
         let mut observations = self.observations.lock();
-        observations.peers.retain(|node, _| peers.contains(node));
-        probes.extract_if(.., |node, _| !peers.contains(node)).for_each(|(_, task)| task.abort());
-        for node in peers {
+        observations.peers.retain(|node, _| peers.contains_key(node));
+        probes
+            .extract_if(.., |node, _| !peers.contains_key(node))
+            .for_each(|(_, task)| task.abort());
+        for (node, peer) in peers {
             probes.entry(node).or_insert_with(|| {
                 let state = PeerState {
                     answered_at: Instant::now(),
@@ -297,17 +310,17 @@ impl NodeShared {
                     is_logged_skewed: false,
                 };
                 observations.peers.insert(node, state);
-                tokio::spawn(Arc::clone(self).probe_repeatedly(node))
+                tokio::spawn(Arc::clone(self).probe_repeatedly(node, new_prober(node, peer)))
             });
         }
     }
 
     /// Probes a peer at intervals. Stops this server if the peer reports that it was removed.
-    async fn probe_repeatedly(self: Arc<Self>, node: u64) {
-        let (timing, mut connection) = (self.transport.timing, None);
+    async fn probe_repeatedly(self: Arc<Self>, node: u64, mut prober: impl Prober) {
+        let timing = self.transport.timing;
         loop {
             let sent_ms = self.clock.monotonic_ms();
-            let answer = timeout(timing.failure(), self.probe(node, &mut connection)).await;
+            let answer = timeout(timing.failure(), prober.probe()).await;
             if let Ok(Ok(Some(report))) = &answer
                 && report.removed.contains(&self.me.node)
             {
@@ -329,35 +342,6 @@ impl NodeShared {
             sleep(timing.probe()).await;
         }
     }
-
-    /// Asks a peer for its report. Returns `None` for an older server, which accepts the connection
-    /// but closes it at the unknown request.
-    async fn probe(
-        &self,
-        node: u64,
-        cached: &mut Option<PeerConnection>,
-    ) -> io::Result<Option<PeerReport>> {
-        if let Some(connection) = cached.take()
-            && let Ok((connection, report)) = request_report(connection).await
-        {
-            *cached = Some(connection);
-            return Ok(Some(report));
-        }
-        let peer = self.members().remove(&node).ok_or_else(|| io_error("the peer was removed"))?;
-        let connected = self.connect_to(node, &peer, ConnectionPurpose::Raft).await?;
-        let connection = connected.map_err(|_| io_error("the peer rejected the connection"))?;
-        let (connection, report) = request_report(connection).await.ok().unzip();
-        *cached = connection;
-        Ok(report)
-    }
-}
-
-async fn request_report(
-    mut connection: PeerConnection,
-) -> io::Result<(PeerConnection, PeerReport)> {
-    connection.send(&PeerRequest::Report, &[]).await?;
-    let (report, _) = connection.receive::<Result<PeerReport, String>>().await?;
-    Ok((connection, report.map_err(io_error)?))
 }
 
 /// Logs how the committed membership differs from `before`, and returns the members' addresses.

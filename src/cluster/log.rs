@@ -21,18 +21,19 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
-use tokio::task::block_in_place;
 
+use super::duplicate::Origin;
 use super::entry::{
     NodeIdentity, RaftTypes, StoredLogId, decode_entry, encode_entry, from_json, to_json,
 };
-use super::{invalid_argument, io_error};
+use super::{blocking, invalid_argument, io_error};
 use crate::{Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
 
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 pub(crate) const NODE: &str = "node";
 const BIRTH: &str = "birth";
+const ORIGIN: &str = "origin";
 
 /// Bytes of recent entries that are kept in memory, for servers that are slightly behind.
 const CACHE_SIZE: usize = 16 << 20;
@@ -61,6 +62,11 @@ pub(super) fn owner_in(db: &Db) -> Result<Option<NodeIdentity>> {
 /// server must not use this log again.
 pub(super) fn dir_creation_time_in(db: &Db) -> Result<Option<u64>> {
     db.get(BIRTH)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
+}
+
+/// Returns the origin that is recorded in the Raft log in `db`.
+pub(super) fn origin_in(db: &Db) -> Result<Option<Origin>> {
+    db.get(ORIGIN)?.map(|it| from_json(&it).map_err(invalid_argument)).transpose()
 }
 
 /// A node's Raft log. Clones refer to the same log.
@@ -190,6 +196,14 @@ impl RaftLog {
     /// Durably records the creation time of the log's directory.
     pub(super) fn set_dir_creation_time(&self, birth: u64) -> io::Result<()> {
         self.put_synced(BIRTH, &birth)
+    }
+
+    pub(super) fn origin(&self) -> Result<Option<Origin>> {
+        origin_in(&self.db)
+    }
+
+    pub(super) fn set_origin(&self, origin: Origin) -> io::Result<()> {
+        self.put_synced(ORIGIN, &origin)
     }
 
     fn put_synced(&self, name: &'static str, value: &impl Serialize) -> io::Result<()> {
@@ -379,8 +393,7 @@ impl RaftLog {
             let snapshot = (from < to.min(first)).then(|| self.db.snapshot());
             (from, to.min(first), tail.cloned().collect(), snapshot)
         };
-        let older =
-            snapshot.map(|snapshot| block_in_place(|| read_older(&snapshot, from, to, size_max)));
+        let older = snapshot.map(|snapshot| blocking(|| read_older(&snapshot, from, to, size_max)));
         let (mut entries, mut size) = older.transpose()?.unwrap_or_default();
         for (entry, its_size) in tail {
             if size > size_max {

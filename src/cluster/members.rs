@@ -6,14 +6,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::LogIdOf;
 use openraft::{ChangeMembers, Instant, RaftMetrics};
 use tokio::time::{sleep, timeout};
 
 use super::entry::{ClusterNode, Members, RaftTypes};
 use super::health::Observations;
-use super::shared::{ClusterEvent, NodeShared, RaftHandle};
+use super::shared::{ClusterEvent, NodeShared};
 use super::state_machine::StoreSnapshot;
 use super::timing::Timing;
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
@@ -137,7 +136,7 @@ impl NodeShared {
 
     /// Changes the membership, if this server is the leader.
     pub(super) async fn change(&self, change: MemberChange) -> Result<(), String> {
-        let (raft, members) = (self.raft().map_err(error_text)?, self.members());
+        let members = self.members();
         if self.leader().is_none() {
             return Err("there is no leader: a majority cannot be reached".to_owned());
         }
@@ -190,7 +189,7 @@ impl NodeShared {
                 if !is_reachable(&&node) || !self.accepts_connections(node, &members[&node]).await {
                     return Err(format!("node {node} cannot be reached"));
                 }
-                return transfer_leadership_to(raft, node, timing).await;
+                return self.transfer_to(node).await;
             }
         };
         self.change_membership(change, retain).await
@@ -216,13 +215,24 @@ impl NodeShared {
     }
 
     async fn transfer_if(&self, is_acceptable: impl Fn(u64) -> bool) {
-        let (Ok(raft), Some(metrics)) = (self.raft(), self.metrics()) else { return };
+        let Some(metrics) = self.metrics() else { return };
         let timing = self.transport.timing;
         let target = transfer_target(&metrics, &self.observations.lock(), timing);
         if let Some(heir) = target.filter(|target| self.term() > 0 && is_acceptable(*target)) {
             // If the transfer fails, the other servers notice that this leader is gone.
-            let _ = transfer_leadership_to(raft, heir, timing).await;
+            let _ = self.transfer_to(heir).await;
         }
+    }
+
+    /// Starts a transfer, and waits until this server knows `target` as the leader.
+    async fn transfer_to(&self, target: u64) -> Result<(), String> {
+        let raft = self.raft().map_err(error_text)?;
+        raft.trigger().transfer_leader(target).await.map_err(error_text)?;
+        let mut leaders = self.leader.subscribe();
+        let done = leaders.wait_for(|now| now.as_ref().is_some_and(|(now, _)| *now == target));
+        timeout(self.transport.timing.scaled(HANDOVER_MAX), done).await.map(drop).map_err(|_| {
+            format!("the leadership transfer timed out: node {target} has not become the leader")
+        })
     }
 
     /// Periodic maintenance: promotes learners that have caught up, and announces this server's
@@ -314,23 +324,4 @@ impl Drop for LogPin<'_> {
             kept.swap_remove(position);
         }
     }
-}
-
-async fn transfer_leadership_to(
-    raft: &RaftHandle,
-    target: u64,
-    timing: Timing,
-) -> Result<(), String> {
-    raft.trigger().transfer_leader(target).await.map_err(error_text)?;
-    let mut changes = raft.server_metrics();
-    let done = async {
-        while changes.borrow_and_update().current_leader != Some(target) {
-            if changes.changed().await.is_err() {
-                break;
-            }
-        }
-    };
-    timeout(timing.scaled(HANDOVER_MAX), done).await.map_err(|_| {
-        format!("the leadership transfer timed out: node {target} has not become the leader")
-    })
 }

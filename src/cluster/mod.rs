@@ -13,12 +13,14 @@
 mod bootstrap;
 mod catch_up;
 mod clock;
+mod duplicate;
 mod entry;
 mod fitness;
 mod forward;
 mod health;
 mod log;
 mod members;
+mod messages;
 mod node;
 mod purge;
 mod rpc_client;
@@ -38,6 +40,7 @@ pub use bootstrap::{NodeOptions, NodeStart, check, is_of_cluster, leave};
 pub(crate) use catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
 pub use entry::{ClusterNode, NodeIdentity, Proposal, ProposalEnd, RaftTypes, ShownEntry};
 pub(crate) use fitness::{Impairment, is_nearly_full};
+pub(crate) use forward::Handback;
 pub use forward::{ForwardedClient, LEADERLESS_MAX, NO_LEADER_ERROR};
 pub(crate) use log::NODE as RAFT_LOG_KEY;
 pub use log::{RaftLog, is_raft_log};
@@ -54,6 +57,12 @@ pub use transport::{PeerKeys, PeerTls};
 /// server.
 fn io_error(error: impl std::fmt::Display) -> std::io::Error {
     std::io::Error::other(error.to_string())
+}
+
+/// Runs work that may wait for the disk, while Raft continues on another thread. The simulation has
+/// only one thread.
+fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    if cfg!(test) { work() } else { tokio::task::block_in_place(work) }
 }
 
 /// Wraps an error as `InvalidArgument`, for the caller that starts a server.

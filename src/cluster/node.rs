@@ -3,33 +3,32 @@
 use std::fmt;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use openraft::network::NetSnapshot;
 use openraft::raft::ReadPolicy;
 use openraft::vote::RaftLeaderIdExt;
-use openraft::{Config, Raft, RaftTypeConfig, SnapshotPolicy};
-use parking_lot::Mutex;
+use openraft::{Config, Raft, RaftNetworkFactory, RaftTypeConfig, SnapshotPolicy};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::bootstrap::{NodeOptions, incoming_dir, open_raft_log};
+use super::bootstrap::{NodeOptions, open_raft_log};
 use super::catch_up::{AWAITS_SNAPSHOT, Staleness, awaits_snapshot};
-use super::clock::ClusterClock;
-use super::entry::{Proposal, ProposalEnd, RaftTypes};
+use super::entry::{ClusterNode, Proposal, ProposalEnd, RaftTypes};
 use super::fitness::Impairment;
-use super::health::Observations;
+use super::forward::Handback;
+use super::health::Prober;
 use super::members::MemberChange;
-use super::rpc_client::Peers;
+use super::rpc_client::{PeerClient, Peers};
 use super::rpc_server::accept_peers;
 use super::shared::{ClusterEvent, ClusterEventSink, NodeShared, RaftHandle};
-use super::state_machine::StateMachine;
+use super::state_machine::{StateMachine, StoreSnapshot};
 use super::status::{ClusterStatus, DetailedStatus};
 use super::timing::{ELECTION_TIMEOUT, Timing, check_election_timeout};
 use super::transport::PeerTransport;
@@ -60,9 +59,67 @@ pub struct Replica {
     /// The largest offset seen so far between the replicated store's time and the monotonic clock,
     /// in milliseconds. It keeps `now_ms` from going backwards.
     behind_ms: AtomicU64,
+    /// Each task that is handing back a client holds a reference.
+    handbacks: Arc<()>,
 }
 
 impl NodeShared {
+    /// Starts Raft, and the tasks that watch the leader, the peers, the disk and the clock.
+    pub(super) async fn start<N, P>(
+        self: &Arc<Self>,
+        network: N,
+        new_prober: impl Fn(u64, &ClusterNode) -> P + Send + 'static,
+        log_size: u64,
+    ) -> io::Result<()>
+    where
+        N: RaftNetworkFactory<
+                RaftTypes,
+                Network: NetSnapshot<RaftTypes, SnapshotData = StoreSnapshot>,
+            >,
+        P: Prober,
+    {
+        let config = raft_config(&self.me.cluster, self.transport.timing)?;
+        let machine = StateMachine::recover(Arc::clone(&self.db), &self.log)?;
+        let raft = Raft::new(self.me.node, config, network, self.log.clone(), machine).await;
+        let raft = raft.map_err(io_error)?;
+        if raft.voter_ids().eq([self.me.node]) {
+            // This server is the only voter, so start an election at once: it needs no other votes.
+            raft.trigger().elect(false).await.map_err(io_error)?;
+        }
+        let _ = self.raft.set(raft);
+        tokio::spawn(Arc::clone(self).track_leader());
+        tokio::spawn(Arc::clone(self).monitor_health(new_prober));
+        tokio::spawn(Arc::clone(self).monitor_fitness());
+        tokio::spawn(Arc::clone(self).purge_log(log_size));
+        Ok(())
+    }
+
+    /// Does the work of [`Replica::commit`].
+    pub(super) async fn commit(
+        &self,
+        term: u64,
+        proposal: Option<Proposal>,
+    ) -> std::result::Result<Option<u64>, CommitFailure> {
+        let raft = self.raft().map_err(not_written)?;
+        let limit = self.transport.timing.scaled(COMMIT_MAX);
+        let Some(proposal) = proposal else {
+            // Raft answers nothing while it waits for the fsync of a vote.
+            let late = |_| not_written("timed out waiting for the cluster to confirm the read");
+            return timeout(limit, confirm_read(raft, term)).await.map_err(late)?.map(|()| None);
+        };
+        let end = match timeout(limit, propose(raft, self.me.node, term, proposal)).await {
+            Ok(end) => end,
+            Err(_) => {
+                // If this server's own disk is the bottleneck, another server is a better leader.
+                self.step_aside().await;
+                let late = "timed out waiting for the cluster to commit the write";
+                Err(CommitFailure::Unknown(late.to_owned()))
+            }
+        };
+        self.proposals_failed.fetch_add(end.is_err().into(), Ordering::Relaxed);
+        end.map(Some)
+    }
+
     /// Tracks the server to which requests go, while Raft runs.
     async fn track_leader(self: Arc<Self>) {
         let Ok(raft) = self.raft() else { return };
@@ -151,40 +208,21 @@ impl Replica {
         let runtime = threads.build().map_err(io)?;
         let listen = |error| Error::io("listen on", options.listen.to_string(), error);
         let listener = runtime.block_on(TcpListener::bind(options.listen)).map_err(listen)?;
-        let address = listener.local_addr().map_err(listen)?;
-        let address = options
-            .name
-            .as_ref()
-            .map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()));
+        let address = options.advertised(listener.local_addr().map_err(listen)?);
         let transport = Arc::new(PeerTransport::new(options.tls.clone(), requires_auth, timing));
         let (log, me) = open_raft_log(&db, dir, options, (&address, &transport), &runtime)?;
-        let shared = Arc::new(NodeShared {
-            me,
-            db,
-            incoming_dir: incoming_dir(dir),
-            address,
-            transport,
-            log,
-            last_problems: Mutex::default(),
-            raft: OnceLock::new(),
-            term: AtomicU64::new(0),
-            leader: watch::Sender::default(),
-            log_pins: Mutex::default(),
-            membership_lock: tokio::sync::Mutex::default(),
-            observations: Mutex::new(Observations::new(timing)),
-            clock: ClusterClock::new(),
-            proposals_failed: AtomicU64::new(0),
-            on_event,
-        });
-        let raft = runtime.block_on(start_raft(&shared)).map_err(io)?;
-        let _ = shared.raft.set(raft);
+        let clock = Arc::clone(&options.log_options.runtime);
+        let clock = Box::new(move || clock.now_ms());
+        let shared = NodeShared::new((me, address), (db, dir, log), transport, clock, on_event);
+        let shared = Arc::new(shared);
+        let node = Arc::clone(&shared);
+        let new_prober = move |number, peer: &ClusterNode| PeerClient::new(&node, number, peer);
+        let peers = Peers { node: Arc::clone(&shared) };
+        runtime.block_on(shared.start(peers, new_prober, options.log_size)).map_err(io)?;
         runtime.spawn(accept_peers(Arc::clone(&shared), listener));
-        runtime.spawn(Arc::clone(&shared).track_leader());
-        runtime.spawn(Arc::clone(&shared).monitor_health());
         runtime.spawn(Arc::clone(&shared).maintain_membership());
-        runtime.spawn(Arc::clone(&shared).monitor_fitness());
-        runtime.spawn(Arc::clone(&shared).purge_log(options.log_size));
-        Ok(Replica { shared, runtime: Some(runtime), behind_ms: AtomicU64::new(0) })
+        let (behind_ms, handbacks) = (AtomicU64::new(0), Arc::default());
+        Ok(Replica { shared, runtime: Some(runtime), behind_ms, handbacks })
     }
 
     /// Returns the term in which this server is the leader. Returns 0 if it is not the leader, or
@@ -267,54 +305,48 @@ impl Replica {
         done: impl FnOnce(std::result::Result<Option<u64>, CommitFailure>) + Send + 'static,
     ) {
         let shared = Arc::clone(&self.shared);
-        let commit = async move {
-            let Ok(raft) = shared.raft() else {
-                return Err(not_written("Raft has not started yet on this server"));
-            };
-            match proposal {
-                Some(proposal) => {
-                    let end = commit(&shared, raft, term, proposal).await;
-                    if end.is_err() {
-                        shared.proposals_failed.fetch_add(1, Ordering::Relaxed);
-                    }
-                    end.map(Some)
-                }
-                None => {
-                    // Raft answers nothing while it waits for the fsync of a vote.
-                    let limit = shared.transport.timing.scaled(COMMIT_MAX);
-                    let late = |_| {
-                        Err(not_written("timed out waiting for the cluster to confirm the read"))
-                    };
-                    timeout(limit, confirm_read(raft, term))
-                        .await
-                        .unwrap_or_else(late)
-                        .map(|()| None)
-                }
-            }
-        };
-        self.runtime().spawn(async move { done(commit.await) });
+        self.runtime().spawn(async move { done(shared.commit(term, proposal).await) });
     }
 
     /// Forwards a client to the leader. If there is no leader, the client waits for a limited time.
     pub fn forward_to_leader(&self, client: forward::ForwardedClient) {
-        self.forward_until(client, std::future::pending());
+        let handback = Handback { marker: Handback::new_marker(), repeated: 0 };
+        self.forward_until(client, handback, std::future::pending());
     }
 
     /// Like [`Replica::forward_to_leader`], but disconnects the client when `revoked` completes.
     pub(crate) fn forward_until(
         &self,
         client: forward::ForwardedClient,
+        handback: Handback,
         revoked: impl Future<Output = ()> + Send + 'static,
     ) {
-        let proxy = forward::forward_to_leader(Arc::clone(&self.shared), client);
+        let proxy = forward::forward_to_leader(Arc::clone(&self.shared), client, handback);
         self.runtime().spawn(async move {
             tokio::select! {
                 // Poll in this order, so that no request is relayed after the revocation.
                 biased;
                 () = revoked => {}
-                () = proxy => {}
+                // After an error, the client sees its connection close.
+                _ = proxy => {}
             }
         });
+    }
+
+    /// Returns a forwarded client to its own server, which forwards it to the next leader.
+    pub(crate) fn hand_back(&self, client: forward::ForwardedClient, handback: Handback) {
+        let running = Arc::clone(&self.handbacks);
+        let limit = self.leaderless_max();
+        self.runtime().spawn(async move {
+            // After an error, the client sees its connection close.
+            let _ = timeout(limit, forward::hand_back(client, handback)).await;
+            drop(running);
+        });
+    }
+
+    /// Whether a client is still being handed back.
+    pub(crate) fn is_handing_back(&self) -> bool {
+        Arc::strong_count(&self.handbacks) > 1
     }
 
     fn runtime(&self) -> &Runtime {
@@ -372,27 +404,8 @@ fn not_written(why: impl fmt::Display) -> CommitFailure {
     CommitFailure::NotWritten(why.to_string())
 }
 
-async fn commit(
-    shared: &NodeShared,
-    raft: &RaftHandle,
-    term: u64,
-    proposal: Proposal,
-) -> std::result::Result<u64, CommitFailure> {
-    let commit_max = shared.transport.timing.scaled(COMMIT_MAX);
-    match timeout(commit_max, propose(raft, shared.me.node, term, proposal)).await {
-        Ok(end) => end,
-        Err(_) => {
-            // If this server's own disk is the bottleneck, another server is a better leader.
-            shared.step_aside().await;
-            Err(CommitFailure::Unknown(
-                "timed out waiting for the cluster to commit the write".to_owned(),
-            ))
-        }
-    }
-}
-
 /// Commits a proposal that this server evaluated in this term, and returns the entry's index.
-pub(super) async fn propose(
+async fn propose(
     raft: &RaftHandle,
     node: u64,
     term: u64,
@@ -415,10 +428,7 @@ pub(super) async fn propose(
 }
 
 /// Confirms that the reads made in `term` were not stale, using Raft's read index.
-pub(super) async fn confirm_read(
-    raft: &RaftHandle,
-    term: u64,
-) -> std::result::Result<(), CommitFailure> {
+async fn confirm_read(raft: &RaftHandle, term: u64) -> std::result::Result<(), CommitFailure> {
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
         Ok(upto) if upto.read_log_id().committed_leader_id().term == term => Ok(()),
         Ok(_) => Err(not_written("another server has been the leader in the meantime")),
@@ -428,20 +438,7 @@ pub(super) async fn confirm_read(
     }
 }
 
-async fn start_raft(shared: &Arc<NodeShared>) -> io::Result<RaftHandle> {
-    let config = raft_config(&shared.me.cluster, shared.transport.timing)?;
-    let peers = Peers { node: Arc::clone(shared) };
-    let log = shared.log.clone();
-    let machine = StateMachine::recover(Arc::clone(&shared.db), &log)?;
-    let raft = Raft::new(shared.me.node, config, peers, log, machine).await.map_err(io_error)?;
-    if raft.voter_ids().eq([shared.me.node]) {
-        // This server is the only voter, so start an election at once: it needs no other votes.
-        raft.trigger().elect(false).await.map_err(io_error)?;
-    }
-    Ok(raft)
-}
-
-pub(super) fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Config>> {
+fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Config>> {
     let election_ms = timing.election.as_millis() as u64;
     let config = Config {
         cluster_name: cluster.to_owned(),
@@ -452,13 +449,12 @@ pub(super) fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Confi
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
-        backoff: "50ms".parse().map_err(io_error)?,
+        backoff: Some("50ms".to_owned()),
         enable_pre_vote: Some(true),
         // A leader without a majority pauses its heartbeats. The followers that it still reaches
         // would otherwise refuse to vote for another. This is the shortest pause that Raft allows.
         quorum_loss_probe_interval: Some(4 * election_ms),
-        // Require a new election after a restart. A power loss may undo applied entries, and a
-        // leader that simply resumed would not detect that.
+        // A former leader would campaign as soon as it restarts, before it knows whether it is fit.
         enable_leader_restore: Some(false),
         // Followers write entries in parallel with the leader.
         broadcast_submitted_on_append: Some(true),

@@ -11,24 +11,26 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use serde::de::DeserializeOwned;
-use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::entry::{ClusterNode, RaftTypes};
-use super::io_error;
+use super::health::{PeerReport, Prober};
+use super::messages::{
+    AppendMessage, AppendReply, PeerRequest, SnapshotMessage, SnapshotReply, TransferMessage,
+    TransferReply, VoteMessage, VoteReply,
+};
 use super::shared::NodeShared;
 use super::state_machine::StoreSnapshot;
-use super::transport::{
-    ConnectionPurpose, PeerConnection, PeerRejection, PeerRequest, write_entries,
-};
+use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection};
+use super::{blocking, io_error};
 use crate::{StoredKey, WriteBatch};
 
-/// The timeout for an append RPC. It is long, so that entries are not sent again just because the
+/// The timeout for an append RPC with entries. It is long, so that entries are not sent again just because the
 /// peer's disk is slow.
 const APPEND_MAX: Duration = Duration::from_secs(10);
 
@@ -47,7 +49,7 @@ const PAUSE: u32 = 2;
 /// How long a new commit index is held back so that it can be sent with the next entries.
 const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 
-type AppendResult = Result<StreamAppendResult<RaftTypes>, RPCError<RaftTypes>>;
+type AppendOutcome = Result<AppendResult<RaftTypes>, RPCError<RaftTypes>>;
 
 /// Connects to the other servers.
 #[derive(Clone, Debug)]
@@ -134,11 +136,12 @@ impl PeerClient {
         // Keep the log entries that follow the snapshot from being purged, because the other server
         // needs them next.
         let _kept = self.node.pin_log_from(snapshot.meta.last_log_id.map_or(0, |last| last.index));
-        connection.send(&PeerRequest::Snapshot(vote, snapshot.meta), &[]).await?;
+        let request = PeerRequest::Snapshot(vote.into(), SnapshotMessage::of(&snapshot.meta));
+        connection.send(&request, &[]).await?;
         let mut pairs = snapshot.snapshot.0.everything();
         loop {
             let (began, mut chunk) = (Instant::now(), WriteBatch::new());
-            block_in_place(|| {
+            blocking(|| {
                 while chunk.size_bytes() < CHUNK_SIZE
                     && let Some(pair) = pairs.next()
                 {
@@ -158,8 +161,31 @@ impl PeerClient {
             sleep(began.elapsed() * PAUSE).await;
         }
         let (reply, _) = timeout(INSTALL_MAX, connection.receive::<Result<_, String>>()).await??;
-        reply.map_err(io_error)
+        reply.map(SnapshotReply::into_response).map_err(io_error)
     }
+}
+
+impl Prober for PeerClient {
+    /// An older server accepts the connection, but closes it at the unknown request.
+    async fn probe(&mut self) -> io::Result<Option<PeerReport>> {
+        if let Some(connection) = self.connection.take()
+            && let Ok((connection, report)) = request_report(connection).await
+        {
+            self.connection = Some(connection);
+            return Ok(Some(report));
+        }
+        let (connection, report) = request_report(self.connect().await?).await.ok().unzip();
+        self.connection = connection;
+        Ok(report)
+    }
+}
+
+async fn request_report(
+    mut connection: PeerConnection,
+) -> io::Result<(PeerConnection, PeerReport)> {
+    connection.send(&PeerRequest::Report, &[]).await?;
+    let (report, _) = connection.receive::<Result<PeerReport, String>>().await?;
+    Ok((connection, report.map_err(io_error)?))
 }
 
 /// Briefly holds back a request that only advances the commit index, so that it can be combined
@@ -186,7 +212,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<RaftTypes>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RPCError<RaftTypes>>>
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Send + Unpin + 'static,
     {
@@ -195,13 +221,16 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
 
     async fn append_entries(
         &mut self,
-        mut rpc: AppendEntriesRequest<RaftTypes>,
+        rpc: AppendEntriesRequest<RaftTypes>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
-        let entries = write_entries(&std::mem::take(&mut rpc.entries));
-        let entries = entries.map_err(|error| Unreachable::new(&error))?;
-        let limit = self.node.transport.timing.scaled(APPEND_MAX);
-        self.call(&PeerRequest::Append(rpc), &entries, limit).await
+    ) -> AppendOutcome {
+        let unreachable = |error: io::Error| Unreachable::new(&error);
+        let (message, entries) = AppendMessage::encode(&rpc).map_err(unreachable)?;
+        let timing = self.node.transport.timing;
+        // Raft sends no further heartbeat until the previous one has returned.
+        let limit = if entries.is_empty() { timing.reachable() } else { timing.scaled(APPEND_MAX) };
+        let reply: AppendReply = self.call(&PeerRequest::Append(message), &entries, limit).await?;
+        Ok(reply.into_result(&rpc).map_err(unreachable)?)
     }
 
     async fn vote(
@@ -209,7 +238,8 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(&PeerRequest::Vote(rpc), &[], option.hard_ttl()).await
+        let request = PeerRequest::Vote(VoteMessage::of(&rpc));
+        self.call(&request, &[], option.hard_ttl()).await.map(VoteReply::into_response)
     }
 
     async fn pre_vote(
@@ -217,7 +247,8 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         rpc: VoteRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(&PeerRequest::PreVote(rpc), &[], option.hard_ttl()).await
+        let request = PeerRequest::PreVote(VoteMessage::of(&rpc));
+        self.call(&request, &[], option.hard_ttl()).await.map(VoteReply::into_response)
     }
 
     async fn full_snapshot(
@@ -244,6 +275,7 @@ impl RaftNetworkV2<RaftTypes> for PeerClient {
         request: TransferLeaderRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<RaftTypes>, RPCError<RaftTypes>> {
-        self.call(&PeerRequest::Transfer(request), &[], option.hard_ttl()).await
+        let request = PeerRequest::Transfer(TransferMessage::of(&request));
+        self.call(&request, &[], option.hard_ttl()).await.map(TransferReply::into_response)
     }
 }

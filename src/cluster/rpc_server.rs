@@ -13,12 +13,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
 use super::io_error;
+use super::messages::{AppendReply, PeerRequest, SnapshotReply, TransferReply, VoteReply};
 use super::shared::{ClusterEvent, NodeShared};
 use super::snapshot_receiver::SnapshotReceiver;
-use super::transport::{
-    ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerRequest, PeerStream,
-    read_entries,
-};
+use super::transport::{ConnectionPurpose, Handshake, PeerConnection, PeerRejection, PeerStream};
 
 /// How long a new connection may take to send its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -159,27 +157,29 @@ async fn serve_rpcs(
     loop {
         let (request, bytes) = connection.receive().await?;
         match request {
-            PeerRequest::Append(mut request) => {
-                node.observations.lock().record_leader_contact();
-                let index = request.prev_log_id.map_or(0, |before| before.index + 1);
-                request.entries = read_entries(index, &bytes)?;
-                node.check_history(&request)?;
+            PeerRequest::Append(message) => {
+                let request = message.decode(&bytes)?;
+                node.accept_append(&request)?;
                 let answer = node.raft()?.append_entries(request).await;
-                reply(&mut connection, answer).await?;
+                reply(&mut connection, answer.map(AppendReply::of)).await?;
             }
-            PeerRequest::Vote(request) => {
-                reply(&mut connection, node.raft()?.vote(request).await).await?
+            PeerRequest::Vote(message) => {
+                let answer = node.raft()?.vote(message.into_request(node.log.last_vote())).await;
+                reply(&mut connection, answer.map(VoteReply::of)).await?;
             }
-            PeerRequest::PreVote(request) => {
-                reply(&mut connection, node.raft()?.pre_vote(request).await).await?
+            PeerRequest::PreVote(message) => {
+                let answer = node.raft()?.pre_vote(message.into_request(None)).await;
+                reply(&mut connection, answer.map(VoteReply::of)).await?;
             }
-            PeerRequest::Transfer(request) => {
-                reply(&mut connection, node.raft()?.handle_transfer_leader(request).await).await?
+            PeerRequest::Transfer(message) => {
+                let answer = node.raft()?.handle_transfer_leader(message.into_request()).await;
+                reply(&mut connection, answer.map(TransferReply::of)).await?;
             }
-            PeerRequest::Snapshot(vote, meta) => {
+            PeerRequest::Snapshot(vote, message) => {
+                let (vote, meta) = (vote.into(), message.into_meta()?);
                 let answer;
                 (connection, answer) = snapshots.receive(node, connection, vote, meta).await?;
-                reply(&mut connection, answer).await?;
+                reply(&mut connection, answer.map(SnapshotReply::of)).await?;
             }
             PeerRequest::Report => reply(&mut connection, node.report()).await?,
             PeerRequest::ReadIndex => reply(&mut connection, node.read_index().await).await?,
@@ -204,6 +204,7 @@ impl NodeShared {
         self.transport.check(handshake)?;
         let is_new = matches!(handshake.errand, ConnectionPurpose::Join(_));
         if !is_new && handshake.cluster != self.me.cluster {
+            self.stop_if_duplicate(handshake);
             return Err("the two servers belong to different clusters".to_owned());
         }
         match handshake.to {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -13,15 +13,15 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::{Raft, RaftMetrics};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::block_in_place;
 
-use super::clock::ClusterClock;
+use super::bootstrap::incoming_dir;
+use super::clock::{ClusterClock, SystemClock};
 use super::entry::{ClusterNode, NodeIdentity, RaftTypes};
 use super::health::Observations;
-use super::io_error;
 use super::log::RaftLog;
 use super::state_machine::{StateMachine, StoreSnapshot};
 use super::transport::{ConnectionPurpose, PeerConnection, PeerRejection, PeerTransport};
+use super::{blocking, io_error};
 use crate::Db;
 
 /// The running Raft instance.
@@ -47,7 +47,7 @@ pub(super) struct NodeShared {
     pub(super) db: Arc<Db>,
     /// The directory in which an incoming snapshot is staged.
     pub(super) incoming_dir: PathBuf,
-    /// The address on which this server listens for its peers.
+    /// The address at which the peers reach this server.
     pub(super) address: String,
     pub(super) transport: Arc<PeerTransport>,
     pub(super) log: RaftLog,
@@ -77,6 +77,34 @@ impl fmt::Debug for NodeShared {
 }
 
 impl NodeShared {
+    /// Creates the state of a node whose Raft has not started yet. `dir` has its store `db`.
+    pub(super) fn new(
+        (me, address): (NodeIdentity, String),
+        (db, dir, log): (Arc<Db>, &Path, RaftLog),
+        transport: Arc<PeerTransport>,
+        system_clock: SystemClock,
+        on_event: ClusterEventSink,
+    ) -> NodeShared {
+        NodeShared {
+            me,
+            db,
+            incoming_dir: incoming_dir(dir),
+            address,
+            observations: Mutex::new(Observations::new(transport.timing)),
+            transport,
+            log,
+            last_problems: Mutex::default(),
+            raft: OnceLock::new(),
+            term: AtomicU64::new(0),
+            leader: watch::Sender::default(),
+            log_pins: Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
+            clock: ClusterClock::new(system_clock),
+            proposals_failed: AtomicU64::new(0),
+            on_event,
+        }
+    }
+
     pub(super) fn metrics(&self) -> Option<RaftMetrics<RaftTypes>> {
         self.raft.get().map(|raft| raft.metrics().borrow_watched().clone())
     }
@@ -108,6 +136,7 @@ impl NodeShared {
         let to = Some((number, peer.life));
         let mut handshake = self.transport.handshake(&self.me.cluster, self.me.node, to, purpose);
         handshake.acknowledged = self.acknowledged_by(number);
+        handshake.listed_address = self.listed_address(peer);
         let connected = PeerConnection::connect(&peer.address, &self.transport, &handshake).await;
         let rejection = match &connected {
             Ok(Err(PeerRejection::Refused(why))) => Some(why.clone()),
@@ -154,18 +183,19 @@ impl NodeShared {
         );
         // A creation time of 0 marks the log as unusable. If this write fails, the peers'
         // handshakes trigger the same check after a restart.
-        let _ = block_in_place(|| self.log.set_dir_creation_time(0));
+        let _ = blocking(|| self.log.set_dir_creation_time(0));
         (self.on_event)(ClusterEvent::Ended(why.clone()));
         Err(why)
     }
 
-    /// Stops this server if the leader's entries differ from entries that this server has already
-    /// applied. openraft does not compare applied entries. It would continue after them, and the
-    /// store would diverge permanently.
-    pub(super) fn check_history(
+    /// Records a leader's request before Raft gets it. Stops this server if the leader's entries
+    /// differ from entries that this server has already applied. openraft does not compare applied
+    /// entries. It would continue after them, and the store would diverge permanently.
+    pub(super) fn accept_append(
         &self,
         request: &AppendEntriesRequest<RaftTypes>,
     ) -> io::Result<()> {
+        self.observations.lock().record_leader_contact();
         let Some(own) = StoreSnapshot(self.db.snapshot()).last_applied()? else { return Ok(()) };
         let own = own.id();
         let theirs = request.entries.iter().map(|entry| entry.log_id);

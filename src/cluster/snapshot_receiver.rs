@@ -17,9 +17,10 @@ use tokio::task::spawn_blocking;
 
 use super::entry::RaftTypes;
 use super::io_error;
+use super::messages::PeerRequest;
 use super::shared::NodeShared;
 use super::state_machine::StoreSnapshot;
-use super::transport::{PeerConnection, PeerRequest};
+use super::transport::PeerConnection;
 use crate::backup::remove;
 use crate::{Attributes, Clock, Db, Options, StoredKey, WriteBatch};
 

@@ -5,7 +5,7 @@
 //! Installing a snapshot atomically writes only the differences: a crash leaves either the old or
 //! the new contents.
 //!
-//! Blocking disk I/O runs inside `block_in_place`, so that Raft continues on another thread.
+//! Blocking disk I/O runs inside `blocking`, so that Raft continues on another thread.
 
 use std::io;
 use std::sync::Arc;
@@ -18,11 +18,10 @@ use openraft::type_config::alias::{
 };
 use openraft::{EntryPayload, OptionalSend};
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 
 use super::entry::{Members, ProposalEnd, RaftTypes, StoredLogId, from_json, to_json};
 use super::log::{READ_SIZE, RaftLog};
-use super::{invalid_argument, io_error};
+use super::{blocking, invalid_argument, io_error};
 use crate::format::batch::{TIME_KEY, read_time};
 use crate::{
     Db, Durability, Keyspace, Result, Snapshot, StoredKey, Transaction, Value, WriteBatch,
@@ -145,7 +144,7 @@ impl StateMachine {
         let may_wait = self.db.may_wait(batch.size_bytes());
         // No fsync: if the write is lost, the entry is applied again from the Raft log.
         let write = || self.db.write_replicated(batch);
-        let written = if may_wait { block_in_place(write) } else { write() };
+        let written = if may_wait { blocking(write) } else { write() };
         written.map_err(io_error)?;
         self.applied = Some(applied);
         self.applied_index.store(last.index, Ordering::Release);
@@ -208,7 +207,7 @@ impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<RaftTypes, StoreSnapshot>> {
         let store_snapshot = StoreSnapshot(self.db.snapshot());
         // The Raft log is purged up to a snapshot, so the snapshot has to be durable.
-        block_in_place(|| self.db.sync()).map_err(io_error)?;
+        blocking(|| self.db.sync()).map_err(io_error)?;
         let last_log_id = store_snapshot.applied()?.map(|applied| applied.last.id());
         let meta = SnapshotMetaOf::<RaftTypes> {
             last_log_id,
@@ -255,7 +254,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         _meta: &SnapshotMetaOf<RaftTypes>,
         store_snapshot: StoreSnapshot,
     ) -> io::Result<()> {
-        block_in_place(|| self.replace_contents(&store_snapshot.0)).map_err(io_error)?;
+        blocking(|| self.replace_contents(&store_snapshot.0)).map_err(io_error)?;
         // The store loads its persisted time only when it opens. While it is open, only a batch can
         // set the time.
         let time = store_snapshot.0.get(StoredKey::from_stored(TIME_KEY)).map_err(io_error)?;

@@ -1,5 +1,6 @@
 //! The status that a server reports about its cluster.
 
+use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::Ordering;
 
@@ -83,6 +84,11 @@ pub(crate) struct DetailedStatus {
     pub(crate) election_timeout_ms: Option<u64>,
     /// The disk space of the server's Raft log. Older servers do not report it.
     pub(crate) log_bytes: Option<u64>,
+    /// The address on which the server listens for clients. Older servers do not report it.
+    pub(crate) listen: Option<SocketAddr>,
+    /// The server's options that every member needs, with their values.
+    #[serde(default)]
+    pub(crate) shared_options: Vec<(String, String)>,
 }
 
 /// A [`MemberStatus`] with the member's version and health.
@@ -224,6 +230,8 @@ impl NodeShared {
             leader_changes: observations.leader_changes,
             proposals_failed: self.proposals_failed.load(Ordering::Relaxed),
             log_bytes,
+            listen: None,
+            shared_options: Vec::new(),
             election_timeout_ms: Some(self.transport.timing.election.as_millis() as u64),
         })
     }

@@ -15,11 +15,11 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{AsyncRuntime, EntryPayload, Membership, RaftLogReader, StorageError};
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 
 use super::entry::{ClusterNode, Members, StoredLogId};
-use super::simulation::run_threads;
+use super::simulation::runtime::SimRuntime;
+use super::simulation::world::run_threads;
 use super::{Proposal, RaftLog, RaftTypes, StateMachine};
 use crate::runtime::inline::InlineRuntime;
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
@@ -33,7 +33,7 @@ impl StoreBuilder<RaftTypes, RaftLog, StateMachine, Arc<Db>> for Builder {
         let lab = TestEnv::on(SimVfs::new());
         let log = RaftLog::open(Path::new("log"), lab.options()).expect("a log");
         let db = Arc::new(lab.options().open(Path::new(DIR)).expect("a store"));
-        run_threads(&lab, &db, |most| most - 1);
+        run_threads(&lab, &db, || 7);
         Ok((Arc::clone(&db), log, StateMachine::new(db).expect("a machine")))
     }
 }

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
-use openraft::type_config::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
@@ -19,15 +17,13 @@ use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::either::Either;
 
-use super::entry::{ClusterNode, RaftTypes, decode_entry, encode_entry};
+use super::entry::ClusterNode;
 use super::io_error;
 use super::timing::Timing;
 use crate::VALUE_SIZE_MAX;
-use crate::format::coding::{ByteReader, put_sized};
 use crate::runtime::sockets::keep_alive;
 
-/// The protocol version. All servers of a cluster must use the same version, since openraft's
-/// messages may change.
+/// The protocol version. All servers of a cluster must use the same version.
 const PROTOCOL: u32 = 1;
 
 /// The maximum size of a message: the largest value, plus room for the data around it.
@@ -55,12 +51,15 @@ pub(super) struct Handshake {
     #[serde(default)]
     pub(super) acknowledged: u64,
     pub(super) errand: ConnectionPurpose,
+    /// The receiver's address in the sender's cluster. Only a leader with a majority sends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) listed_address: Option<String>,
 }
 
 /// What a connection is for.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ConnectionPurpose {
-    /// [`PeerRequest`]s follow.
+    /// [`PeerRequest`](super::messages::PeerRequest)s follow.
     Raft,
     /// The sender wants to join the cluster. The reply is the cluster's id.
     Join(ClusterNode),
@@ -75,25 +74,6 @@ pub(super) enum PeerRejection {
     Refused(String),
     /// Retry later or at the leader, whose address is given if known.
     Elsewhere(Option<String>),
-}
-
-/// Raft RPC requests. The replies are openraft's own types, except for `Report` and `ReadIndex`.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum PeerRequest {
-    /// The entries follow as bytes.
-    Append(AppendEntriesRequest<RaftTypes>),
-    Vote(VoteRequest<RaftTypes>),
-    PreVote(VoteRequest<RaftTypes>),
-    Transfer(TransferLeaderRequest<RaftTypes>),
-    /// Starts a snapshot transfer. [`PeerRequest::Pairs`] messages follow, and the reply comes
-    /// after the last of them.
-    Snapshot(VoteOf<RaftTypes>, SnapshotMetaOf<RaftTypes>),
-    /// A chunk of a snapshot's key-value pairs, encoded as a batch. An empty batch marks the end.
-    Pairs,
-    /// A health probe. Older servers close the connection when they receive it.
-    Report,
-    /// Asks the leader for its commit index. Older servers close the connection when they receive it.
-    ReadIndex,
 }
 
 /// Mutual TLS between the servers. The keys can be renewed at any time.
@@ -159,6 +139,7 @@ impl PeerTransport {
             to,
             acknowledged: 0,
             errand: purpose,
+            listed_address: None,
         }
     }
 
@@ -316,23 +297,20 @@ impl PeerConnection {
     }
 }
 
-/// Encodes entries, one after the other.
-pub(super) fn write_entries(entries: &[EntryOf<RaftTypes>]) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    for entry in entries {
-        put_sized(&mut bytes, &encode_entry(entry)?);
-    }
-    Ok(bytes)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Decodes consecutive entries, the first of which has this `index`.
-pub(super) fn read_entries(index: u64, bytes: &[u8]) -> io::Result<Vec<EntryOf<RaftTypes>>> {
-    let (mut reader, mut entries) = (ByteReader::new(bytes), Vec::new());
-    while !reader.is_empty() {
-        let entry = reader
-            .sized(bytes.len())
-            .ok_or_else(|| io_error("a Raft log entry from the peer is truncated"))?;
-        entries.push(decode_entry(index + entries.len() as u64, entry)?);
+    /// These bytes are those that servers of format version 4 send.
+    #[test]
+    fn handshakes_keep_their_encoding() {
+        for json in [
+            r#"{"protocol":1,"asks_who":false,"cluster":"44bfc254a4f972d7","from":1,"to":[2,6838600373078651517],"acknowledged":0,"errand":"Raft"}"#,
+            r#"{"protocol":1,"asks_who":false,"cluster":"","from":2,"to":null,"acknowledged":0,"errand":{"Join":{"address":"127.0.0.1:23112","life":6838600373078651517}}}"#,
+        ] {
+            let handshake: Handshake = serde_json::from_str(json).unwrap();
+            assert_eq!(handshake.protocol, PROTOCOL);
+            assert_eq!(serde_json::to_string(&handshake).unwrap(), json);
+        }
     }
-    Ok(entries)
 }

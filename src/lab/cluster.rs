@@ -1,10 +1,11 @@
-//! Kills, pauses, stops and isolates the servers of a cluster while clients send requests to any of
-//! them.
+//! Kills, pauses, stops and isolates the servers of a cluster, and breaks their disks and clocks,
+//! while clients send requests to any of them.
 //!
 //! The test checks that:
 //! - the clients' history of each key is linearizable;
 //! - transfers between accounts never change the total;
 //! - a leader is elected within [`RECOVERY_TIMEOUT`] once all servers are back;
+//! - a connected majority of fit servers serves within [`clients::SERVICE_TIMEOUT`];
 //! - metrics, status, readiness and change feed report an outage of the majority, and its end;
 //! - a server that needs a snapshot catches up, and a removed server exits;
 //! - all servers hold the same data at the end.
@@ -13,6 +14,7 @@
     reason = "the clients' history is saved in a file that is not part of a store"
 )]
 
+mod availability;
 mod clients;
 pub(crate) mod local;
 mod network;
@@ -33,7 +35,7 @@ use crate::shell::ShellCommand;
 use clients::{ClientWorkload, RoundKey};
 use local::LocalCluster;
 use network::ServerNetworks;
-use servers::{DiskFault, compare, set_disk_fault, start_cluster};
+use servers::{MachineFault, compare, set_fault, start_cluster};
 
 /// Once all servers are back, the cluster must have a leader within this time.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,7 +45,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN_ROUNDS: u64 = 40;
 
 /// Every cycle of this many faults includes one server that needs a snapshot, and one outage of the
-/// majority. The other faults are random.
+/// majority. Of the other faults, every second one checks the service, and the rest are random.
 const FAULT_CYCLE: u64 = 16;
 /// The position in each cycle of the server that needs a snapshot.
 const LAG_POSITION: u64 = 1;
@@ -65,6 +67,9 @@ pub(crate) struct InjectedFaults {
     pub(crate) cuts: u64,
     pub(crate) slow_disks: u64,
     pub(crate) full_disks: u64,
+    pub(crate) stalled_disks: u64,
+    pub(crate) skewed_clocks: u64,
+    pub(crate) corruptions: u64,
     /// Servers that lost their disk, and were replaced by new servers.
     pub(crate) replaced: u64,
     /// Outages of the majority, during which the servers' reports were checked.
@@ -73,6 +78,8 @@ pub(crate) struct InjectedFaults {
     pub(crate) snapshots: u64,
     /// The longest time until the cluster had a leader again, once all servers were back.
     pub(crate) healed_ms: u64,
+    /// The longest time for which a connected majority of fit servers accepted no write.
+    pub(crate) unserved_ms: u64,
 }
 
 /// The settings of one run.
@@ -121,7 +128,13 @@ pub(crate) fn run(
                 break;
             }
             progress(began.elapsed().as_secs().min(duration_secs));
-            inject_fault(index, (&cluster, networks.as_mut()), &mut rng, &mut faults, &workload)?;
+            inject_fault(
+                (seed, index),
+                (&cluster, networks.as_mut()),
+                &mut rng,
+                &mut faults,
+                &workload,
+            )?;
             workload.take_violation().map_or(Ok(()), Err)?;
             check(dir, workload.round().saturating_sub(OPEN_ROUNDS), &workload)?;
         }
@@ -150,7 +163,7 @@ pub(crate) fn run(
 
 /// Injects the fault with this index, heals it, and lets the cluster run undisturbed for a while.
 fn inject_fault(
-    index: u64,
+    (seed, index): (u64, u64),
     (cluster, networks): (&LocalCluster, Option<&mut ServerNetworks>),
     rng: &mut SeededRng,
     faults: &mut InjectedFaults,
@@ -164,6 +177,10 @@ fn inject_fault(
         OUTAGE_POSITION if cluster.count() >= 2 => {
             faults.outages += 1;
             scenarios::lose_majority(cluster, workload, rng)?;
+        }
+        position if position % 2 == 1 && cluster.count() >= 3 => {
+            let turn = seed.wrapping_add(position / 2);
+            availability::fail_minority(turn, (cluster, networks), rng, faults, workload)?;
         }
         _ => inject_random_fault((cluster, networks), rng, faults, workload)?,
     }
@@ -219,15 +236,15 @@ fn inject_random_fault(
         }
         5 => {
             faults.slow_disks += 1;
-            set_disk_fault(cluster.dir(victim), Some(DiskFault::Slow))?;
+            set_fault(cluster.dir(victim), Some(MachineFault::SlowDisk))?;
             sleep_random_ms(5000, rng);
-            set_disk_fault(cluster.dir(victim), None)?;
+            set_fault(cluster.dir(victim), None)?;
         }
         6 => {
             faults.full_disks += 1;
-            set_disk_fault(cluster.dir(victim), Some(DiskFault::Full))?;
+            set_fault(cluster.dir(victim), Some(MachineFault::FullDisk))?;
             sleep_random_ms(5000, rng);
-            set_disk_fault(cluster.dir(victim), None)?;
+            set_fault(cluster.dir(victim), None)?;
             // The server may have shut down by itself. Restart it either way.
             let _ = cluster.shut_down(victim);
             cluster.restart(victim)?;
@@ -236,6 +253,7 @@ fn inject_random_fault(
         7 if count < 3 => {}
         7 => {
             faults.replaced += 1;
+            cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
             scenarios::replace_server(cluster, workload, rng, (victim, count + faults.replaced))?;
         }
         _ => {

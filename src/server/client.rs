@@ -187,6 +187,11 @@ impl QueuedRequests {
         }
     }
 
+    /// Returns the requests that build this queue again on another server.
+    pub(crate) fn requests(&self) -> Vec<u8> {
+        [b"*1\r\n$5\r\nMULTI\r\n", &self.bytes[..]].concat()
+    }
+
     /// Calls `run` for each queued request in order, and stops at the first error.
     pub(crate) fn each<E>(
         &self,
@@ -253,6 +258,8 @@ pub(crate) struct ClientSession {
     pub(crate) reply_mode: ReplyMode,
     /// Whether another server of the cluster forwarded this client.
     pub(crate) is_forwarded: bool,
+    /// The marker with which a forwarded client is handed back. Older servers send none.
+    pub(crate) handback_marker: Option<String>,
     /// Whether to close the connection once the pending replies are sent.
     pub(crate) close_after_reply: bool,
     pub(crate) is_monitor: bool,
@@ -273,11 +280,16 @@ pub(crate) struct ClientSession {
 }
 
 impl ClientSession {
-    /// Whether the client cannot be forwarded to another server, because it has local state or was
-    /// itself forwarded here.
+    /// Whether the client cannot move to another server, because it has local state or was
+    /// forwarded by a server that cannot take it back.
     pub(crate) fn is_pinned(&self) -> bool {
-        let has_begun = self.queue.is_some() || !self.watched.is_empty();
-        has_begun || self.is_monitor || self.is_observer || self.is_forwarded
+        let is_unrepeatable =
+            |it: &QueuedRequests| it.is_aborted || self.reply_mode != ReplyMode::All;
+        self.queue.as_ref().is_some_and(is_unrepeatable)
+            || !self.watched.is_empty()
+            || self.is_monitor
+            || self.is_observer
+            || self.is_forwarded && self.handback_marker.is_none()
     }
 
     /// Copies the session's state into the client's `CLIENT LIST` entry.
@@ -346,7 +358,17 @@ impl ClientSession {
         let (info, claim) = (Arc::clone(&self.info), std::mem::take(&mut self.claim));
         // The current transaction may have written to these databases.
         let (id, held_databases) = (self.id, std::mem::take(&mut self.held_databases));
-        *self = ClientSession { id, info, user, claim, held_databases, ..ClientSession::default() };
+        let (is_forwarded, handback_marker) = (self.is_forwarded, self.handback_marker.take());
+        *self = ClientSession {
+            id,
+            info,
+            user,
+            claim,
+            held_databases,
+            is_forwarded,
+            handback_marker,
+            ..ClientSession::default()
+        };
     }
 }
 
@@ -361,6 +383,8 @@ pub(crate) struct Client {
     pub(crate) unconfirmed: Vec<Range<usize>>,
     /// The Raft term in which the unconfirmed replies were produced.
     pub(crate) term: u64,
+    /// In a cluster: the reference that makes a planned transfer wait for this client.
+    pub(crate) running: Option<Arc<()>>,
     /// The size of the requests answered since the output buffer was last empty, in bytes.
     pub(crate) answered_size: usize,
     /// The number of dry runs of the pending request so far. A dry run loads the request's data

@@ -77,6 +77,9 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
     if client.unconfirmed.is_empty() {
         client.term = server.term.load(Ordering::Acquire);
     }
+    if client.running.is_none() && server.node.get().is_some() {
+        client.running = Some(server.handover.enter());
+    }
     // The client may have lost its user, or have been killed, since the event loop last closed the
     // connections of such clients.
     let is_killed = client.session.info.lock().is_killed;
@@ -237,7 +240,7 @@ fn run_now(
 ) -> Result<bool, BlockReason> {
     let queue = session.queue.as_ref();
     let runs_queue = command.name == EXEC && queue.is_some_and(|it| it.count > 0);
-    if command.needs_leader() && !data.server.is_leader() {
+    if command.needs_leader() && (!data.server.is_leader() || data.server.handover.is_paused()) {
         return Err(BlockReason::Leader);
     }
     if (command.is(WRITE | ORDERED) || runs_queue) && !data.is_writable() {

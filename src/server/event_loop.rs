@@ -204,6 +204,10 @@ impl EventLoop {
         self.state_slot.clone()
     }
 
+    pub(crate) fn state(&self) -> &ServerState {
+        &self.state
+    }
+
     /// Returns the stop flag. To stop the server, set it and wake the loop.
     pub(crate) fn stop_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.state.is_stopping)
@@ -496,7 +500,12 @@ impl EventLoop {
         if let Some(client) = &mut connection.client {
             client.return_claims(reason == BlockReason::Memory);
             client.session.release_databases();
+            client.running = None;
         }
+        if self.must_move(index, reason) {
+            return self.move_client(index);
+        }
+        let Some(connection) = &mut self.connections[index] else { return };
         connection.has_prefetched = reason == BlockReason::Disk && !connection.has_prefetched;
         let is_runnable = match reason {
             BlockReason::Disk if connection.has_prefetched => {
@@ -510,10 +519,8 @@ impl EventLoop {
                 }
                 false
             }
-            BlockReason::Leader if self.state.node.get().is_some_and(Replica::follows) => {
-                return self.forward_to_leader(index);
-            }
-            BlockReason::Leader => false,
+            // The leader or the pause may have changed while the client was on another thread.
+            BlockReason::Leader => self.state.is_leader() && !self.state.handover.is_paused(),
             BlockReason::Input => connection.may_read() && !self.is_closing,
             BlockReason::Output => !connection.has_output(),
             BlockReason::Memory => {

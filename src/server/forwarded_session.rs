@@ -9,6 +9,7 @@ use super::auth::OWNER;
 use super::client::{ClientSession, ReplyMode};
 use super::databases::HeldDatabases;
 use super::state::{DATABASES, ServerState};
+use crate::cluster::Handback;
 
 /// The transferable part of a client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,10 +24,12 @@ pub(crate) struct ForwardedSession {
     keyspace: Option<String>,
     is_resp3: bool,
     answers: ReplyMode,
+    /// The marker with which the leader may hand the client back.
+    pub(crate) handback_marker: Option<String>,
 }
 
 impl ForwardedSession {
-    /// Captures the session of a local client. Returns `None` if the session has state that cannot
+    /// Captures the session of a client. Returns `None` if the session has state that cannot
     /// be transferred.
     pub(crate) fn capture(
         session: &ClientSession,
@@ -49,6 +52,9 @@ impl ForwardedSession {
             keyspace: (session.database >= DATABASES).then(keyspace),
             is_resp3: session.is_resp3,
             answers: session.reply_mode,
+            handback_marker: Some(
+                session.handback_marker.clone().unwrap_or_else(Handback::new_marker),
+            ),
         })
     }
 
@@ -85,6 +91,6 @@ impl ForwardedSession {
         (info.user, info.name) = (session.user.clone(), self.name);
         drop(info);
         (session.is_resp3, session.reply_mode) = (self.is_resp3, self.answers);
-        session.is_forwarded = true;
+        (session.is_forwarded, session.handback_marker) = (true, self.handback_marker);
     }
 }

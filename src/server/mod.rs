@@ -23,6 +23,7 @@ mod dispatch;
 mod event_loop;
 mod failure;
 mod forwarded_session;
+mod handover;
 mod http;
 mod listener_state;
 mod listeners;
@@ -304,6 +305,11 @@ impl Server {
     #[must_use]
     pub fn socket_error(&self) -> Option<&io::Error> {
         self.socket_error.as_ref()
+    }
+
+    /// Records the options that every member of the cluster needs, for `beach cluster add`.
+    pub(crate) fn set_shared_options(&self, options: Vec<(String, String)>) {
+        let _ = self.event_loop.state().shared_options.set(options);
     }
 
     /// A handle to control the server from any thread.

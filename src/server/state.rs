@@ -10,6 +10,7 @@ use super::auth::{User, UserFile};
 use super::cursors::ScanCursors;
 use super::databases::Databases;
 use super::dataset::RequestError;
+use super::handover::Handover;
 use super::log::ClientLog;
 use super::memory_pool::LargeValues;
 use super::metrics::ServerMetrics;
@@ -131,6 +132,9 @@ pub(crate) struct ServerState {
     /// The term in which this server is the leader, as last seen by the event loop. 0 if it is not
     /// the leader.
     pub(crate) term: AtomicU64,
+    pub(crate) handover: Handover,
+    /// The command-line options that every member of the cluster needs, with their values.
+    pub(crate) shared_options: OnceLock<Vec<(String, String)>>,
     /// The Raft log index of the last proposal known to this server.
     pub(crate) proposal: Arc<AtomicU64>,
     /// In a cluster: the latest time at which a read found that a value had expired.
@@ -221,6 +225,8 @@ impl ServerState {
         Ok(ServerState {
             node: OnceLock::new(),
             term: AtomicU64::new(0),
+            handover: Handover::default(),
+            shared_options: OnceLock::new(),
             proposal: Arc::default(),
             expiry_seen_ms: Arc::default(),
             databases: RwLock::new(Databases::load(&db)?),

@@ -136,6 +136,8 @@ pub struct FaultVfs {
     /// the file's dirty pages.
     sim: Option<SimVfs>,
     rules: Arc<Mutex<Rules>>,
+    /// While this returns true, the disk reports that it has almost no free space.
+    is_nearly_full: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 #[derive(Debug, Default)]
@@ -179,7 +181,7 @@ impl FaultVfs {
     /// Wraps any file system. A failed sync leaves its file unsynced; a later one may succeed.
     #[must_use]
     pub fn new(inner: Arc<dyn Vfs>) -> FaultVfs {
-        FaultVfs { inner, watcher: None, sim: None, rules: Arc::default() }
+        FaultVfs { inner, watcher: None, sim: None, rules: Arc::default(), is_nearly_full: None }
     }
 
     /// Wraps any file system, and runs `watcher` before each call. The watcher receives the call's
@@ -198,6 +200,16 @@ impl FaultVfs {
     #[must_use]
     pub fn over_sim(sim: SimVfs) -> FaultVfs {
         FaultVfs { sim: Some(sim.clone()), ..FaultVfs::new(Arc::new(sim)) }
+    }
+
+    /// Makes the disk report almost no free space while `is_nearly_full` returns true. Writes still
+    /// succeed.
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn nearly_full_while(
+        self,
+        is_nearly_full: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> FaultVfs {
+        FaultVfs { is_nearly_full: Some(Arc::new(is_nearly_full)), ..self }
     }
 
     /// Adds a rule. If several match a call, the first one added decides how it fails.
@@ -307,7 +319,10 @@ impl Vfs for FaultVfs {
     }
 
     fn space(&self, dir: &Path) -> Option<(u64, u64)> {
-        self.inner.space(dir)
+        match &self.is_nearly_full {
+            Some(is_nearly_full) if is_nearly_full() => Some((16 << 20, 1 << 30)),
+            _ => self.inner.space(dir),
+        }
     }
 
     fn lock(&self, path: &Path, content: &[u8]) -> Result<Box<dyn Lock>> {

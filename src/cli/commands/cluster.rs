@@ -3,8 +3,10 @@
 mod demo;
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
+use super::serve::parse_address;
 use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
@@ -101,14 +103,54 @@ fn fetch_status(args: &Args) -> CliResult<DetailedStatus> {
 }
 
 fn add(args: &Args, out: &mut Output) -> CliResult {
-    let DetailedStatus { node: queried_node, free_number: node, members, .. } = fetch_status(args)?;
-    let join = members.iter().find(|it| it.node == queried_node).map(|it| it.address.clone());
+    let status = fetch_status(args)?;
+    let node = status.free_number;
+    let join = status.members.iter().find(|it| it.node == status.node).map(|it| &it.address);
     let not_ready = "this server has not caught up yet; give the store of another member";
     let join = join.ok_or_else(|| CommandError::Usage(not_ready.to_owned()))?;
-    let serve = format!("beach --db n{node} serve --node {node} --peer-listen ADDRESS");
-    out.line(ShellCommand::new(&serve).option("--join", &join))?;
-    out.hint("run this command on the new server's machine, with its ADDRESS; across machines, add --tls-cert, --tls-key and --peer-ca");
-    out.end(Status::Done, fields!(node, join))
+    let listen = status.listen.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 7379)));
+    let is_local = parse_address(join).is_ok_and(|it| it.ip().is_loopback());
+    let [listen, peer_listen] = if is_local {
+        // The members' ports often count up with their numbers. Continue that series, because a
+        // member that is down has a port that only seems free.
+        let distance = u16::try_from(node - status.node).unwrap_or(1);
+        let peer_ports = status.members.iter().filter_map(|it| port_of(&it.address));
+        let peer_port = next_free_port(peer_ports.max().unwrap_or(0).saturating_add(1), 0);
+        let port = next_free_port(listen.port().saturating_add(distance), peer_port);
+        let host = join.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host);
+        [SocketAddr::new(listen.ip(), port).to_string(), format!("{host}:{peer_port}")]
+    } else {
+        let is_specific = !listen.ip().is_loopback() && !listen.ip().is_unspecified();
+        let listen =
+            if is_specific { format!("HOST:{}", listen.port()) } else { listen.to_string() };
+        [listen, format!("HOST:{}", port_of(join).unwrap_or(7381))]
+    };
+    let dir = args.store.dir()?.with_file_name(format!("n{node}"));
+    let mut command = ShellCommand::beach(&dir)
+        .arg("serve")
+        .option("--node", node.to_string())
+        .option("--listen", listen)
+        .option("--peer-listen", peer_listen);
+    for (option, value) in &status.shared_options {
+        command = command.option(option, value);
+    }
+    let command = command.option("--join", join).to_string();
+    out.line(&command)?;
+    if !is_local {
+        out.hint("run this command on the new server's machine, with its name or address for HOST, and with a certificate that is valid for it");
+    }
+    out.end(Status::Done, fields!(node, join, command))
+}
+
+fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse().ok()
+}
+
+/// Returns the first port from `first` on that is free on this machine, other than `taken`.
+fn next_free_port(first: u16, taken: u16) -> u16 {
+    let is_free =
+        |port: &u16| *port != taken && TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
+    (first..=u16::MAX).find(is_free).unwrap_or(0)
 }
 
 fn status(args: &Args, needs_caught_up: bool, out: &mut Output) -> CliResult {

@@ -4,6 +4,7 @@ mod log;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -20,6 +21,7 @@ use crate::cli::{
 };
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
+use crate::shell::ShellCommand;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
@@ -83,6 +85,11 @@ pub(crate) struct ServeArgs {
     /// Run as a cluster member, and listen for the other servers on this address
     #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_address_and_host)]
     pub peer_listen: Option<(SocketAddr, Option<String>)>,
+    /// The address at which the other servers reach this one, if it differs from --peer-listen, as
+    /// in a container with mapped ports
+    #[arg(long, env = "BEACH_PEER_ADVERTISE", value_name = "ADDRESS", requires = "peer_listen")]
+    #[arg(value_parser = parse_advertised)]
+    pub peer_advertise: Option<String>,
     /// This server's number, which must never have been used in the cluster; only needed on the
     /// first start
     #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
@@ -118,6 +125,54 @@ pub(crate) struct ServeArgs {
     pub attended: bool,
 }
 
+impl ServeArgs {
+    /// Whether clients on other machines can connect.
+    fn is_public(&self) -> bool {
+        [Some(self.listen), self.http].iter().flatten().any(|it| !it.ip().is_loopback())
+    }
+
+    /// Returns the options that every member of this server's cluster needs.
+    fn shared_options(&self) -> Vec<(String, String)> {
+        let files = [
+            ("--users", &self.users),
+            ("--password-file", &self.password_file),
+            ("--tls-cert", &self.tls_cert),
+            ("--tls-key", &self.tls_key),
+            ("--peer-ca", &self.peer_ca),
+        ];
+        let files = files.into_iter().filter_map(|(option, file)| {
+            Some((option, std::path::absolute(file.as_ref()?).ok()?.display().to_string()))
+        });
+        let timeout = self.election_timeout.map(|it| format!("{}ms", it.as_millis()));
+        let options = files.chain(timeout.map(|it| ("--election-timeout", it)));
+        options.map(|(option, value)| (option.to_owned(), value)).collect()
+    }
+}
+
+/// Returns a warning for each way in which others could get around the passwords.
+fn exposure_warnings(serve_args: &ServeArgs, dir: &Path) -> impl Iterator<Item = String> {
+    let is_plain = serve_args.is_public() && serve_args.tls_cert.is_none();
+    let plain = is_plain.then(|| {
+        "passwords and data cross the network unencrypted; add --tls-cert and --tls-key".to_owned()
+    });
+    let readable = (serve_args.users.is_some() && is_world_readable(dir)).then(|| {
+        format!(
+            "every account on this machine can read the files in {}, whatever --users allows; restrict them with: {}",
+            dir.display(),
+            ShellCommand::new("chmod o-rwx").path(dir)
+        )
+    });
+    plain.into_iter().chain(readable)
+}
+
+/// Whether the permissions let every account reach a store and read its files.
+fn is_world_readable(dir: &Path) -> bool {
+    let allows = |path: &Path, bit: u32| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
+    dir.canonicalize().is_ok_and(|dir| {
+        allows(&dir.join("CURRENT"), 0o004) && dir.ancestors().all(|it| allows(it, 0o001))
+    })
+}
+
 /// Completes a bare port with the loopback address, and returns any other text unchanged.
 fn with_host(text: &str) -> String {
     text.parse::<u16>().map_or_else(|_| text.to_owned(), |port| format!("127.0.0.1:{port}"))
@@ -137,6 +192,21 @@ fn parse_address_and_host(text: &str) -> Result<(SocketAddr, Option<String>), St
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
     Ok((parse_address(text)?, is_name.then(|| host.to_owned())))
+}
+
+/// Parses an address without resolving it, because its name may be known only to the other servers.
+fn parse_advertised(text: &str) -> Result<String, String> {
+    let address = with_host(text);
+    let is_reachable = |(host, port): (&str, &str)| {
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        !host.is_empty()
+            && !ip.is_ok_and(|ip| ip.is_unspecified())
+            && port.parse::<u16>().is_ok_and(|port| port > 0)
+    };
+    match address.rsplit_once(':').is_some_and(is_reachable) {
+        true => Ok(address),
+        false => Err("expected a host and a port that others can reach, like db1:7381".to_owned()),
+    }
 }
 
 /// Makes a directory's path absolute, because clients see this path.
@@ -193,9 +263,10 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     });
     serve_args.compression.warning().into_iter().for_each(|warning| out.warn(warning));
     if serve_args.check_config {
-        if let Some(what) = &memory_warning {
-            out.warn(what);
-        }
+        memory_warning
+            .into_iter()
+            .chain(exposure_warnings(serve_args, dir))
+            .for_each(|what| out.warn(what));
         return check(args, &options, out);
     }
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -221,6 +292,7 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let election_timeout = serve_args.election_timeout.unwrap_or(cluster::ELECTION_TIMEOUT);
     let server = Server::bind_with_election_timeout(db, dir, &options, election_timeout)
         .map_err(|error| bind_error(serve_args, error))?;
+    server.set_shared_options(serve_args.shared_options());
     let _shutdown = ShutdownGuard::begin();
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     if serve_args.attended {
@@ -244,7 +316,8 @@ pub(super) fn serve(args: &Args, serve_args: &ServeArgs, out: &mut Output) -> Cl
     let backup_warning = backup_error.map(|error| {
         format!("BACKUP will fail until this user may write to --backup-dir: {error}")
     });
-    for what in [memory_warning, socket_warning, backup_warning].into_iter().flatten() {
+    let warnings = [memory_warning, socket_warning, backup_warning].into_iter().flatten();
+    for what in warnings.chain(exposure_warnings(serve_args, dir)) {
         // With --log, standard error is reserved for the log.
         if serve_args.log.is_some() { tracing::warn!("{what}") } else { out.warn(what) }
     }
@@ -314,11 +387,7 @@ pub(crate) fn address_in_use_error(option: &str, address: SocketAddr) -> Command
 fn server_options(serve_args: &ServeArgs) -> CliResult<ServerOptions> {
     let password =
         serve_args.password_file.as_deref().map(super::user::read_password).transpose()?;
-    let is_open = [Some(serve_args.listen), serve_args.http]
-        .iter()
-        .flatten()
-        .any(|it| !it.ip().is_loopback());
-    if password.is_none() && serve_args.users.is_none() && is_open {
+    if password.is_none() && serve_args.users.is_none() && serve_args.is_public() {
         let what = "other machines could change the store; give --password-file or --users, or listen on 127.0.0.1";
         return Err(CommandError::Usage(what.to_owned()));
     }
@@ -364,8 +433,8 @@ fn node_options(
         let what = "--peer-listen would let anyone on this machine bypass the passwords; add --tls-cert, --tls-key and --peer-ca";
         return Err(CommandError::Usage(what.to_owned()));
     }
-    if listen.ip().is_unspecified() {
-        let what = "--peer-listen must be an address at which the other servers can reach this one";
+    if listen.ip().is_unspecified() && serve_args.peer_advertise.is_none() {
+        let what = "--peer-listen must be an address at which the other servers can reach this one; to listen on all addresses, add --peer-advertise";
         return Err(CommandError::Usage(what.to_owned()));
     }
     let start = match &serve_args.join {
@@ -373,7 +442,8 @@ fn node_options(
         None if serve_args.bootstrap => NodeStart::Bootstrap,
         None => NodeStart::Again,
     };
-    let (tls, name) = (tls.transpose()?.map(PeerTls::new), name.clone());
+    let tls = tls.transpose()?.map(PeerTls::new);
+    let name = serve_args.peer_advertise.clone().or_else(|| name.clone());
     Ok(NodeOptions { number: serve_args.node, name, tls, ..NodeOptions::new(*listen, start) })
 }
 

@@ -98,13 +98,16 @@ pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {
 
 fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResult<()> {
     out.line(format_args!(
-        "injected {}, {}, {}, {}, {}, {} and {}, with seed {seed}",
+        "injected {}, {}, {}, {}, {}, {}, {}, {}, {} and {}, with seed {seed}",
         counted(faults.kills, "kill"),
         counted(faults.pauses, "pause"),
         counted(faults.ends, "shutdown"),
         counted(faults.cuts, "network partition"),
         counted(faults.slow_disks, "slow disk"),
         counted(faults.full_disks, "full disk"),
+        counted(faults.stalled_disks, "stalled disk"),
+        counted(faults.corruptions, "corrupt store"),
+        counted(faults.skewed_clocks, "skewed clock"),
         counted(faults.replaced, "server replacement"),
     ))?;
     out.line(format_args!(
@@ -112,8 +115,11 @@ fn print_faults(faults: &InjectedFaults, seed: u64, out: &mut Output) -> CliResu
         counted(faults.outages, "outage"),
         counted(faults.snapshots, "lagging server"),
     ))?;
-    let healed_ms = HumanCount(faults.healed_ms);
-    out.line(format_args!("the longest wait for a leader after a fault was {healed_ms} ms"))
+    out.line(format_args!(
+        "the longest wait for a leader after a fault was {} ms, and for a write during the fault of a minority {} ms",
+        HumanCount(faults.healed_ms),
+        HumanCount(faults.unserved_ms),
+    ))
 }
 
 fn recheck_history(file: &Path, out: &mut Output) -> CliResult {

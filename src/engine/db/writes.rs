@@ -442,6 +442,12 @@ impl Db {
         self.writer.iter().for_each(|writer| writer.stop_compactions());
     }
 
+    /// Whether compactions have stopped because one of them found corruption.
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn has_compaction_found_corruption(&self) -> bool {
+        self.writer.iter().any(|writer| writer.has_compaction_found_corruption())
+    }
+
     /// Begins an ingest: ascending keys are written directly to SSTables, bypassing the WAL, and
     /// become part of the store atomically.
     ///

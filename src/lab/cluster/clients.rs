@@ -32,6 +32,12 @@ const MONEY: i64 = 600;
 /// How long a client waits for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// Whenever a majority of fit servers is connected, a write must succeed within this time.
+pub(super) const SERVICE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long the check for service waits for one server, before it tries the next.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A key, which is only used during one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RoundKey {
@@ -53,6 +59,8 @@ pub(super) struct ClientWorkload {
     actions: AtomicU64,
     unknown: AtomicU64,
     is_over: AtomicBool,
+    /// Whether a server has corrupt files, so that a request may fail.
+    has_corruption: AtomicBool,
     histories: Mutex<Histories>,
     violation: Mutex<Option<String>>,
 }
@@ -73,6 +81,7 @@ impl ClientWorkload {
             actions: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
+            has_corruption: AtomicBool::new(false),
             histories: Mutex::default(),
             violation: Mutex::default(),
         }
@@ -104,6 +113,22 @@ impl ClientWorkload {
         let mut histories = self.histories.lock();
         let later = histories.split_off(&RoundKey { round, key: 0 });
         std::mem::replace(&mut histories, later)
+    }
+
+    pub(super) fn allow_corruption_errors(&self, is_allowed: bool) {
+        self.has_corruption.store(is_allowed, Ordering::Release);
+    }
+
+    /// Sends a request. One that fails on a corrupt SSTable must have had no effect.
+    fn call<W: AsRef<[u8]>>(&self, connection: &mut RespClient, words: &[W]) -> RequestOutcome {
+        match RequestOutcome::of(connection.call(words)) {
+            Replied(RespValue::Refusal(why))
+                if why.contains(".sst") && self.has_corruption.load(Ordering::Acquire) =>
+            {
+                Refused
+            }
+            outcome => outcome,
+        }
     }
 
     fn connect(&self, rng: &mut SeededRng) -> Option<RespClient> {
@@ -147,7 +172,7 @@ impl ClientWorkload {
             _ => (vec!["INCR", &name], KeyAction::Increment(None)),
         };
         let began = self.now();
-        let outcome = RequestOutcome::of(connection.call(&words));
+        let outcome = self.call(connection, &words);
         let ended = self.now();
         let action = match (&outcome, action) {
             (Refused, _) => return true,
@@ -209,9 +234,8 @@ impl ClientWorkload {
     ) -> Result<RespValue, ClusterTestError> {
         let (mut rng, began) = (SeededRng::new(0, 0), waiting::now());
         loop {
-            let outcome = self
-                .connect(&mut rng)
-                .map(|mut connection| RequestOutcome::of(connection.call(words)));
+            let outcome =
+                self.connect(&mut rng).map(|mut connection| self.call(&mut connection, words));
             match outcome {
                 Some(Replied(reply)) => return Ok(reply),
                 _ if began.elapsed() > RECOVERY_TIMEOUT => {
@@ -245,6 +269,22 @@ impl ClientWorkload {
         let address = self.addresses[number as usize];
         let _ =
             RespClient::connect_with_timeout(address, REPLY_TIMEOUT).map(|mut it| it.call(words));
+    }
+
+    /// Writes through these servers in turn, and returns how long it took until a write succeeded.
+    pub(super) fn expect_service(&self, servers: &[u64]) -> Result<Duration, ClusterTestError> {
+        let began = waiting::now();
+        for number in servers.iter().cycle().take_while(|_| began.elapsed() < SERVICE_TIMEOUT) {
+            let connection =
+                RespClient::connect_with_timeout(self.addresses[*number as usize], ATTEMPT_TIMEOUT);
+            if let Ok(RespValue::Word(_)) =
+                connection.and_then(|mut it| it.call(&["SET", "served", "yes"]))
+            {
+                return Ok(began.elapsed());
+            }
+            waiting::pause(Duration::from_millis(10));
+        }
+        Err(format!("a fit majority accepted no write for {} s", SERVICE_TIMEOUT.as_secs()).into())
     }
 
     pub(super) fn wait_for_leader(&self) -> Result<(), ClusterTestError> {

@@ -67,14 +67,13 @@ pub(super) fn lag_behind_raft_log(
 
 /// Removes a server, and replaces it with a new server that joins as node `node`. The old server is
 /// either dead, or it is running and must exit by itself. The cluster must have at least three
-/// servers.
+/// voters.
 pub(super) fn replace_server(
     cluster: &LocalCluster,
     workload: &ClientWorkload,
     rng: &mut SeededRng,
     (victim, node): (u64, u64),
 ) -> Result<(), ClusterTestError> {
-    cluster.wait_until_ready(RECOVERY_TIMEOUT, false)?;
     let removed = cluster.node(victim);
     if rng.below(2) == 0 {
         cluster.kill(victim);

@@ -14,26 +14,42 @@ use super::network::ServerNetworks;
 use crate::cluster::NodeOptions;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
-use crate::runtime::waiting;
+use crate::runtime::threads::ThreadRuntime;
+use crate::runtime::{Priority, Runtime, StepFn, Worker, waiting};
 use crate::server::{Server, ServerOptions};
-use crate::vfs::Vfs;
 use crate::vfs::fault::{FaultVfs, OpKind};
 use crate::vfs::os::OsVfs;
+use crate::vfs::{Access, Vfs};
 use crate::{Clock, Db, Error, Key, Keyspace};
 
 /// How long after the last write the servers may still differ.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A fault to inject into a server's disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DiskFault {
-    Slow,
-    Full,
+/// How far a skewed clock is ahead.
+const SKEW_MS: u64 = 7_200_000;
+
+/// A fault to inject into a server's disk or clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+pub(super) enum MachineFault {
+    SlowDisk,
+    /// No fsync returns.
+    StalledDisk,
+    /// The disk reports little free space, but writes succeed.
+    NearlyFullDisk,
+    /// Writes that need more space fail.
+    FullDisk,
+    SkewedClock,
+    /// The test is corrupting the server's SSTables.
+    Corruption,
 }
 
-/// The path of the control file next to a store, which names the disk fault to inject.
+/// The path of the control file next to a store, which names the fault to inject.
 fn fault_file(dir: &Path) -> PathBuf {
-    dir.with_extension("disk")
+    dir.with_extension("fault")
+}
+
+fn read_fault(file: &Path) -> Option<MachineFault> {
+    std::fs::read_to_string(file).ok()?.parse().ok()
 }
 
 /// The path of the file next to a store to which its server writes its HTTP address.
@@ -56,36 +72,91 @@ pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
     serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
 }
 
-/// Makes a server's disk slow or full from now on, or heals it.
-pub(super) fn set_disk_fault(dir: &Path, fault: Option<DiskFault>) -> io::Result<()> {
-    std::fs::write(fault_file(dir), fault.map(|it| format!("{it:?}")).unwrap_or_default())
+/// Injects a fault into a server from now on, or heals the server.
+pub(super) fn set_fault(dir: &Path, fault: Option<MachineFault>) -> io::Result<()> {
+    std::fs::write(fault_file(dir), fault.map_or("", <&str>::from))
+}
+
+/// Overwrites some bytes in the first block of each SSTable of a store.
+pub(super) fn corrupt_tables(dir: &Path) -> io::Result<()> {
+    for entry in std::fs::read_dir(dir)? {
+        let path = entry?.path();
+        // The server may have just removed the file.
+        if path.extension().is_some_and(|it| it == "sst")
+            && let Ok(file) = OsVfs.open(&path, Access::ReadWrite)
+        {
+            file.write_at(b"corrupt", 8).map_err(io::Error::other)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns a file system that injects the fault named in the control file. It sets `was_full` when
 /// it fails a call.
 fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
-    let file = fault_file(dir);
-    Arc::new(FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
+    let (file, same_file) = (fault_file(dir), fault_file(dir));
+    let disk = FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
             return Ok(());
         }
-        match (std::fs::read_to_string(&file).as_deref(), call) {
-            (Ok("Slow"), OpKind::Sync) => waiting::pause(Duration::from_millis(150)),
-            (Ok("Full"), OpKind::Create | OpKind::Allocate) => {
+        while call == OpKind::Sync && read_fault(&file) == Some(MachineFault::StalledDisk) {
+            waiting::pause(Duration::from_millis(20));
+        }
+        match (read_fault(&file), call) {
+            (Some(MachineFault::SlowDisk), OpKind::Sync) => {
+                waiting::pause(Duration::from_millis(150))
+            }
+            (Some(MachineFault::FullDisk), OpKind::Create | OpKind::Allocate) => {
                 was_full.store(true, Ordering::Release);
                 return Err(Error::io("extend", path, io::ErrorKind::StorageFull.into()));
             }
             _ => {}
         }
         Ok(())
-    }))
+    });
+    Arc::new(
+        disk.nearly_full_while(move || {
+            read_fault(&same_file) == Some(MachineFault::NearlyFullDisk)
+        }),
+    )
 }
 
-/// A server of the test, with a tiny store and Raft log, on a disk that the test can make slow or
-/// full.
+/// A runtime whose wall clock is ahead while the control file says so.
+#[derive(Debug)]
+struct FaultyClock {
+    runtime: ThreadRuntime,
+    fault_file: PathBuf,
+}
+
+impl Runtime for FaultyClock {
+    fn now_ms(&self) -> u64 {
+        let is_skewed = read_fault(&self.fault_file) == Some(MachineFault::SkewedClock);
+        self.runtime.now_ms() + u64::from(is_skewed) * SKEW_MS
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        self.runtime.monotonic_us()
+    }
+
+    fn random_u64(&self) -> u64 {
+        self.runtime.random_u64()
+    }
+
+    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
+        self.runtime.spawn(name, priority, step)
+    }
+
+    fn sleep_us(&self, us: u64) {
+        self.runtime.sleep_us(us);
+    }
+}
+
+/// A server of the test, with a tiny store and Raft log, on a disk and with a clock that the test
+/// can break.
 pub(crate) struct TestMember {
     pub(crate) server: Server,
     was_full: Arc<AtomicBool>,
+    fault_file: PathBuf,
 }
 
 impl TestMember {
@@ -95,7 +166,9 @@ impl TestMember {
         node: NodeOptions,
     ) -> crate::Result<TestMember> {
         let was_full = Arc::new(AtomicBool::new(false));
-        let store_options = tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full)));
+        let clock = FaultyClock { runtime: ThreadRuntime::default(), fault_file: fault_file(dir) };
+        let store_options =
+            tiny_options().vfs(faulty_disk(dir, Arc::clone(&was_full))).runtime(Arc::new(clock));
         // The Raft log is so small that a server that was down for a while needs a snapshot.
         let cluster =
             NodeOptions { log_size: 64 << 10, log_options: store_options.clone(), ..node };
@@ -105,7 +178,7 @@ impl TestMember {
         let http = server.http_address().map(|it| it.to_string()).unwrap_or_default();
         let file = http_file(dir);
         std::fs::write(&file, http).map_err(|error| Error::io("write", &file, error))?;
-        Ok(TestMember { server, was_full })
+        Ok(TestMember { server, was_full, fault_file: fault_file(dir) })
     }
 
     /// Serves until the server stops, and returns whether it stopped cleanly. A failure that the
@@ -113,6 +186,7 @@ impl TestMember {
     pub(crate) fn run(self) -> crate::Result<bool> {
         match self.server.run() {
             Err(_) if self.was_full.load(Ordering::Acquire) => Ok(false),
+            Err(_) if read_fault(&self.fault_file) == Some(MachineFault::Corruption) => Ok(false),
             Err(error) if error.to_string().contains("was removed from the cluster") => Ok(false),
             stopped => stopped.map(|()| true),
         }

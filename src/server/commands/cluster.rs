@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::super::handover::HANDOVER_PAUSE_MS;
 use super::*;
-use crate::cluster::{MemberChange, Replica};
+use crate::cluster::{DetailedStatus, MemberChange, Replica};
+use crate::runtime::Runtime;
 
 /// Flags for membership changes, which run only on the leader and may be slow.
 const CHANGE: u32 = ADMIN | NO_SCRIPT | NO_MULTI | SLOW | DANGEROUS | LEADER;
@@ -18,7 +20,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         RAFT.command(NO_SCRIPT | NO_MULTI | SLOW, ("raft|catchup", "milliseconds"), catch_up, "Waits up to this long, and at most a minute, until this server has applied every acknowledged write"),
         RAFT.command(CHANGE, ("raft|promote", "node"), |call| change(call, MemberChange::Promote), "Makes a server a voting member without waiting for its automatic promotion"),
         RAFT.command(CHANGE, ("raft|remove", "node"), |call| change(call, MemberChange::Remove), "Removes a server from the cluster permanently"),
-        RAFT.command(CHANGE, ("raft|transfer", "node"), |call| change(call, MemberChange::Transfer), "Makes another server the leader"),
+        RAFT.command(CHANGE, ("raft|transfer", "node"), transfer, "Makes another server the leader"),
         RAFT.command(ADMIN | NO_SCRIPT | DANGEROUS, ("raft|isolate", "ON | OFF"), isolate, "Disconnects this server from the other members, or reconnects it, to test a network partition"),
         RAFT.command(0, ("raft|help", ""), help, "Lists these commands"),
     ]),
@@ -32,8 +34,12 @@ fn node<'d>(call: &CommandContext<'_, 'd>) -> Result<&'d Replica, RequestError> 
 }
 
 fn status(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
-    let status =
-        node(call)?.detailed_status().and_then(|status| serde_json::to_string(&status).ok());
+    let server = call.server();
+    let status = node(call)?.detailed_status().and_then(|status| {
+        let shared_options = server.shared_options.get().cloned().unwrap_or_default();
+        let status = DetailedStatus { listen: Some(server.address), shared_options, ..status };
+        serde_json::to_string(&status).ok()
+    });
     call.reply.bulk_or_null(status).finish()
 }
 
@@ -47,6 +53,20 @@ fn isolate(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
     let is_isolated = call.switch(2)?;
     node(call)?.isolate(is_isolated);
     call.reply.ok().finish()
+}
+
+fn transfer(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
+    let server = call.server();
+    node(call)?;
+    server.handover.pause();
+    let until_ms = server.ticks_ms() + HANDOVER_PAUSE_MS;
+    // The client that sent this command is running too.
+    while server.handover.running_count() > 1 && server.ticks_ms() < until_ms {
+        server.runtime.sleep_us(200);
+    }
+    let transferred = change(call, MemberChange::Transfer);
+    server.handover.end();
+    transferred
 }
 
 fn change(

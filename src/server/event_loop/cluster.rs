@@ -8,11 +8,12 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::super::client::QueuedRequests;
 use super::super::databases::Databases;
 use super::*;
 use crate::Transaction;
 use crate::cluster::{
-    CommitFailure, ForwardedClient, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
+    CommitFailure, ForwardedClient, Handback, NO_LEADER_ERROR, Proposal, Replica, last_proposal,
 };
 
 /// The error for clients that have read from a former leader.
@@ -32,8 +33,13 @@ fn fail_stale_replies(group: &mut CommitGroup, term: u64) {
 impl EventLoop {
     /// Detects a change of term and reloads the databases, which another leader may have changed.
     pub(super) fn refresh_term(&mut self) {
-        let Some(term) = self.state.node.get().map(Replica::term) else { return };
-        if self.state.term.swap(term, Ordering::AcqRel) == term {
+        let Some(node) = self.state.node.get() else { return };
+        let (has_resumed, term) = (self.state.handover.resume_if_ended(), node.term());
+        let has_changed = self.state.term.swap(term, Ordering::AcqRel) != term;
+        if has_resumed || has_changed {
+            self.wake_leaderless();
+        }
+        if !has_changed {
             return;
         }
         match Databases::load(&self.state.db) {
@@ -64,15 +70,15 @@ impl EventLoop {
         }
     }
 
-    /// Lets clients that wait for a leader try again.
+    /// Lets clients that wait for a leader try again, and lets forwarded clients move.
     pub(super) fn wake_leaderless(&mut self) {
         // HTTP clients must stop using their sessions with the former leader, which will be closed.
         self.state.swaps.fetch_add(1, Ordering::AcqRel);
         for index in 0..self.connections.len() {
-            if self.connections[index]
-                .as_ref()
-                .is_some_and(|it| it.block_reason == BlockReason::Leader)
-            {
+            if self.connections[index].as_ref().is_some_and(|it| {
+                it.block_reason == BlockReason::Leader
+                    || it.client.as_ref().is_some_and(|it| it.session.is_forwarded)
+            }) {
                 self.schedule(index);
             }
         }
@@ -199,30 +205,60 @@ impl EventLoop {
         }
     }
 
-    /// Forwards a client to the leader. If the client has local state that cannot move, or was
-    /// itself forwarded by another server, its connection is closed instead.
-    pub(super) fn forward_to_leader(&mut self, index: usize) {
+    /// Whether a client must leave this server before its next request. A forwarded client leaves
+    /// even while it is idle, because its own server soon disconnects from a former leader.
+    pub(super) fn must_move(&self, index: usize, reason: BlockReason) -> bool {
+        if self.state.is_leader() {
+            return false;
+        }
+        let client = self.connections[index].as_ref().and_then(|it| it.client.as_ref());
+        let can_return = client.is_some_and(|it| {
+            it.session.is_forwarded && !it.session.is_pinned() && !it.session.close_after_reply
+        });
+        match reason {
+            BlockReason::Leader => {
+                can_return || self.state.node.get().is_some_and(Replica::follows)
+            }
+            BlockReason::Input => can_return,
+            _ => false,
+        }
+    }
+
+    /// Forwards a client to the leader, or hands it back if another server has forwarded it. If the
+    /// client has state that cannot move, its connection is closed instead.
+    pub(super) fn move_client(&mut self, index: usize) {
+        let state = Arc::clone(&self.state);
+        let (Some(connection), Some(node)) = (&mut self.connections[index], state.node.get())
+        else {
+            return;
+        };
+        let (socket, output) =
+            (connection.socket.as_fd().try_clone_to_owned(), connection.unsent().to_vec());
+        let Some(client) = &mut connection.client else { return };
+        let session = ForwardedSession::capture(&client.session, &state);
         // During a shutdown, an error reply tells a forwarded client that its request did not run.
-        if self.state.is_stopping.load(Ordering::Acquire)
-            && let Some(client) = self.connections[index].as_mut().and_then(|it| it.client.as_mut())
+        if session.is_none()
             && client.session.is_forwarded
+            && state.is_stopping.load(Ordering::Acquire)
         {
-            reject_next(client, &self.state, LEADER_CHANGED);
+            reject_next(client, &state, LEADER_CHANGED);
             return self.flush_and_reschedule(index, BlockReason::Yield);
         }
-        let referred = self.connections[index].as_ref().and_then(|connection| {
-            let client = connection.client.as_ref()?;
-            let forwarded = ForwardedSession::capture(&client.session, &self.state)?;
-            let referred = ForwardedClient {
-                socket: connection.socket.as_fd().try_clone_to_owned().ok()?,
-                introduction: serde_json::to_string(&forwarded).ok()?,
-                output: connection.unsent().to_vec(),
-                input: client.input.unread().to_vec(),
-            };
-            Some((referred, self.state.users.revocation(client.session.user.as_ref())))
-        });
-        if let (Some((referred, revoked)), Some(node)) = (referred, self.state.node.get()) {
-            node.forward_until(referred, revoked);
+        if let (Ok(socket), Some(session)) = (socket, session)
+            && let Ok(introduction) = serde_json::to_string(&session)
+            && let Some(marker) = session.handback_marker
+        {
+            let queue = client.session.queue.as_ref();
+            let mut input = queue.map(QueuedRequests::requests).unwrap_or_default();
+            input.extend_from_slice(client.input.unread());
+            let handback = Handback { marker, repeated: queue.map_or(0, |it| 1 + it.count) };
+            let moved = ForwardedClient { socket, introduction, output, input };
+            if client.session.is_forwarded {
+                node.hand_back(moved, handback);
+            } else {
+                let revoked = state.users.revocation(client.session.user.as_ref());
+                node.forward_until(moved, handback, revoked);
+            }
         }
         self.close(index);
     }

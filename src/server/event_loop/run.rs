@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use mio::Events;
 
+use super::super::handover::HANDOVER_PAUSE_MS;
 use super::super::listener_state::ListenerState;
 use super::super::reopening::reopen;
 use super::*;
@@ -17,9 +18,8 @@ const SHUTDOWN_GRACE_MS: u64 = 5000;
 /// write whose body is still arriving is refused.
 const HTTP_REQUESTS_MS: u64 = 2000;
 
-/// How long a stopping leader waits for its last commit, and then for the other servers to
-/// disconnect their forwarded clients.
-const HAND_OVER_MS: u64 = 1000;
+/// How long a stopping leader waits for the other servers to take back their forwarded clients.
+const HAND_BACK_MS: u64 = 1000;
 
 /// The poll timeout while the server stops.
 const STOP_POLL_MS: u64 = 10;
@@ -130,20 +130,20 @@ impl EventLoop {
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    /// Transfers leadership, and answers the clients that other servers have forwarded here.
+    /// Transfers leadership, and hands back the clients that other servers have forwarded here.
     fn hand_over(&mut self, events: &mut Events, stopped_ms: u64) -> Result<()> {
-        // A commit that is in progress when the leader changes has an unknown outcome. Polling
-        // without serving lets that commit finish before the next begins.
-        let until_ms = self.state.ticks_ms() + HAND_OVER_MS;
-        while self.is_committing && self.state.ticks_ms() < until_ms {
-            self.poll_events(events, STOP_POLL_MS)?;
-        }
+        self.state.handover.pause();
+        let is_running = |this: &EventLoop| this.state.handover.running_count() > 0;
+        self.serve_while(events, stopped_ms, HANDOVER_PAUSE_MS, is_running)?;
         self.state.node.get().into_iter().for_each(Replica::hand_over);
+        self.state.handover.end();
+        self.refresh_term();
         // If a forwarded client's connection closed with a request unread, the client could not
         // tell whether that request ran.
-        self.serve_while(events, stopped_ms, HAND_OVER_MS, |this| {
+        self.serve_while(events, stopped_ms, HAND_BACK_MS, |this| {
             let mut connections = this.connections.iter().flatten();
             connections.any(|it| it.client.as_ref().is_none_or(|it| it.session.is_forwarded))
+                || this.state.node.get().is_some_and(Replica::is_handing_back)
         })
     }
 

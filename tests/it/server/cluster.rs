@@ -4,7 +4,9 @@
 
 mod commands;
 mod fitness;
+mod handover;
 mod health;
+mod mistakes;
 mod scripts;
 
 use std::fs;

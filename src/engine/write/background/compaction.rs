@@ -430,6 +430,11 @@ impl StoreWriter {
         self.notify_waiting();
     }
 
+    #[cfg(all(feature = "server", unix))]
+    pub(crate) fn has_compaction_found_corruption(&self) -> bool {
+        self.compactions.state.lock().stopped
+    }
+
     pub(crate) fn wait_for_compactor(&self, done: impl Fn() -> bool) -> Result<()> {
         let mut state = self.compactions.state.lock();
         if state.failures == 0 {

@@ -44,7 +44,7 @@ impl TestCluster {
     }
 
     /// Waits until a server exits, and returns its exit status.
-    fn wait_for_exit(&mut self, number: usize) -> Option<i32> {
+    pub(super) fn wait_for_exit(&mut self, number: usize) -> Option<i32> {
         let process = &mut self.running[number - 1].as_mut().expect("it was started").process;
         until("the server exits", || process.try_wait().expect("a process")).code()
     }

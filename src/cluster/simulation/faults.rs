@@ -1,0 +1,150 @@
+//! The faults of the simulation. Each ends before the next begins.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::sleep;
+
+use super::clients::expect_service;
+use super::world::{DIR, SimNode, World, ms};
+use crate::cluster::{Impairment, io_error};
+use crate::vfs::sim::SimVfs;
+use crate::vfs::{Access, Vfs};
+
+/// Injects random faults until the time `until`.
+pub(super) async fn inject_faults(world: &Arc<World>, until: Duration) -> io::Result<()> {
+    while world.elapsed() < until {
+        sleep(ms(world.below(800))).await;
+        let any = 1 + world.below(world.node_count);
+        let usually_leader = world.leader(|_| true).filter(|_| world.below(4) > 0).unwrap_or(any);
+        match world.below(9) {
+            0..2 => crash_some(world, any).await?,
+            2 => purge_logs(world).await,
+            3..6 => break_links(world, usually_leader).await,
+            6 => bridge_partition(world, usually_leader).await?,
+            _ => impair(world, usually_leader, Impairment::KNOWN[world.below(4) as usize]).await?,
+        }
+    }
+    Ok(())
+}
+
+/// Makes random servers purge their applied entries, so that lagging servers need a snapshot.
+async fn purge_logs(world: &World) {
+    for number in world.numbers().filter(|_| world.below(2) == 0) {
+        let Some(node) = world.node(number) else { continue };
+        let last = node.raft.metrics().borrow_watched().last_applied;
+        let _ = node.raft.trigger().snapshot().await;
+        sleep(ms(30)).await;
+        let _ = node.raft.trigger().purge_log(last.map_or(0, |last| last.index)).await;
+    }
+}
+
+async fn crash_some(world: &Arc<World>, victim: u64) -> io::Result<()> {
+    let victims: Vec<u64> =
+        world.numbers().filter(|it| *it == victim || world.below(3) == 0).collect();
+    let disks: Vec<_> = victims.iter().map(|it| (*it, world.crash(*it))).collect();
+    if 2 * (victims.len() as u64) < world.node_count && world.below(2) == 0 {
+        expect_service(world, |_| true).await;
+    }
+    for (number, disk) in disks {
+        sleep(ms(world.below(1500))).await;
+        purge_logs(world).await;
+        world.boot(number, disk).await?;
+    }
+    Ok(())
+}
+
+/// Breaks some or all of a server's links, each in one or both directions.
+async fn break_links(world: &World, victim: u64) {
+    let is_alone = world.below(2) == 0;
+    for other in world.numbers().filter(|it| *it != victim) {
+        let ways = [(victim, other), (other, victim)];
+        let broken: Vec<_> = ways.into_iter().filter(|_| is_alone || world.below(3) > 0).collect();
+        world.broken_links.lock().extend(broken);
+    }
+    sleep(ms(world.below(3000))).await;
+    if world.below(2) == 0 {
+        expect_service(world, |_| true).await;
+    }
+    purge_logs(world).await;
+    world.broken_links.lock().clear();
+    if let Some(node) = world.node(victim).filter(|_| world.below(2) == 0) {
+        // Make the formerly isolated server run for leader again, after other servers have led.
+        sleep(ms(400)).await;
+        let _ = node.raft.trigger().elect(false).await;
+    }
+}
+
+/// Leaves a server connected to only one other. Of five servers, one also crashes, so that the only
+/// connected majority needs the server that still hears the victim.
+pub(super) async fn bridge_partition(world: &Arc<World>, victim: u64) -> io::Result<()> {
+    let mut others: Vec<u64> = world.numbers().filter(|it| *it != victim).collect();
+    let crashed = others.pop_if(|_| world.node_count == 5).map(|it| (it, world.crash(it)));
+    others[1..].iter().for_each(|other| world.disconnect(victim, *other));
+    expect_service(world, |_| true).await;
+    world.broken_links.lock().clear();
+    match crashed {
+        Some((number, disk)) => world.boot(number, disk).await,
+        None => Ok(()),
+    }
+}
+
+/// Makes a server unfit, and checks that it says so and that a fit server leads.
+pub(super) async fn impair(
+    world: &Arc<World>,
+    victim: u64,
+    impairment: Impairment,
+) -> io::Result<()> {
+    // A server that has just started has yet to learn its peers' clocks.
+    sleep(ms(1000)).await;
+    let node = world.node(victim).ok_or_else(|| io_error("a server has stopped by itself"))?;
+    let mut flipped = Vec::new();
+    if impairment == Impairment::Corruption {
+        flipped = corrupt_tables(&node).map_err(io_error)?;
+        if flipped.is_empty() {
+            return Ok(());
+        }
+    }
+    *node.fault.lock() = Some(impairment);
+    expect_service(world, |it| it != victim).await;
+    sleep(ms(3500)).await;
+    let is_reported = node.shared.observations.lock().impairments.contains(&impairment);
+    // A corrupt server stops if it has to read its store for Raft.
+    let has_stopped = !flipped.is_empty() && world.node(victim).is_none();
+    assert!(is_reported || has_stopped, "{impairment:?} went unnoticed, with {}", world.describe());
+    expect_service(world, |it| it != victim).await;
+    *node.fault.lock() = None;
+    if !flipped.is_empty() {
+        flip_bits(&node.disk, &flipped).map_err(io_error)?;
+        world.boot(victim, world.crash(victim)).await?;
+    }
+    Ok(())
+}
+
+/// Corrupts every SSTable of a server, and lets a client's scan find that. Returns the files, or none
+/// if the scan was served from memory.
+fn corrupt_tables(node: &SimNode) -> crate::Result<Vec<PathBuf>> {
+    node.shared.db.flush()?;
+    let names = node.disk.list(Path::new(DIR))?.into_iter().filter(|name| name.ends_with(".sst"));
+    let tables: Vec<PathBuf> = names.map(|name| Path::new(DIR).join(name)).collect();
+    flip_bits(&node.disk, &tables)?;
+    let Some(error) = node.shared.db.everything().find_map(Result::err) else {
+        return flip_bits(&node.disk, &tables).map(|()| Vec::new());
+    };
+    node.shared.note_error(&error);
+    Ok(tables)
+}
+
+/// Durably flips a bit in the first block of each file that still exists.
+fn flip_bits(disk: &SimVfs, files: &[PathBuf]) -> crate::Result<()> {
+    for file in files.iter().filter_map(|path| disk.open(path, Access::ReadWrite).ok()) {
+        let mut byte = [0];
+        file.read_at(&mut byte, 8)?;
+        file.write_at(&[byte[0] ^ 1], 8)?;
+        file.sync()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! Setting up members, and the mistakes that operators make while they do so.
+
+use std::os::unix::fs::PermissionsExt;
+
+use super::*;
+
+#[test]
+fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
+    let mut servers = TestCluster::with_logs("2s");
+    assert_eq!(servers.call(1, &["SET", "lock", "held"]), "+OK\r\n");
+    until("all members have the lock", || {
+        (servers.beach(1, &["cluster", "status", "--caught-up"]).0 == 0).then_some(())
+    });
+    servers.lose(1);
+    servers.kill(2);
+    // Server 3 alone has no majority, so it cannot stop the new cluster.
+    servers.start_with_log(1, "2s", &["--bootstrap"]);
+    servers.wait_for_log(1, "different clusters");
+    assert_eq!(servers.call(1, &["SET", "stray", "kept"]), "+OK\r\n");
+
+    servers.start_with_log(2, "2s", &[]);
+    assert_eq!(servers.wait_for_exit(1), Some(5));
+    servers.wait_for_log(1, "a running cluster already has server 1");
+    assert_eq!(servers.call(2, &["GET", "lock"]), "$4\r\nheld\r\n");
+    let (status, _, why) = servers.beach(1, &["serve", "--listen", "0", "--peer-listen", "0"]);
+    assert!(status == 2 && why.contains("a running cluster already has server 1"), "{why}");
+    assert_eq!(servers.beach(1, &["cluster", "recover"]).0, 0);
+    assert_eq!(servers.beach(1, &["get", "stray"]).1, "kept\n");
+}
+
+/// Follows "Restore a cluster from a backup" in `docs/cluster.md`. Then even a majority of the old
+/// members returns, and lists the new first member's number and address.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn old_members_do_not_stop_a_restored_cluster() {
+    let mut servers = TestCluster::with_logs("2s");
+    assert_eq!(servers.beach(1, &["--in", "sessions", "put", "ada", "1", "--ttl", "1h"]).0, 0);
+    let backup = servers.home.path().join("backup");
+    assert_eq!(servers.beach(2, &["backup", backup.to_str().expect("a name")]).0, 0);
+    (1..=3).for_each(|number| servers.kill(number));
+    servers.lose(1);
+    assert_eq!(servers.beach(1, &["restore", backup.to_str().expect("a name")]).0, 0);
+    servers.start_with_log(1, "2s", &["--bootstrap"]);
+
+    (2..=3).for_each(|number| servers.start_with_log(number, "2s", &[]));
+    assert_eq!(servers.call(2, &["SET", "old", "1"]), "+OK\r\n");
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(servers.call(1, &["EXISTS", "old"]), ":0\r\n");
+    servers.join_with(&PATIENT);
+    servers.wait_for_voters(2);
+    assert!(servers.beach(4, &["--in", "sessions", "scan"]).1.starts_with("ada\t1"));
+}
+
+/// A relay stands for the mapped port of a container.
+#[test]
+fn a_member_can_advertise_another_address() {
+    let mut servers = TestCluster::stable(1);
+    let mapped = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let advertised = mapped.local_addr().expect("an address").to_string();
+    let (own_port, relayed) = (free_port(), std::sync::Arc::new(AtomicBool::new(false)));
+    let has_relayed = std::sync::Arc::clone(&relayed);
+    std::thread::spawn(move || {
+        for outside in mapped.incoming().flatten() {
+            let Ok(inside) = TcpStream::connect(("127.0.0.1", own_port)) else { continue };
+            has_relayed.store(true, Ordering::Release);
+            for (from, to) in [(&outside, &inside), (&inside, &outside)] {
+                let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a socket"));
+                std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    servers.peer_ports.push(own_port);
+    servers.running.push(None);
+    let first = format!("127.0.0.1:{}", servers.peer_ports[0]);
+    let words = ["--node", "2", "--join", &first, "--peer-advertise", &advertised];
+    servers.start(2, &[&words[..], &PATIENT].concat());
+    servers.wait_for_voters(2);
+    assert!(servers.beach(1, &["cluster", "status"]).1.contains(&advertised));
+    assert!(relayed.load(Ordering::Acquire));
+    for address in ["db1", "0.0.0.0:7381", "db1:0"] {
+        let (status, _, why) =
+            servers.beach(3, &["serve", "--peer-listen", "0", "--peer-advertise", address]);
+        assert!(status == 2 && why.contains("like db1:7381"), "{why}");
+    }
+}
+
+#[test]
+fn the_command_from_cluster_add_runs_as_printed() {
+    let mut servers = TestCluster::empty();
+    let home = servers.home.path().to_owned();
+    let file = |name: &str| home.join(name).to_str().expect("a name").to_owned();
+    assert_eq!(beach(&home, &["cert", &file("our peers"), "--name", "127.0.0.1"]).0, 0);
+    fs::write(file("secret"), "tide\n").expect("written");
+    let [cert, key, secret] = ["our peers.pem", "our peers.key", "secret"].map(file);
+    let words =
+        ["--tls-cert", &cert, "--tls-key", &key, "--peer-ca", &cert, "--password-file", &secret];
+    // The new server takes the ports after these, which other tests must not be given.
+    let ports = [(); 12].map(|()| free_port());
+    (servers.peer_ports, servers.running) = (vec![ports[0]], vec![None]);
+    servers.start(1, &[&words[..], &PATIENT, &["--node", "1", "--bootstrap"]].concat());
+    let printed =
+        until("a command", || Some(servers.beach(1, &["cluster", "add"])).filter(|it| it.0 == 0)).1;
+    assert!(printed.contains("--election-timeout 5000ms"), "{printed}");
+    let mut shell = Command::new("sh");
+    let arguments = printed.strip_prefix("beach ").expect("a command of beach");
+    shell.args(["-c", &format!(r#"exec "$0" -q {arguments}"#), env!("CARGO_BIN_EXE_beach")]);
+    let _second = ServerProcess::run(shell, false);
+    servers.wait_for_voters(2);
+    assert_eq!(servers.beach(2, &["put", "tide", "low"]).0, 0);
+}
+
+#[test]
+fn passwords_that_others_could_get_around_get_a_warning() {
+    let home = tempfile::tempdir().expect("a directory");
+    let (store, users) = (home.path().join("store"), home.path().join("users"));
+    assert_eq!(beach(&store, &["put", "tide", "low"]).0, 0);
+    fs::write(&users, "").expect("written");
+    let warnings = |listen: &str, mode: u32| {
+        for path in [home.path(), &store, &store.join("CURRENT")] {
+            fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a mode");
+        }
+        let users = users.to_str().expect("a name");
+        let (status, _, err) =
+            beach(&store, &["serve", "--check-config", "--users", users, "--listen", listen]);
+        assert_eq!(status, 0, "{err}");
+        [err.contains("unencrypted"), err.contains("chmod o-rwx")]
+    };
+    let is_open = |dir: &Path| dir.metadata().is_ok_and(|it| it.permissions().mode() & 1 == 1);
+    let can_be_reached =
+        home.path().canonicalize().expect("a path").ancestors().skip(1).all(is_open);
+    assert_eq!(warnings("127.0.0.1:7379", 0o750), [false, false]);
+    assert_eq!(warnings("0.0.0.0:7379", 0o750), [true, false]);
+    assert_eq!(warnings("127.0.0.1:7379", 0o755), [false, can_be_reached]);
+}
