@@ -171,7 +171,7 @@ RUNS = {
     "failpoints": campaign("run", "--profile", "full", "--seed", "32", "--failpoints"),
     "bank": campaign("bank", "--profile", "full", "--seed", "33"),
     "server": campaign("server", "--cycles", "3000", "--seed", "34"),
-    "cluster": campaign("cluster", "--networks", "--duration", "3600", "--seed", "36"),
+    "cluster": campaign("cluster", "--servers", "5", "--networks", "--duration", "3600", "--seed", "36"),
     "simulation": script(
         "cargo test --release --lib cluster::simulation",
         PASSED,
@@ -271,8 +271,9 @@ SENTENCES = {
     "failpoints": KILLS,
     "bank": KILLS,
     "server": "{kills} servers killed under load, {answered} requests answered",
-    "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced. "
-    "Each time, the cluster had a new leader within {healed_ms} ms.",
+    "cluster": "{actions} requests, with {kills} servers killed, {pauses} paused, {cuts} isolated and {replaced} replaced, "
+    "and with {corruptions} corrupt stores, {stalled_disks} stalled disks, {full_disks} full disks and {skewed_clocks} wrong clocks. "
+    "A fit majority always accepted a write within {unserved_ms} ms.",
     "simulation": "2,000 simulated clusters",
     "sameness": "{commands} commands with the same replies as Redis 7.0",
     "mutants": "{caught} of {mutants} deliberate bugs caught",

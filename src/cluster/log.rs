@@ -27,7 +27,7 @@ use super::entry::{
     NodeIdentity, RaftTypes, StoredLogId, decode_entry, encode_entry, from_json, to_json,
 };
 use super::{blocking, invalid_argument, io_error};
-use crate::{Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
+use crate::{Clock, Db, Durability, Error, Options, Result, SeqNo, Snapshot, Transaction};
 
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
@@ -145,7 +145,9 @@ impl RaftLog {
     /// # Errors
     /// As [`Options::open`]; [`Error::InvalidArgument`] when that store is not a Raft log.
     pub fn open(dir: &Path, options: Options) -> Result<RaftLog> {
-        let db = options.open(dir)?;
+        // A store that follows the system clock writes its time when that clock goes back. `submit`
+        // would take that write for a sign of an earlier failure.
+        let db = options.clock(Clock::Written).open(dir)?;
         let no_log = |why: io::Error| Error::InvalidArgument(format!("{}: {why}", dir.display()));
         let mut ends = LogEnds::default();
         if let Some(vote) = db.get(VOTE)? {

@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::StreamExt;
@@ -22,6 +23,7 @@ use super::simulation::runtime::SimRuntime;
 use super::simulation::world::run_threads;
 use super::{Proposal, RaftLog, RaftTypes, StateMachine};
 use crate::runtime::inline::InlineRuntime;
+use crate::runtime::{Priority, Runtime, StepFn, Worker};
 use crate::vfs::fault::{Fault, FaultError, FaultVfs, OpKind, Times};
 use crate::vfs::sim::{CrashPlan, SimVfs};
 use crate::{Db, Options, WriteBatch};
@@ -227,6 +229,45 @@ fn a_failed_write_leaves_no_hole_in_the_log() {
         assert!((0..).zip(&entries).all(|(index, entry)| entry.log_id.index == index));
     }
     assert!(refusals > 20, "{refusals} refusals");
+}
+
+/// A runtime whose wall clock goes back by an hour with each reading.
+#[derive(Debug)]
+struct FallingClock(InlineRuntime, AtomicU64);
+
+impl Runtime for FallingClock {
+    fn now_ms(&self) -> u64 {
+        self.0.now_ms() - self.1.fetch_add(3_600_000, Ordering::Relaxed)
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        self.0.monotonic_us()
+    }
+
+    fn random_u64(&self) -> u64 {
+        self.0.random_u64()
+    }
+
+    fn spawn(&self, name: &str, priority: Priority, step: StepFn) -> Arc<dyn Worker> {
+        self.0.spawn(name, priority, step)
+    }
+
+    fn sleep_us(&self, us: u64) {
+        self.0.sleep_us(us);
+    }
+}
+
+#[test]
+fn the_log_stays_writable_when_the_clock_goes_back() {
+    let lab = TestEnv::on(SimVfs::new());
+    let clock = Arc::new(FallingClock(lab.runtime.clone(), AtomicU64::new(0)));
+    let mut log = RaftLog::open(Path::new(DIR), lab.options().runtime(clock)).expect("a log");
+    for index in 0..100 {
+        let (sender, receiver) = RaftTypes::oneshot();
+        lab.block_on(log.append([entry(1, index, 300)], IOFlushed::signal(sender))).expect("taken");
+        let written: io::Result<()> = lab.block_on(receiver).expect("a result");
+        written.expect("written");
+    }
 }
 
 /// A store must not be ahead of its log: entries are applied only once they are durable.

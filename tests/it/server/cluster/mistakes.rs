@@ -43,7 +43,9 @@ fn old_members_do_not_stop_a_restored_cluster() {
     servers.start_with_log(1, "2s", &["--bootstrap"]);
 
     (2..=3).for_each(|number| servers.start_with_log(number, "2s", &[]));
-    assert_eq!(servers.call(2, &["SET", "old", "1"]), "+OK\r\n");
+    until("the old members elect a leader", || {
+        (servers.call(2, &["SET", "old", "1"]) == "+OK\r\n").then_some(())
+    });
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(servers.call(1, &["EXISTS", "old"]), ":0\r\n");
     servers.join_with(&PATIENT);
