@@ -177,6 +177,10 @@ pub(crate) struct StoreArgs {
     /// Set the delimiter of RocksDB's stringappend merge operator
     #[arg(long, global = true, value_name = "TEXT")]
     pub merge_delimiter: Option<OsString>,
+    /// Read a RocksDB TTL database as RocksDB does: remove the timestamp from each value, and give the
+    /// key's expiry; this is the default on a terminal
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    pub decode_ttl: Option<bool>,
 }
 
 impl StoreArgs {

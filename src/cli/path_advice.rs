@@ -10,7 +10,7 @@ use crate::shell::ShellCommand;
 use crate::vfs::Vfs;
 use crate::vfs::os::OsVfs;
 
-const SQLITE_NOTE: &str = "the browser keeps this IndexedDB in SQLite, which BeachDB does not read";
+const SQLITE_NOTE: &str = "the browser keeps this data in SQLite, which BeachDB does not read";
 
 /// Reports the error with advice, if it is about a path that holds data but is not a store. Returns
 /// false without printing anything for all other errors.
@@ -28,7 +28,8 @@ pub(crate) fn report(out: &mut Output, error: &Error) -> bool {
         return false;
     }
     let mut message = Error::NoStore { path: path.to_owned(), detail }.to_string();
-    if found.iter().any(|it| it.0 == DataKind::SqliteIndexedDb) {
+    if found.iter().any(|it| matches!(it.0, DataKind::SqliteIndexedDb | DataKind::SqliteWebStorage))
+    {
         message += &format!("; {SQLITE_NOTE}");
     }
     if let [only] = &found[..] {
@@ -76,16 +77,25 @@ fn name(kind: DataKind) -> &'static str {
         DataKind::Log => "WAL",
         DataKind::Manifest => "manifest",
         DataKind::SqliteIndexedDb => "IndexedDB file",
+        DataKind::SqliteWebStorage => "web storage file",
     }
 }
 
 fn command((kind, path): &(DataKind, PathBuf)) -> ShellCommand {
     match kind {
+        DataKind::Store if path.to_string_lossy().ends_with(".indexeddb.leveldb") => {
+            ShellCommand::beach(path).words("scan --records")
+        }
+        DataKind::Store
+            if path.ends_with("Local Storage/leveldb") || path.ends_with("Session Storage") =>
+        {
+            ShellCommand::beach(path).words("scan --decode")
+        }
         DataKind::Store => ShellCommand::beach(path).words("scan"),
         DataKind::Table => ShellCommand::new("beach-sstDump --entries").path(path),
         DataKind::Log => ShellCommand::new("beach-walDump --ops").path(path),
         DataKind::Manifest => ShellCommand::new("beach-manifest").path(path),
-        DataKind::SqliteIndexedDb => {
+        DataKind::SqliteIndexedDb | DataKind::SqliteWebStorage => {
             ShellCommand::new("sqlite3 -readonly").path(path).words(".dump")
         }
     }

@@ -15,6 +15,7 @@ use crate::cli::output::{BOLD, DIM, PLAIN};
 use crate::cli::store::foreign;
 use crate::cli::store::foreign::PairReader;
 use crate::cli::store::kind::StoreKind;
+use crate::cli::store::pairs::PairSource;
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, fields, plural,
 };
@@ -55,6 +56,8 @@ impl RecordView {
             }
         }
         if is_requested {
+            // The error for a path that is no store at all is more helpful.
+            PairSource::open(args, kind, out)?;
             return Err(CommandError::Usage(format!(
                 "--records needs a browser's IndexedDB, but {} is not one; for local storage and session storage, use --decode",
                 args.store.dir()?.display()
@@ -112,7 +115,7 @@ impl RecordView {
         let next = || if is_reverse { restored.next_back() } else { restored.next() };
         let mut restored = std::iter::from_fn(next).peekable();
         let read = if is_reverse { PairReader::backwards } else { PairReader::forwards };
-        read(&mut self.reader, KeyRange::default(), out, &mut |key, value, out| {
+        read(&mut self.reader, KeyRange::default(), out, &mut |key, (value, _), out| {
             let is_due = |other: &[u8]| if is_reverse { other >= key } else { other <= key };
             while let Some((key, value)) = restored.next_if(|(other, _)| is_due(other)) {
                 offer(key, value.as_deref(), out)?;

@@ -105,6 +105,7 @@ pub(crate) enum GlobalOption {
     OldLogs,
     MergeOperator,
     MergeDelimiter,
+    DecodeTtl,
     Enc,
     Decode,
     DecodeKeys,
@@ -119,18 +120,18 @@ impl Command {
         const CHANGES_KEYS: &[GlobalOption] = &[Keyspace, Wait, OldLogs, Enc];
         const IMPORTS: &[GlobalOption] = &[Keyspace, NoCreate, Wait, OldLogs];
         const LOCKS: &[GlobalOption] = &[Wait, OldLogs];
-        const LISTS: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, Enc, Decode, DecodeKeys];
+        const LISTS: &[GlobalOption] = &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys];
         const SHOWS_KEYS: &[GlobalOption] = &[Enc, DecodeKeys];
         const DUMPS: &[GlobalOption] = &[Keyspace, Enc, Decode, DecodeKeys];
 
         let (name, group, access, route, foreign, platform, options): (_, _, _, _, _, _, &[_]) = match self {
             Self::Put              => ("put",                  Data,     Destroys, Executor, OwnEngine, Portable, CREATES_KEYS),
-            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, NoCreate, MergeOperator, MergeDelimiter, Enc, Decode, DecodeKeys]),
+            Self::Get              => ("get",                  Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, NoCreate, MergeOperator, MergeDelimiter, DecodeTtl, Enc, Decode, DecodeKeys]),
             Self::Del              => ("del",                  Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
             Self::DelDryRun        => ("del --dry-run",        Data,     Reads,    Snapshot, OwnEngine, Portable, &[Keyspace, Wait, Enc, DecodeKeys]),
             Self::Scan             => ("scan",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
             Self::Keys             => ("keys",                 Data,     Reads,    Snapshot, AnyEngine, Portable, LISTS),
-            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, MergeOperator, MergeDelimiter, Enc]),
+            Self::Exists           => ("exists",               Data,     Reads,    Executor, AnyEngine, Portable, &[Keyspace, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
             Self::Ttl              => ("ttl",                  Data,     Reads,    Executor, OwnEngine, Portable, &[Keyspace, Enc]),
             Self::Expire           => ("expire",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
             Self::Rename           => ("rename",               Data,     Destroys, Executor, OwnEngine, Portable, CHANGES_KEYS),
@@ -140,7 +141,7 @@ impl Command {
             Self::KeyspacesSetName => ("keyspaces --set-name", Data,     Writes,   Lock,     OwnEngine, Portable, LOCKS),
             Self::Load             => ("load",                 Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
             Self::LoadSorted       => ("load --sorted",        Transfer, Destroys, Lock,     OwnEngine, Portable, IMPORTS),
-            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, &[Keyspace, Wait, MergeOperator, MergeDelimiter, Enc]),
+            Self::Dump             => ("dump",                 Transfer, Reads,    Snapshot, AnyEngine, Portable, &[Keyspace, Wait, MergeOperator, MergeDelimiter, DecodeTtl, Enc]),
             Self::Apply            => ("apply",                Transfer, Destroys, Executor, OwnEngine, Portable, IMPORTS),
             Self::Changes          => ("changes",              Transfer, Reads,    Snapshot, OwnEngine, Portable, &[Wait]),
             Self::Stats            => ("stats",                Inspect,  Reads,    Files,    AnyEngine, Portable, &[]),

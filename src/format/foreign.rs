@@ -14,6 +14,8 @@ pub(crate) mod indexeddb;
 #[cfg(feature = "cli")]
 pub(crate) mod partial;
 #[cfg(feature = "cli")]
+pub(crate) mod pebble_blob;
+#[cfg(feature = "cli")]
 pub mod record;
 #[cfg(feature = "cli")]
 pub mod table;
@@ -38,6 +40,13 @@ const DATABASES: [(usize, &[u8], &str); 12] = [
     (16, b"\xde\xc0\xef\xbe", "an LMDB database"),
     (16, b"\xed\xda\x0c\xed", "a bbolt database"),
 ];
+
+/// The last bytes of a blob file of Pebble, in its formats 1 and 2.
+pub(crate) const PEBBLE_BLOB_MAGIC: [&[u8]; 2] =
+    [b"\xf0\x9f\xaa\xb3\xf0\x9f\xa6\x80", b"\xf0\x9f\xaa\xb3\xf0\x9f\xa6\x82"];
+
+/// The first bytes of a blob file of RocksDB: its magic number and its version.
+pub(crate) const ROCKSDB_BLOB_MAGIC: &[u8] = b"\x37\x8f\x24\0\x01\0\0\0";
 
 const REDIS_LOG: &str =
     "Redis commands; to load them, run beach serve, then redis-cli -p 7379 --pipe < FILE";

@@ -163,7 +163,9 @@ pub(crate) struct VisiblePairs {
     pub(crate) is_unmerged: bool,
     /// Whether the key has wide columns besides its value.
     pub(crate) is_wide: bool,
-    attributes: Attributes,
+    /// The names of the last such columns.
+    pub(crate) column_names: Vec<Vec<u8>>,
+    pub(crate) attributes: Attributes,
     is_valid: bool,
     read: Progress,
 }
@@ -179,6 +181,7 @@ impl VisiblePairs {
             value,
             is_unmerged,
             is_wide,
+            column_names: Vec::new(),
             attributes,
             is_valid,
             read,
@@ -221,6 +224,10 @@ impl VisiblePairs {
                 (self.attributes, self.is_unmerged) =
                     (version.attributes, version.detail.is_operand);
                 self.is_wide = !version.detail.columns.is_empty();
+                if self.is_wide {
+                    self.column_names =
+                        version.detail.columns.iter().map(|it| it.0.clone()).collect();
+                }
                 self.value.clear();
                 self.value.extend_from_slice(version.value);
                 #[cfg(feature = "cli")]
@@ -231,6 +238,12 @@ impl VisiblePairs {
                     if let Some(value) = merger.finish() {
                         (self.value, self.is_unmerged) = (value, false);
                     }
+                }
+                #[cfg(feature = "cli")]
+                if !self.is_unmerged
+                    && !self.versions.apply_ttl(&self.key, (&mut self.value, &mut self.attributes))
+                {
+                    continue;
                 }
                 return Ok(true);
             }

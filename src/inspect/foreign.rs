@@ -32,11 +32,13 @@ mod replay;
 #[cfg(feature = "cli")]
 pub(crate) mod resolve;
 mod segments;
+pub(crate) mod settings;
 mod stray;
 mod sub_batches;
 mod table;
 mod timestamps;
 mod transactions;
+mod ttl;
 pub(crate) mod unverified;
 mod values;
 pub(super) mod versions;
@@ -55,6 +57,7 @@ use super::view::StoreLog;
 use crate::error::{Error, Result};
 use crate::format::foreign::content::ForeignDecodeError;
 use crate::format::foreign::dialect::Dialect;
+use crate::format::foreign::pebble_blob::BlobCatalog;
 use crate::format::foreign::table::has_magic;
 use crate::format::keyspace::{DEFAULT_NAME, Keyspace};
 use crate::vfs::{File, Vfs};
@@ -83,11 +86,11 @@ pub struct ForeignStore {
     /// The WALs, oldest first. The segments of a Pebble WAL share its number.
     logs: Vec<StoreLog>,
     blobs: Arc<BlobFiles>,
+    pebble_blobs: Arc<BlobCatalog>,
     /// All other files, with their sizes.
     others: Vec<(ByteUse, u64)>,
     options: Arc<options::StoreOptions>,
-    /// The user's merge settings, which take precedence over the OPTIONS file.
-    pub(crate) merge_override: merge::MergeSettings,
+    pub(crate) settings: settings::ReadSettings,
     /// Messages that name the other directories from which files are read.
     pub(crate) hints: Vec<String>,
     findings: Vec<Finding>,
@@ -233,6 +236,19 @@ impl ForeignStore {
 
     fn family_of(&self, keyspace: Keyspace) -> Option<&ColumnFamily> {
         self.families.get(&keyspace.0.saturating_sub(1))
+    }
+
+    /// Returns the options of the column family of a stored key.
+    fn options_of(&self, key: &[u8]) -> Option<&options::FamilyOptions> {
+        if self.options.families.is_empty() {
+            return None;
+        }
+        self.options.families.get(self.family_of(Keyspace::split(key).0)?.name.as_ref()?)
+    }
+
+    /// Whether a keyspace belongs to a TTL database.
+    pub(crate) fn has_ttl(&self, keyspace: Keyspace) -> bool {
+        self.options_of(&keyspace.key([]).into_stored()).is_some_and(|it| it.lifetime.is_some())
     }
 
     /// Whether a reliable manifest lists the live files.

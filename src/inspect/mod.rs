@@ -47,6 +47,7 @@ pub mod wal;
 
 use crate::error::{Error, Result};
 use crate::format::foreign::HEAD_SIZE;
+use crate::record::identify::lookalike;
 use crate::shell::ShellCommand;
 use crate::vfs::{self, File};
 
@@ -112,7 +113,7 @@ fn wrong_kind(file: &dyn File, expected: &'static str) -> Result<Error> {
         Some(tool) => format!("it is {found}; run: {}", ShellCommand::new(tool).path(&path)),
         None if found == FileType::Unknown => {
             let head = vfs::read_all(file, HEAD_SIZE)?;
-            match recognise(&head) {
+            match lookalike(file)?.or_else(|| recognise(&head)) {
                 Some(what) => format!("it looks like {what}"),
                 None if head.is_empty() => "it is empty".to_owned(),
                 None => format!("it begins with \"{}\"", head[..8.min(head.len())].escape_ascii()),

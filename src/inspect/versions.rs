@@ -25,7 +25,7 @@ use super::bytes::ByteSums;
 use super::finding::Finding;
 #[cfg(feature = "cli")]
 use super::foreign::{
-    ForeignStore, merge::MergeSettings, merge::Merger, versions::ForeignVersions,
+    ForeignStore, merge::Merger, settings::ReadSettings, versions::ForeignVersions,
 };
 use super::frames::FileExpectation;
 use super::table::TableWalk;
@@ -127,13 +127,22 @@ impl Versions {
         Ok(Versions { progress: foreign.progress(), source: VersionSource::Foreign(foreign) })
     }
 
-    /// Overrides the merge operators that another engine's store records.
+    /// Sets how the values of another engine's store are read.
     #[cfg(feature = "cli")]
-    pub(crate) fn with_merge_override(mut self, settings: &MergeSettings) -> Versions {
+    pub(crate) fn with_settings(mut self, settings: &ReadSettings) -> Versions {
         if let VersionSource::Foreign(foreign) = &mut self.source {
-            foreign.override_merge(settings);
+            foreign.set_settings(settings);
         }
         self
+    }
+
+    /// Decodes the value of one of RocksDB's TTL databases, and returns whether the pair is visible.
+    #[cfg(feature = "cli")]
+    pub(super) fn apply_ttl(&self, key: &[u8], pair: (&mut Vec<u8>, &mut Attributes)) -> bool {
+        match &self.source {
+            VersionSource::Native(_) => true,
+            VersionSource::Foreign(foreign) => foreign.apply_ttl(key, pair),
+        }
     }
 
     /// Merges the operand that was just returned with the older versions of its `key`. Returns

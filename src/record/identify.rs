@@ -55,6 +55,7 @@ pub fn identify(file: &dyn File) -> Result<FileType> {
     let mut start = [0; 9];
     let read = file.read_at(&mut start, 0)?;
     match FileKind::sniff(&start[..read]) {
+        Some(_) if start[8] == 1 && is_go_record_file(file)? => return Ok(FileType::Unknown),
         Some(FileKind::Wal) => return Ok(FileType::Log),
         Some(FileKind::Manifest) => return Ok(FileType::Manifest),
         None => {}
@@ -103,7 +104,62 @@ pub fn no_dir(vfs: &dyn Vfs, dir: &Path, error: Error) -> Error {
 fn database(vfs: &dyn Vfs, path: &Path) -> Option<&'static str> {
     path.file_name()?.to_str().filter(|name| foreign::may_identify_database(name))?;
     let file = vfs.open(path, Access::Read).ok()?;
+    if is_go_record_file(&*file).ok()? {
+        return Some(GO_STORE);
+    }
     foreign::database(&vfs::read_all(&*file, foreign::HEAD_SIZE).ok()?)
+}
+
+const GO_STORE: &str = "a store of the BeachDB that is written in Go, which has another format";
+
+/// Whether a directory has a manifest of the BeachDB that is written in Go.
+#[cfg(feature = "cli")]
+pub(crate) fn is_go_store(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> bool {
+    let mut manifests = names.iter().filter(|name| name.starts_with("MANIFEST-"));
+    manifests.any(|name| database(vfs, &dir.join(name)) == Some(GO_STORE))
+}
+
+/// Whether a file starts with an intact WAL or manifest record of the Go project. That has our magic
+/// string, then two ones, and the big-endian size and CRC-32C of its payload.
+fn is_go_record_file(file: &dyn File) -> Result<bool> {
+    const HEADER_SIZE: usize = 18;
+    const SIZE_MAX: u32 = 64 << 20;
+    let mut header = [0; HEADER_SIZE];
+    file.read_at(&mut header, 0)?;
+    let size = u32::from_be_bytes([header[10], header[11], header[12], header[13]]);
+    if FileKind::sniff(&header).is_none()
+        || header[8..10] != [1, 1]
+        || !(1..=SIZE_MAX).contains(&size)
+    {
+        return Ok(false);
+    }
+    let record = vfs::read_all(file, HEADER_SIZE as u64 + u64::from(size))?;
+    Ok(record
+        .get(HEADER_SIZE..)
+        .is_some_and(|payload| header[14..] == crc32c(payload).to_be_bytes()))
+}
+
+/// Computes a CRC-32C bit by bit, so that the engine needs no crate for this rare case.
+fn crc32c(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| crc >> 1 ^ if crc & 1 == 1 { 0x82f6_3b78 } else { 0 };
+    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+}
+
+/// Names a file of another program that could be mistaken for a corrupt WAL, manifest or SSTable.
+pub(crate) fn lookalike(file: &dyn File) -> Result<Option<&'static str>> {
+    let (mut start, mut end) = ([0; 8], [0; 40]);
+    file.read_at(&mut start, 0)?;
+    file.read_at(&mut end, file.size()?.saturating_sub(40))?;
+    let is_go_table = end.starts_with(b"BEACHSST") && end[36..] == crc32c(&end[..36]).to_be_bytes();
+    Ok(if is_go_table || is_go_record_file(file)? {
+        Some("a file of the BeachDB that is written in Go, which has another format")
+    } else if foreign::PEBBLE_BLOB_MAGIC.iter().any(|magic| end.ends_with(magic)) {
+        Some(
+            "a blob file of Pebble; beach scan and beach check read its values as part of its store",
+        )
+    } else {
+        (start == foreign::ROCKSDB_BLOB_MAGIC).then_some("a blob file of RocksDB; beach scan and beach check read its values as part of its store")
+    })
 }
 
 /// Describes a directory that looks like another program's database. Returns `None` if the

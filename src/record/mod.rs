@@ -15,7 +15,7 @@
 //! An I/O error while reading is an error, never the end of the file.
 
 mod continuity;
-mod identify;
+pub(crate) mod identify;
 mod log;
 mod reader;
 mod tail;

@@ -71,6 +71,7 @@ impl Args {
             GlobalOption::Wait => store.wait != DEFAULT_WAIT,
             GlobalOption::MergeOperator => store.merge_operator.is_some(),
             GlobalOption::MergeDelimiter => store.merge_delimiter.is_some(),
+            GlobalOption::DecodeTtl => store.decode_ttl.is_some(),
             GlobalOption::Enc | GlobalOption::Decode | GlobalOption::DecodeKeys => {
                 self.common.gives(option)
             }
@@ -115,7 +116,8 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
 
 /// Returns the merge options that were given, for a command that reads only BeachDB stores.
 pub(crate) fn of_native_store(args: &Args) -> impl Iterator<Item = IgnoredOption> {
-    let options = [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter];
+    let options =
+        [GlobalOption::MergeOperator, GlobalOption::MergeDelimiter, GlobalOption::DecodeTtl];
     let given = options.into_iter().filter(|option| args.gives(*option));
     given.map(|option| IgnoredOption::new(option, "on a BeachDB store"))
 }

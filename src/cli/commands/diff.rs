@@ -13,6 +13,7 @@ use crate::cli::store::foreign;
 use crate::cli::{Args, ByteString, CliResult, CommandError, Output, Status, fields, waiting};
 use crate::inspect::diff::{DiffItem, DiffTotals, diff as compare, side};
 use crate::inspect::foreign::dialect_of;
+use crate::inspect::foreign::settings::ReadSettings;
 use crate::inspect::versions::KeyRange;
 use crate::text::expiry;
 use crate::vfs::os::OsVfs;
@@ -37,7 +38,8 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
     let keyspace = args.store.keyspace.clone().or(default);
     let now_ms = catalogs.iter().map(|it| it.now_ms).max().unwrap_or_default();
     let mut inspection = Inspection::begin("diff", true, out);
-    let merge_override = foreign::merge_settings(args)?;
+    // An expired key cannot be migrated, so it is no difference.
+    let settings = ReadSettings { hides_expired: true, ..foreign::read_settings(args, out)? };
     let mut totals = DiffTotals::default();
     for Pass { keyspaces, names } in passes(keyspace.as_ref(), &catalogs)? {
         out.data.keyspaces = names;
@@ -47,7 +49,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
                 None => range.clone(),
             };
             waiting::retry_while_moved(|| side(&OsVfs, path, &range, now_ms))
-                .map(|versions| versions.with_merge_override(&merge_override))
+                .map(|versions| versions.with_settings(&settings))
         };
         let sides = (side(0, &options.a)?, side(1, &options.b)?);
         compare(sides, keyspaces.is_some(), &mut totals, &mut |item| {
@@ -55,6 +57,7 @@ pub(super) fn diff(args: &Args, options: &DiffArgs, out: &mut Output) -> CliResu
             show_difference(item, options.as_ops, &mut inspection, out)
         })?;
     }
+    foreign::warn_of_values(&settings, out)?;
     out.summary(totals)?;
     let answer = if totals.is_equal() { Status::Done } else { Status::Negative };
     Ok(inspection.end().combine(answer).combine(foreign::warn_left_out(totals.left_out, out)?))

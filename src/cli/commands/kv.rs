@@ -11,6 +11,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Encoding, Output, Status, bulk, encode, fields,
     input, store,
 };
+use crate::inspect::utc;
 use crate::operation::{Operation, Record};
 use crate::{Attributes, Error, SeqNo, VALUE_SIZE_MAX};
 
@@ -177,9 +178,26 @@ fn look_up(
     let mut values = values.into_iter();
     let mut absent = 0;
     for key in &keys {
+        let mut listed = None;
+        if let Some(reader) = reader.as_mut().filter(|_| out.data.decodes_browser_storage())
+            && reader.get(key, out)? == (None, false)
+        {
+            listed = reader.key_listed_as(key, out)?;
+        }
+        let key = listed.as_ref().unwrap_or(key);
         let value = match &mut reader {
             Some(reader) => match reader.get(key, out)? {
-                (value, false) => value.map(|it| (it, Attributes::default())),
+                (value, false) => {
+                    let expires_ms = value.as_ref().and_then(|it| it.1.expires_ms);
+                    if let Some(at) = expires_ms.filter(|_| get.is_some() && out.is_terminal()) {
+                        out.hint(format_args!(
+                            "the expiry of {} is {}",
+                            out.data.encode(key),
+                            utc(at)
+                        ));
+                    }
+                    value
+                }
                 (_, true) => {
                     get.map_or(Ok(()), |get| reader.print_operands(key, get.raw, out))?;
                     continue;
@@ -243,7 +261,7 @@ fn print_value(
         return out.report(fields!("value", key, value, ..decoded, ..attributes, is_default));
     }
     if raw {
-        return out.bytes(value);
+        return out.bytes(&out.data.plain_value(key, value));
     }
     if args.common.decode.is_some() {
         return out.line(out.data.value_of(key, value));

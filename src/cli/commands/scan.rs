@@ -70,15 +70,24 @@ pub(super) fn scan(
         let is_raw = options.null || args.common.enc.is_some();
         printer.shows_entries = !is_partial && !is_raw && crate::cluster::is_raft_log(db);
     }
+    if let PairSource::Foreign(reader) = &source {
+        let has_expiry = reader.store.settings.decodes_ttl && reader.store.has_ttl(reader.keyspace);
+        printer.shows_expiry |= has_expiry && out.is_terminal() && !options.null;
+    }
     let range = (source.selected_keyspace(args)?, range);
     source.for_each(range, options.reverse, out, |key, value, attributes, out| {
         printer.print(key, value, attributes, out)
     })?;
     let mut left_out = LeftOut::default();
     if let PairSource::Foreign(reader) = &mut source {
-        // The foreign engine's own scan also shows only the default column, so wide columns need no
-        // warning.
-        reader.left_out.wide = 0;
+        if options.keys_only || options.count {
+            reader.left_out.wide = 0;
+            reader.store.settings.counts.lock().with_write_time = 0;
+        }
+        reader.hint_at_columns(out)?;
+        if printer.count == 0 && options.prefix.is_some() && out.data.decodes_browser_storage() {
+            out.hint("a prefix applies to the stored keys; to select keys as they are listed, use --match 'PREFIX*'");
+        }
         left_out = reader.left_out;
     }
     printer.end(source.end(out)?, left_out, out)
@@ -93,6 +102,7 @@ struct Printer<'a> {
     /// Whether the pairs are printed as the entries of a Raft log.
     #[cfg(all(feature = "server", unix))]
     shows_entries: bool,
+    shows_expiry: bool,
     /// Whether the next escaped value gets a hint.
     hints_at_escapes: bool,
 }
@@ -116,6 +126,7 @@ impl<'a> Printer<'a> {
             count: 0,
             #[cfg(all(feature = "server", unix))]
             shows_entries: false,
+            shows_expiry: options.ttl,
             hints_at_escapes,
         }
     }
@@ -137,7 +148,7 @@ impl<'a> Printer<'a> {
                 return Ok(self.count < limit);
             }
             if !self.options.count {
-                print_pair(self.args, self.options, key, (value, attributes), out)?;
+                print_pair(self, key, (value, attributes), out)?;
             }
             if self.hints_at_escapes && out.line_buffer != value {
                 self.hints_at_escapes = false;
@@ -159,8 +170,7 @@ impl<'a> Printer<'a> {
 }
 
 fn print_pair(
-    args: &Args,
-    options: &ScanArgs,
+    &Printer { args, options, shows_expiry, .. }: &Printer<'_>,
     key: &[u8],
     (value, attributes): (&[u8], Attributes),
     out: &mut Output,
@@ -177,14 +187,22 @@ fn print_pair(
     let mut line = std::mem::take(&mut out.line_buffer);
     line.clear();
     if let Some(key) = shown_key {
-        if is_plain { line.extend(key) } else { out.data.user_key_into(&mut line, key) }
+        if is_plain {
+            line.extend_from_slice(&out.data.plain_key(key))
+        } else {
+            out.data.user_key_into(&mut line, key)
+        }
     }
     let is_pair = shown_key.is_some() && value.is_some();
     if is_pair {
         line.push(b'\t');
     }
     if let Some(value) = value {
-        if is_plain { line.extend(value) } else { out.data.value_of_into(&mut line, key, value) }
+        if is_plain {
+            line.extend_from_slice(&out.data.plain_value(key, value))
+        } else {
+            out.data.value_of_into(&mut line, key, value)
+        }
     }
     if options.null && !is_unambiguous(&line, is_pair) {
         return Err(CommandError::Usage(format!(
@@ -193,7 +211,7 @@ fn print_pair(
         )));
     }
     let size = line.len();
-    if options.ttl {
+    if shows_expiry {
         line.push(b'\t');
         line.extend(attributes.expires_ms.map_or("-".to_owned(), utc).as_bytes());
     }

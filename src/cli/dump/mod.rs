@@ -5,6 +5,7 @@
 //! output then has no summary line. The exit status is the most severe status of any file.
 
 mod foreign_log;
+mod foreign_value;
 mod manifest;
 mod selection;
 mod store_option;

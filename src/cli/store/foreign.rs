@@ -1,7 +1,7 @@
 //! Access to other engines' stores: opens them, and reads their key-value pairs for `get`, `scan`
 //! and `dump`.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -10,21 +10,33 @@ use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::table::{self, Foreign, Route};
-use crate::cli::{Args, ByteString, CliResult, Output, Status, fields, finding, plural, waiting};
+use crate::cli::{
+    Args, ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, waiting,
+};
 use crate::inspect::diff::{LeftOut, VisiblePairs};
+use crate::inspect::foreign::browser_storage::is_item;
 use crate::inspect::foreign::indexeddb::IndexedDb;
 use crate::inspect::foreign::merge::MergeSettings;
+use crate::inspect::foreign::settings::{ReadSettings, ValueCounts};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
 use crate::shell::ShellCommand;
 use crate::vfs::os::OsVfs;
-use crate::{Error, Keyspace};
+use crate::{Attributes, Error, Keyspace};
 
 /// The memory limit for buffering pairs in a reverse scan, in bytes.
 const REVERSE_BUFFER_SIZE_MAX: usize = 64 << 20;
 /// The bytes that each buffered pair counts towards the memory limit in addition to its own size.
 const PAIR_OVERHEAD: usize = 100;
+
+const INDEXEDDB_COMPARATOR: &str = "idb_cmp1";
+
+/// A hint names at most this many wide columns.
+const COLUMN_NAMES_MAX: usize = 8;
+
+/// A value with its expiry.
+pub(crate) type ForeignValue = (Vec<u8>, Attributes);
 
 /// Returns the error for a command that does not support foreign stores.
 pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
@@ -48,13 +60,16 @@ pub(crate) fn open(
         return Ok(None);
     }
     let mut store = open_store(args)?;
-    store.merge_override = merge_settings(args)?;
+    store.settings = read_settings(args, out)?;
     store.hints.iter().for_each(|hint| out.hint(hint));
     let chosen = Catalog::of_foreign(&store).select_keyspace(args, out)?;
     if let Some(name) = store.other_order(chosen.0) {
         out.hint(format_args!(
             "keys are listed in bytewise order, but the store uses the comparator \"{name}\""
         ));
+        if name == INDEXEDDB_COMPARATOR && !out.data.decodes_browser_storage() {
+            out.hint("this is a browser's IndexedDB; `scan --records` shows its records as the web page sees them");
+        }
     }
     if out.data.decodes_browser_storage()
         && matches!(args.verb, Some(Verb::Get(_) | Verb::Scan(_) | Verb::Find(_)))
@@ -66,11 +81,46 @@ pub(crate) fn open(
     Ok(Some((store, chosen)))
 }
 
-/// Returns the settings of `--merge-operator` and `--merge-delimiter`.
-pub(crate) fn merge_settings(args: &Args) -> CliResult<MergeSettings> {
+/// Returns the settings of `--merge-operator`, `--merge-delimiter` and `--decode-ttl`.
+pub(crate) fn read_settings(args: &Args, out: &Output) -> CliResult<ReadSettings> {
     let delimiter = args.store.merge_delimiter.as_ref();
     let delimiter = delimiter.map(|it| args.common.decode("--merge-delimiter", it)).transpose()?;
-    Ok(MergeSettings { kind: args.store.merge_operator, delimiter })
+    let writes_file = matches!(&args.verb, Some(Verb::Dump(options)) if options.out.is_some());
+    Ok(ReadSettings {
+        merge: MergeSettings { kind: args.store.merge_operator, delimiter },
+        decodes_ttl: args.store.decode_ttl.unwrap_or(out.is_terminal() && !writes_file),
+        ..ReadSettings::default()
+    })
+}
+
+/// Warns about values that the user may not expect. They do not change the exit status.
+pub(crate) fn warn_of_values(settings: &ReadSettings, out: &mut Output) -> CliResult<()> {
+    let ValueCounts { with_write_time, with_unknown_ttl, expired, with_odd_operand } =
+        *settings.counts.lock();
+    out.flush_stdout()?;
+    for (count, what) in [
+        (
+            with_write_time,
+            "of a RocksDB TTL database, whose values end with a four-byte timestamp; --decode-ttl removes it and gives the expiry",
+        ),
+        (
+            with_unknown_ttl,
+            "without an expiry, because the store's OPTIONS file does not record its TTL",
+        ),
+        (
+            expired,
+            "whose TTL has expired; RocksDB returns such keys until a compaction, but a BeachDB store does not",
+        ),
+        (
+            with_odd_operand,
+            "with a merge operand that does not have eight bytes, which uint64add counts as 0",
+        ),
+    ] {
+        if count > 0 {
+            out.warn(format_args!("read {} {what}", plural(count, "key")));
+        }
+    }
+    Ok(())
 }
 
 /// Opens the command's store, which must be foreign.
@@ -131,7 +181,7 @@ pub(crate) fn warn_left_out(LeftOut { unmerged, wide }: LeftOut, out: &mut Outpu
 }
 
 /// Receives a key and its value, and returns whether to continue.
-type PairVisitor<'v> = dyn FnMut(&[u8], &[u8], &mut Output) -> CliResult<bool> + 'v;
+type PairVisitor<'v> = dyn FnMut(&[u8], (&[u8], Attributes), &mut Output) -> CliResult<bool> + 'v;
 
 /// Reads the key-value pairs of a foreign store, and continues after corruption.
 #[derive(Debug)]
@@ -143,6 +193,8 @@ pub(crate) struct PairReader {
     /// Counts the keys with merge operands, which are skipped, and the keys with wide columns,
     /// which are still visited.
     pub(crate) left_out: LeftOut,
+    /// Some names of those wide columns.
+    column_names: BTreeSet<Vec<u8>>,
 }
 
 impl PairReader {
@@ -156,8 +208,8 @@ impl PairReader {
     }
 
     pub(crate) fn new(store: ForeignStore, (keyspace, now_ms): (Keyspace, u64)) -> PairReader {
-        let (reported, left_out) = Default::default();
-        PairReader { store, keyspace, now_ms, reported, left_out }
+        let (reported, left_out, column_names) = Default::default();
+        PairReader { store, keyspace, now_ms, reported, left_out, column_names }
     }
 
     fn versions(&self, range: KeyRange) -> CliResult<Versions> {
@@ -189,11 +241,14 @@ impl PairReader {
         &mut self,
         key: &[u8],
         out: &mut Output,
-    ) -> CliResult<(Option<Vec<u8>>, bool)> {
+    ) -> CliResult<(Option<ForeignValue>, bool)> {
         let mut pairs = VisiblePairs::new(self.versions(KeyRange::key(key))?);
         let is_found = pairs.seek()?;
         self.report_findings(&mut pairs.versions, out)?;
-        Ok(((is_found && !pairs.is_unmerged).then_some(pairs.value), is_found && pairs.is_unmerged))
+        Ok((
+            (is_found && !pairs.is_unmerged).then_some((pairs.value, pairs.attributes)),
+            is_found && pairs.is_unmerged,
+        ))
     }
 
     /// Prints a key's merge operands and base value, newest first. Prints nothing with `raw`,
@@ -239,9 +294,13 @@ impl PairReader {
             let is_found = pairs.seek()?;
             self.report_findings(&mut pairs.versions, out)?;
             self.left_out.wide += u64::from(is_found && pairs.is_wide);
+            let room = COLUMN_NAMES_MAX.saturating_sub(self.column_names.len());
+            self.column_names.extend(pairs.column_names.drain(..).take(room));
             if is_found && pairs.is_unmerged {
                 self.left_out.unmerged += 1;
-            } else if !is_found || !visit(Keyspace::split(&pairs.key).1, &pairs.value, out)? {
+            } else if !is_found
+                || !visit(Keyspace::split(&pairs.key).1, (&pairs.value, pairs.attributes), out)?
+            {
                 return Ok(());
             }
         }
@@ -255,26 +314,29 @@ impl PairReader {
         out: &mut Output,
         visit: &mut PairVisitor<'_>,
     ) -> CliResult<()> {
-        let weight = |(key, value): &(Vec<u8>, Vec<u8>)| key.len() + value.len() + PAIR_OVERHEAD;
-        let (mut is_partial, mut left_out) = (true, None);
+        let weight =
+            |(key, (value, _)): &(Vec<u8>, ForeignValue)| key.len() + value.len() + PAIR_OVERHEAD;
+        let (mut is_partial, mut first_counts) = (true, None);
         while std::mem::take(&mut is_partial) {
             let (mut last, mut size) = (VecDeque::new(), 0);
-            self.forwards(range.clone(), out, &mut |key, value, _| {
+            self.forwards(range.clone(), out, &mut |key, (value, attributes), _| {
                 while size > REVERSE_BUFFER_SIZE_MAX
                     && let Some(first) = last.pop_front()
                 {
                     (size, is_partial) = (size - weight(&first), true);
                 }
-                let pair = (key.to_vec(), value.to_vec());
+                let pair = (key.to_vec(), (value.to_vec(), attributes));
                 size += weight(&pair);
                 last.push_back(pair);
                 Ok(true)
             })?;
             // Keep the counts from the first pass, because later passes count the same omitted keys
             // again.
-            self.left_out = *left_out.get_or_insert(self.left_out);
-            for (key, value) in last.into_iter().rev() {
-                if !visit(&key, &value, out)? {
+            let counts = (self.left_out, *self.store.settings.counts.lock());
+            (self.left_out, *self.store.settings.counts.lock()) =
+                *first_counts.get_or_insert(counts);
+            for (key, (value, attributes)) in last.into_iter().rev() {
+                if !visit(&key, (&value, attributes), out)? {
                     return Ok(());
                 }
                 range.to = Some(key);
@@ -283,9 +345,49 @@ impl PairReader {
         Ok(())
     }
 
+    /// Returns the only key that a listing shows as `text`, for a browser's storage.
+    pub(crate) fn key_listed_as(
+        &self,
+        text: &[u8],
+        out: &mut Output,
+    ) -> CliResult<Option<Vec<u8>>> {
+        let (mut pairs, mut found) =
+            (VisiblePairs::new(self.versions(KeyRange::default())?), Vec::new());
+        while found.len() < 2 && pairs.seek()? {
+            let key = Keyspace::split(&pairs.key).1;
+            if is_item(key)
+                && (out.data.plain_key(key) == text || out.data.user_key(key).as_bytes() == text)
+            {
+                found.push(key.to_vec());
+            }
+        }
+        if found.len() > 1 {
+            out.hint(
+                "several keys are listed with that name; `scan --decode --match` shows them all",
+            );
+        }
+        Ok(found.pop().filter(|_| found.is_empty()))
+    }
+
+    /// Names the wide columns that a listing has left out. That is no loss, because the other
+    /// engine's iterator also returns only the default column.
+    pub(crate) fn hint_at_columns(&mut self, out: &mut Output) -> CliResult<()> {
+        let count @ 1.. = std::mem::take(&mut self.left_out.wide) else { return Ok(()) };
+        let names: Vec<_> =
+            self.column_names.iter().map(|it| Encoding::Escape.encode(it)).collect();
+        out.flush_stdout()?;
+        out.hint(format_args!(
+            "the listing leaves out the wide columns of {} (such as {}); find --values shows them",
+            plural(count, "key"),
+            names.join(", ")
+        ));
+        Ok(())
+    }
+
     /// Warns if corruption or omitted keys make the output incomplete, and returns the resulting
     /// exit status.
     pub(crate) fn end(self, out: &mut Output) -> CliResult {
+        warn_of_values(&self.store.settings, out)?;
         if self.reported.iter().any(|found| found.is_damage() && !found.is_bit_corrected()) {
             out.flush_stdout()?;
             out.warn("the output has the newest surviving data: keys may be missing, have older values, or reappear after being deleted");

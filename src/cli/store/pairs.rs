@@ -64,8 +64,8 @@ impl PairSource {
             PairSource::Foreign(reader) => {
                 reader.keyspace = keyspace;
                 let read = if is_reverse { PairReader::backwards } else { PairReader::forwards };
-                read(reader, range, out, &mut |key, value, out| {
-                    visit(key, value, Attributes::default(), out)
+                read(reader, range, out, &mut |key, (value, attributes), out| {
+                    visit(key, value, attributes, out)
                 })
             }
             PairSource::Native(..) if range::is_empty(&range) => Ok(()),

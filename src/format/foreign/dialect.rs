@@ -10,7 +10,7 @@ pub enum Dialect {
     LevelDb,
     /// RocksDB 2 or later.
     RocksDb,
-    /// Pebble with row-based SSTables.
+    /// Pebble.
     Pebble,
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::content::{NamedTable, family, number, sized, split_key};
 use super::dialect::Dialect::{self, LevelDb, Pebble, RocksDb};
+use super::pebble_blob::BlobCatalog;
 use crate::format::coding::ByteReader;
 
 /// If a RocksDB tag has this bit set, a reader that does not recognize the tag may skip it.
@@ -14,7 +15,6 @@ const SKIPPABLE_TAG: u64 = 1 << 13;
 const NEEDED_FIELD: u64 = 1 << 6;
 
 const VIRTUAL: &str = "Pebble virtual SSTables";
-const BLOBS: &str = "Pebble blob files";
 
 /// A number of values in a blob file, and their size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct ForeignEdit {
     pub logs_tracked: Vec<(u64, Option<u64>)>,
     /// WALs below this number are no longer tracked.
     pub logs_tracked_from: Option<u64>,
-    /// The tags in the edit that do not affect the result of any read.
+    /// The tags in the edit that have no field of their own here.
     pub other_tags: Vec<u64>,
 }
 
@@ -72,9 +72,18 @@ impl ForeignEdit {
     /// # Errors
     /// If any part of the edit cannot be decoded.
     pub fn decode(dialect: Dialect, record: &[u8]) -> Result<ForeignEdit, ForeignDecodeError> {
+        ForeignEdit::decode_with_blobs(dialect, record, &mut BlobCatalog::default())
+    }
+
+    /// Like [`ForeignEdit::decode`], and applies what the edit says about Pebble's blob files.
+    fn decode_with_blobs(
+        dialect: Dialect,
+        record: &[u8],
+        catalog: &mut BlobCatalog,
+    ) -> Result<ForeignEdit, ForeignDecodeError> {
         let (mut edit, reader) = (ForeignEdit::default(), &mut ByteReader::new(record));
         while !reader.is_empty() {
-            edit.read(dialect, number(reader)?, reader)?;
+            edit.read(dialect, number(reader)?, reader, catalog)?;
         }
         Ok(edit)
     }
@@ -84,6 +93,7 @@ impl ForeignEdit {
         dialect: Dialect,
         tag: u64,
         reader: &mut ByteReader<'_>,
+        catalog: &mut BlobCatalog,
     ) -> Result<(), ForeignDecodeError> {
         match (dialect, tag) {
             (_, 1) => self.comparator = Some(name(reader)?),
@@ -93,7 +103,7 @@ impl ForeignEdit {
             (_, 5) => self.other_tags.push(level(reader).and_then(|_| sized(reader)).and(Ok(tag))?),
             (_, 6) => self.tables_removed.push((level(reader)?, number(reader)?)),
             (_, 7) | (RocksDb | Pebble, 100 | 102 | 103) | (Pebble, 104) => {
-                self.table(dialect, tag, reader)?;
+                self.table(dialect, tag, reader, catalog)?;
             }
             (_, 9) => self.previous_log = Some(number(reader)?),
             (LevelDb, _) => {
@@ -107,7 +117,8 @@ impl ForeignEdit {
                 self.other_tags.push(tag);
             }
             (Pebble, 105 | 106) => return Err(Unknown(VIRTUAL.into())),
-            (Pebble, 107 | 108) => return Err(Unknown(BLOBS.into())),
+            (Pebble, 107) => self.other_tags.push(catalog.read_added(reader).and(Ok(tag))?),
+            (Pebble, 108) => self.other_tags.push(catalog.read_removed(reader).and(Ok(tag))?),
             (Pebble, 11) => {
                 self.other_tags.push(level(reader).and_then(|_| number(reader)).and(Ok(tag))?)
             }
@@ -123,7 +134,7 @@ impl ForeignEdit {
             (RocksDb, 8196) => self.logs_tracked.push(tracked_log(reader)?),
             (RocksDb, 8197) => self.logs_tracked_from = Some(number(reader)?),
             (RocksDb, 8199 | 8200) => {
-                self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?))?
+                self.read(dialect, tag - 3, &mut ByteReader::new(sized(reader)?), catalog)?
             }
             (RocksDb, _) if tag & SKIPPABLE_TAG != 0 => {
                 self.other_tags.push(sized(reader).and(Ok(tag))?)
@@ -138,6 +149,7 @@ impl ForeignEdit {
         dialect: Dialect,
         tag: u64,
         reader: &mut ByteReader<'_>,
+        catalog: &mut BlobCatalog,
     ) -> Result<(), ForeignDecodeError> {
         let place = (level(reader)?, number(reader)?);
         let path = if tag == 102 { number(reader)? } else { 0 };
@@ -172,7 +184,8 @@ impl ForeignEdit {
                 (RocksDb, 16) => table.lacks_times = content()?.u8() == Some(0),
                 (RocksDb, 65) => table.path = number(&mut content()?)?,
                 (Pebble, 66..=68 | 71) => return Err(Unknown(VIRTUAL.into())),
-                (Pebble, 69 | 70) => return Err(Unknown(BLOBS.into())),
+                (Pebble, 69) => catalog.read_references(place.1, 1, reader)?,
+                (Pebble, 70) => catalog.read_references(place.1, 2, reader)?,
                 _ => skip(field, reader)?,
             }
         }
@@ -282,6 +295,7 @@ pub struct ForeignState {
     /// The WALs that RocksDB tracks, and the offset up to which each is synced.
     pub tracked_logs: BTreeMap<u64, Option<u64>>,
     tracked_from: u64,
+    pub(crate) pebble_blobs: BlobCatalog,
     /// The edits of an atomic group that is not yet complete.
     group: Vec<ForeignEdit>,
 }
@@ -297,6 +311,7 @@ impl Default for ForeignState {
             last_seqno: None,
             tracked_logs: BTreeMap::new(),
             tracked_from: 0,
+            pebble_blobs: BlobCatalog::default(),
             group: Vec::new(),
         }
     }
@@ -320,6 +335,22 @@ impl ForeignState {
             std::mem::take(&mut self.group).into_iter().try_for_each(|edit| self.add(edit))?;
         }
         if fits { Ok(()) } else { Err(Malformed) }
+    }
+
+    /// Decodes and applies the edit in a manifest record.
+    pub(crate) fn apply_record(
+        &mut self,
+        dialect: Dialect,
+        record: &[u8],
+    ) -> Result<(), ForeignDecodeError> {
+        let edit = ForeignEdit::decode_with_blobs(dialect, record, &mut self.pebble_blobs)?;
+        self.apply(edit)
+    }
+
+    /// The numbers of all live blob files.
+    pub(crate) fn live_blobs(&self) -> impl Iterator<Item = u64> {
+        let of_families = self.families.values().flat_map(|family| family.blobs().map(|it| it.0));
+        of_families.chain(self.pebble_blobs.live_files())
     }
 
     /// The number of edits that are not applied because their atomic group is incomplete.

@@ -2,17 +2,21 @@
 //! decoded.
 
 pub mod checksum;
+pub(crate) mod columnar;
 pub mod entries;
 pub mod properties;
 pub mod unpack;
 
 use super::content::ForeignDecodeError::{self, Malformed, Unknown};
 use super::dialect::Dialect;
+use super::record::masked;
 use crate::format::coding::ByteReader;
 use checksum::{BlockChecksum, ChecksumKind};
 
-/// Size of the footer of RocksDB and Pebble, in bytes.
-pub const FOOTER_SIZE_MAX: u64 = 53;
+/// Size of the largest footer, that of Pebble's format 7, in bytes.
+pub const FOOTER_SIZE_MAX: u64 = 61;
+/// Size of RocksDB's footer, and of Pebble's up to format 5, in bytes.
+pub(crate) const FOOTER_SIZE: u64 = 53;
 /// Size of LevelDB's footer, in bytes.
 const FOOTER_SIZE_MIN: u64 = 48;
 
@@ -82,6 +86,24 @@ impl ForeignFormat {
     pub fn has_value_prefix(self) -> bool {
         self.dialect == Dialect::Pebble && self.version >= 3
     }
+
+    /// Whether the blocks are [columnar].
+    pub(crate) fn is_columnar(self) -> bool {
+        self.dialect == Dialect::Pebble && self.version >= 5
+    }
+
+    fn has_footer_checksum(self) -> bool {
+        self.version >= 6
+    }
+
+    fn footer_size(self) -> u64 {
+        match (self.dialect, self.version) {
+            (Dialect::LevelDb, _) => FOOTER_SIZE_MIN,
+            (Dialect::Pebble, 6) => FOOTER_SIZE + 4,
+            (Dialect::Pebble, 7) => FOOTER_SIZE_MAX,
+            _ => FOOTER_SIZE,
+        }
+    }
 }
 
 /// The footer of a foreign SSTable.
@@ -94,8 +116,7 @@ pub struct ForeignFooter {
     pub format: ForeignFormat,
     /// The meta index.
     pub meta: ForeignHandle,
-    /// The index. `None` if the footer has a checksum; the meta index then holds the index's
-    /// handle.
+    /// The index. `None` from RocksDB's format 6 on, where the meta index holds the index's handle.
     pub index: Option<ForeignHandle>,
 }
 
@@ -106,20 +127,19 @@ impl ForeignFooter {
     /// If the bytes are not a footer, or the format is unsupported.
     pub fn decode(end: &[u8], size: u64) -> Result<ForeignFooter, ForeignDecodeError> {
         let dialect = magic(end).ok_or(Malformed)?.map_err(|what| Unknown(what.to_owned()))?;
-        let is_short = dialect == Dialect::LevelDb;
-        let length = if is_short { FOOTER_SIZE_MIN } else { FOOTER_SIZE_MAX };
-        let bytes = &end[end.len().checked_sub(length as usize).ok_or(Malformed)?..];
-        let version = if is_short { Some(0) } else { ByteReader::new(&bytes[41..]).u32() };
+        let version = match dialect {
+            Dialect::LevelDb => Some(0),
+            _ => end.last_chunk::<12>().and_then(|it| ByteReader::new(it).u32()),
+        };
         match (dialect, version.ok_or(Malformed)?) {
-            (Dialect::Pebble, version @ 5..=255) => {
-                Err(Unknown(format!("a columnar Pebble SSTable (format {version})")))
-            }
-            (Dialect::RocksDb, version @ 8..=255) => {
-                Err(Unknown(format!("a RocksDB SSTable in format {version}")))
+            (_, version @ 8..=255) => {
+                Err(Unknown(format!("a {} SSTable in format {version}", dialect.name())))
             }
             (_, 256..) => Err(Malformed),
             (_, version) => {
                 let format = ForeignFormat { dialect, version, ..ForeignFormat::LEVELDB };
+                let length = format.footer_size();
+                let bytes = &end[end.len().checked_sub(length as usize).ok_or(Malformed)?..];
                 let offset = size.checked_sub(length);
                 offset.and_then(|it| ForeignFooter::read(bytes, it, format)).ok_or(Malformed)
             }
@@ -131,7 +151,13 @@ impl ForeignFooter {
         if format.dialect != Dialect::LevelDb {
             format.checksum.kind = ChecksumKind::from_repr(reader.u8()?)?;
         }
-        if format.version < 6 {
+        if format.dialect == Dialect::Pebble && format.has_footer_checksum() {
+            // The checksum precedes the version and the magic number, and covers all other bytes.
+            let (before, rest) = bytes.split_at(bytes.len() - 16);
+            let sum = masked(crc32c::crc32c_append(crc32c::crc32c(before), &rest[4..]));
+            ByteReader::new(rest).u32().filter(|stored| *stored == sum)?;
+        }
+        if format.dialect == Dialect::Pebble || !format.has_footer_checksum() {
             let (meta, index) = (ForeignHandle::read(reader)?, ForeignHandle::read(reader)?);
             let is_apart = meta.end() <= index.offset || index.end() <= meta.offset;
             let footer = ForeignFooter { offset, format, meta, index: Some(index) };
@@ -155,7 +181,7 @@ impl ForeignFooter {
             end[byte] ^= 1 << bit;
             let footer = ForeignFooter::decode(&end, size).ok();
             end[byte] ^= 1 << bit;
-            footer.filter(|it| it.index.is_none()).map(|it| (it, (byte, bit)))
+            footer.filter(|it| it.format.has_footer_checksum()).map(|it| (it, (byte, bit)))
         })
     }
 }

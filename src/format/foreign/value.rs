@@ -1,6 +1,7 @@
 //! Decodes RocksDB's structured values: blob references and wide columns.
 
 use super::content::ForeignDecodeError::{self, Malformed, Unknown};
+use super::dialect::{Dialect, ForeignKind};
 use super::record::masked;
 use crate::format::coding::ByteReader;
 
@@ -64,23 +65,70 @@ pub fn blob<'a>(record: &'a [u8], key: &[u8]) -> Option<&'a [u8]> {
 /// The names and values of wide columns. The anonymous default column, if any, comes first.
 pub type WideColumns = Vec<(Vec<u8>, Vec<u8>)>;
 
+/// A wide column as it is stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredColumn<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) value: &'a [u8],
+    /// Whether `value` is a reference to a blob.
+    pub(crate) is_blob: bool,
+}
+
 /// Decodes wide columns.
 ///
 /// # Errors
-/// If they are malformed, or of a later version.
+/// If they are malformed or of a later version, or if a column is in a blob file.
 pub fn columns(bytes: &[u8]) -> Result<WideColumns, ForeignDecodeError> {
-    let mut reader = ByteReader::new(bytes);
-    if let version @ 2.. = reader.varint().ok_or(Malformed)? {
-        return Err(Unknown(format!("wide columns of version {version}")));
-    }
-    let mut read = || {
-        let count = reader.varint()?;
-        let head = |_| Some((reader.sized(usize::MAX)?, usize::try_from(reader.varint()?).ok()?));
-        let heads: Vec<_> = (0..count).map(head).collect::<Option<_>>()?;
-        heads
-            .iter()
-            .map(|(name, size)| Some((name.to_vec(), reader.take(*size)?.to_vec())))
-            .collect::<Option<_>>()
+    let owned = |it: StoredColumn<'_>| match it.is_blob {
+        true => Err(Unknown("a wide column in a blob file".into())),
+        false => Ok((it.name.to_vec(), it.value.to_vec())),
     };
-    read().ok_or(Malformed)
+    stored_columns(bytes)?.into_iter().map(owned).collect()
+}
+
+/// Decodes wide columns, without following their references to blobs.
+pub(crate) fn stored_columns(bytes: &[u8]) -> Result<Vec<StoredColumn<'_>>, ForeignDecodeError> {
+    let mut reader = ByteReader::new(bytes);
+    let heads = match reader.varint().ok_or(Malformed)? {
+        0 | 1 => interleaved_heads(&mut reader),
+        2 => separate_heads(&mut reader),
+        version => return Err(Unknown(format!("wide columns of version {version}"))),
+    };
+    let column =
+        |(name, size, is_blob)| Some(StoredColumn { name, value: reader.take(size)?, is_blob });
+    heads.and_then(|heads| heads.into_iter().map(column).collect()).ok_or(Malformed)
+}
+
+/// A column's name, the size of its value, and whether that is a reference to a blob.
+type ColumnHead<'a> = (&'a [u8], usize, bool);
+
+fn size(reader: &mut ByteReader<'_>) -> Option<usize> {
+    usize::try_from(reader.varint()?).ok()
+}
+
+/// Reads the heads of version 1: each name is followed by the size of its value.
+fn interleaved_heads<'a>(reader: &mut ByteReader<'a>) -> Option<Vec<ColumnHead<'a>>> {
+    (0..reader.varint()?).map(|_| Some((reader.sized(usize::MAX)?, size(reader)?, false))).collect()
+}
+
+/// Reads the heads of version 2. The sizes of the last three of these sections come first: the
+/// columns' kinds, the sizes of their names, the sizes of their values, and their names.
+fn separate_heads<'a>(reader: &mut ByteReader<'a>) -> Option<Vec<ColumnHead<'a>>> {
+    let [kinds, name_sizes, value_sizes, names] = [(); 4].map(|()| size(reader));
+    let [kinds, name_sizes, value_sizes, names] =
+        [kinds?, name_sizes?, value_sizes?, names?].map(|size| reader.take(size));
+    let [mut name_sizes, mut value_sizes, mut names] =
+        [name_sizes?, value_sizes?, names?].map(ByteReader::new);
+    let head = |kind: &u8| {
+        let kind = Dialect::RocksDb
+            .kind(*kind)
+            .ok()
+            .filter(|it| matches!(it, ForeignKind::Value | ForeignKind::Blob))?;
+        Some((
+            names.take(size(&mut name_sizes)?)?,
+            size(&mut value_sizes)?,
+            kind == ForeignKind::Blob,
+        ))
+    };
+    kinds?.iter().map(head).collect()
 }

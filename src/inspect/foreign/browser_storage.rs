@@ -6,6 +6,7 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::javascript::{self, BlobInfo, Deserialized};
+use crate::format::coding::ByteReader;
 use crate::format::foreign::indexeddb::key::RecordKey;
 use crate::format::foreign::indexeddb::value::{StoredValue, decompressed};
 use crate::format::foreign::indexeddb::{RowKey, RowKind, string};
@@ -63,6 +64,9 @@ pub(crate) fn row_value(
         Some(row) if matches!(row.kind(), Some(RowKind::StoreName(_))) => string(value),
         Some(_) => {
             return Some(DecodedJson { json: embedded_text(value)?, is_complete: true });
+        }
+        None if key.starts_with(b"META") && key.contains(&b':') => {
+            return site_metadata(key, value);
         }
         None if is_session_item(key) => String::from_utf16_lossy(&code_units(value)?),
         None => local_storage(value)?,
@@ -177,7 +181,7 @@ fn key_to_json(key: &RecordKey<'_>) -> Value {
 pub(crate) fn local_storage(bytes: &[u8]) -> Option<String> {
     let text = |bytes: &[u8]| match bytes.split_first()? {
         (1, latin) => Some(latin.iter().map(|byte| char::from(*byte)).collect::<String>()),
-        (0, wide) => String::from_utf16(&code_units(wide)?).ok(),
+        (0, wide) => Some(String::from_utf16_lossy(&code_units(wide)?)),
         _ => None,
     };
     let Some(key) = bytes.strip_prefix(b"_") else { return text(bytes) };
@@ -197,4 +201,22 @@ fn is_session_item(key: &[u8]) -> bool {
 fn code_units(bytes: &[u8]) -> Option<Vec<u16>> {
     let (units, []) = bytes.as_chunks() else { return None };
     Some(units.iter().map(|unit| u16::from_le_bytes(*unit)).collect())
+}
+
+/// Whether a row holds something that a web page has stored, and not an IndexedDB's bookkeeping.
+pub(crate) fn is_item(key: &[u8]) -> bool {
+    RowKey::parse(key).is_none_or(|row| row.is_record() || row.kind().is_none())
+}
+
+/// Decodes local storage's row about a site: a protocol buffer with a time, and perhaps a size.
+fn site_metadata(key: &[u8], value: &[u8]) -> Option<DecodedJson> {
+    /// Chromium counts microseconds from 1601.
+    const EPOCH_US: u64 = 11_644_473_600_000_000;
+    let mut reader = ByteReader::new(value);
+    let mut field = |tag| reader.u8().filter(|found| *found == tag).and_then(|_| reader.varint());
+    let time = crate::inspect::utc(field(0x08)?.checked_sub(EPOCH_US)? / 1000);
+    Some(DecodedJson::of(&match key.starts_with(b"METAACCESS:") {
+        true => serde_json::json!({ "accessed": time }),
+        false => serde_json::json!({ "modified": time, "size": field(0x10)? }),
+    }))
 }

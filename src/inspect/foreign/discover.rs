@@ -16,7 +16,7 @@ use super::{ForeignNotes, ForeignStore, PlacedTable, finding, is_table};
 use crate::error::{Error, Result};
 use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
-use crate::format::foreign::edit::{ForeignEdit, ForeignState};
+use crate::format::foreign::edit::ForeignState;
 use crate::format::{filename, foreign};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
@@ -71,9 +71,7 @@ pub(super) fn manifest(
     let mut state = ForeignState::default();
     let mut read = |file: &dyn File, notes: &mut ForeignNotes| {
         let source = RecordFile::manifest(dialect);
-        records::read(file, source, notes, &mut |it| {
-            state.apply(ForeignEdit::decode(dialect, it.bytes)?)
-        })
+        records::read(file, source, notes, &mut |it| state.apply_record(dialect, it.bytes))
     };
     let file = match current(vfs, dir, names)? {
         Ok(file) => file,
@@ -141,9 +139,10 @@ pub(super) fn discover(vfs: &dyn Vfs, dir: &Path, dialect: Dialect) -> Result<Fo
         tables: Arc::default(),
         logs: Vec::new(),
         blobs: Arc::default(),
+        pebble_blobs: Arc::new(state.pebble_blobs.clone()),
         others: Vec::new(),
         options: Arc::default(),
-        merge_override: Default::default(),
+        settings: Default::default(),
         hints: newest_backup.iter().map(Backup::hint).collect(),
         findings: notes.findings,
     };
@@ -313,9 +312,9 @@ impl ForeignStore {
                     .map(|it| self.key_format(*id).keyspace.key(it).into_stored());
                 found.push(table.in_level(Some(Level(*level))).of_keys(&first, &last));
             }
-            let blobs = family.blobs().filter(|it| !files.blobs.contains_key(&it.0));
-            found.extend(blobs.map(|it| self.missing_blobs(it.0)));
         }
+        let blobs = state.live_blobs().filter(|number| !files.blobs.contains_key(number));
+        found.extend(blobs.map(|number| self.missing_blobs(number)));
         found
     }
 
@@ -443,7 +442,7 @@ impl ForeignStore {
         }
         let mut blobs: BTreeMap<_, _> =
             files.blobs.into_iter().map(|(number, file)| (number, (file, !has_manifest))).collect();
-        for (number, ..) in state.families.values().flat_map(|it| it.blobs()) {
+        for number in state.live_blobs() {
             blobs.entry(number).and_modify(|it| it.1 = true);
         }
         self.blobs = Arc::new(blobs);

@@ -15,6 +15,7 @@ use crate::format::foreign::record::{self, RecordPiece};
 use crate::format::foreign::table::{FOOTER_SIZE_MAX, ForeignFooter};
 use crate::format::{filename, foreign};
 use crate::inspect::{FileType, identify};
+use crate::record::identify::is_go_store;
 use crate::runtime::limits;
 use crate::vfs::{self, Access, File, Fill, Vfs, open_if_exists};
 
@@ -70,7 +71,7 @@ pub fn dialect_of(vfs: &dyn Vfs, dir: &Path) -> Option<Dialect> {
     if filename::decode_current(&current).is_ok() {
         return None;
     }
-    let names = vfs.list(dir).ok()?;
+    let names = vfs.list(dir).ok().filter(|names| !is_go_store(vfs, dir, names))?;
     let is_ours = |name: &String| {
         let is_ours = |it: Arc<dyn File>| identify(&*it).is_ok_and(|it| it != FileType::Unknown);
         filename::parse(name).number().is_some() && open(name).is_some_and(is_ours)

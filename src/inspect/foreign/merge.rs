@@ -1,8 +1,8 @@
 //! The standard merge operators of RocksDB and Pebble.
 
 use super::ForeignStore;
+use super::ttl::WRITE_TIME_SIZE;
 use crate::format::foreign::table::SIZE_MAX;
-use crate::format::keyspace::Keyspace;
 use crate::inspect::versions::{DeadReason, KeyVersion};
 use crate::types::SeqNo;
 
@@ -37,6 +37,12 @@ pub(crate) struct Merger {
     last: Option<(SeqNo, u32)>,
     /// Whether the base value has wide columns besides the default column.
     pub(crate) is_wide: bool,
+    /// Whether each value ends with its write time, as in a TTL database.
+    has_write_times: bool,
+    /// The write time of the newest operand, with which the result ends.
+    write_time: Option<[u8; WRITE_TIME_SIZE]>,
+    /// Whether the size of a value did not suit the operator.
+    pub(super) has_odd_operand: bool,
 }
 
 #[derive(Debug)]
@@ -53,9 +59,8 @@ enum PartialResult {
 impl ForeignStore {
     /// Returns a merger for a stored key, or `None` if the operator or its delimiter is unknown.
     pub(crate) fn merger(&self, key: &[u8]) -> Option<Merger> {
-        let name = self.family_of(Keyspace::split(key).0).and_then(|it| it.name.as_ref());
-        let recorded = name.and_then(|name| self.options.merge.get(name));
-        let settings = || [&self.merge_override].into_iter().chain(recorded);
+        let recorded = self.options_of(key);
+        let settings = || [&self.settings.merge].into_iter().chain(recorded.map(|it| &it.merge));
         let joined = |delimiter| PartialResult::Joined { reversed: Vec::new(), delimiter };
         let result = match settings().find_map(|it| it.kind)? {
             MergeKind::StringAppend => joined(settings().find_map(|it| it.delimiter.clone())?),
@@ -63,7 +68,15 @@ impl ForeignStore {
             MergeKind::Uint64Add => PartialResult::Sum(0),
             MergeKind::None => return None,
         };
-        Some(Merger { result: Some(result), needs_more: true, last: None, is_wide: false })
+        Some(Merger {
+            result: Some(result),
+            needs_more: true,
+            last: None,
+            is_wide: false,
+            has_write_times: recorded.is_some_and(|it| it.lifetime.is_some()),
+            write_time: None,
+            has_odd_operand: false,
+        })
     }
 }
 
@@ -99,20 +112,28 @@ impl Merger {
 
     /// Returns the merged value, or `None` if it cannot be determined or is too large.
     pub(crate) fn finish(self) -> Option<Vec<u8>> {
-        Some(match self.result? {
+        let mut value = match self.result? {
             PartialResult::Sum(sum) => sum.to_le_bytes().to_vec(),
             PartialResult::Joined { reversed: mut bytes, delimiter } => {
                 bytes.truncate(bytes.len().checked_sub(delimiter.len())?);
                 bytes.reverse();
                 bytes
             }
-        })
+        };
+        value.extend(self.write_time.iter().flatten());
+        Some(value)
     }
 
-    fn add_value(&mut self, value: &[u8]) {
+    fn add_value(&mut self, mut value: &[u8]) {
+        if self.has_write_times {
+            // RocksDB fails the merge of a value that is too short for a write time.
+            let Some((rest, time)) = value.split_last_chunk() else { return self.result = None };
+            (value, self.write_time) = (rest, self.write_time.or(Some(*time)));
+        }
         match &mut self.result {
             // RocksDB counts a value of any other size than eight bytes as zero.
             Some(PartialResult::Sum(sum)) => {
+                self.has_odd_operand |= value.len() != size_of::<u64>();
                 *sum = sum.wrapping_add(value.try_into().map_or(0, u64::from_le_bytes));
             }
             Some(PartialResult::Joined { reversed, delimiter })

@@ -2,6 +2,7 @@
 //! subdirectories, and single files under any name.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use super::files::ForeignName;
@@ -23,8 +24,14 @@ const ENTRIES_MAX: usize = 50_000;
 /// The names of a browser's cache directories, which hold many files and no stores.
 const CACHES: [&str; 3] = ["Cache_Data", "Code Cache", "CacheStorage"];
 
-/// The start of the schema that Chromium creates for an IndexedDB database in SQLite.
-const INDEXED_DB_SCHEMA: &[u8] = b"CREATE TABLE indexed_db_metadata";
+/// The names of the files and directories in which Chromium may keep SQLite files for web pages.
+const STORAGE_NAMES: [&str; 3] = ["IndexedDB", "LocalStorage", "SessionStorage"];
+
+/// A part of the schema of each kind of those files.
+const SQLITE_SCHEMAS: [(&[u8], DataKind); 2] = [
+    (b"CREATE TABLE indexed_db_metadata", DataKind::SqliteIndexedDb),
+    (b"CREATE TABLE map_entries", DataKind::SqliteWebStorage),
+];
 
 /// The kind of data at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +43,8 @@ pub(crate) enum DataKind {
     Manifest,
     /// An SQLite file in which Chromium keeps an IndexedDB database.
     SqliteIndexedDb,
+    /// Local storage or session storage in an SQLite file.
+    SqliteWebStorage,
 }
 
 /// The result of a search.
@@ -54,11 +63,10 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
     let mut queue = VecDeque::from([(root.to_owned(), 0)]);
     while let Some((path, depth)) = queue.pop_front() {
         let Ok(names) = vfs.list(&path) else {
-            let is_in_indexed_db = path.iter().any(|name| name == "IndexedDB");
+            let is_storage = |name: &OsStr| STORAGE_NAMES.iter().any(|it| name == *it);
             let kind = match depth {
                 0 | 1 => file_kind(vfs, &path),
-                _ => (is_in_indexed_db && is_sqlite_indexed_db(vfs, &path))
-                    .then_some(DataKind::SqliteIndexedDb),
+                _ => path.iter().any(is_storage).then(|| sqlite_kind(vfs, &path)).flatten(),
             };
             data.found.extend(kind.map(|kind| (kind, path)));
             continue;
@@ -118,20 +126,22 @@ fn file_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
             let is_log = ForeignJournals::of(vfs, path).ok()??.files.first()?.source.is_log;
             Some(if is_log { DataKind::Log } else { DataKind::Manifest })
         }
-        _ => is_sqlite_indexed_db(vfs, path).then_some(DataKind::SqliteIndexedDb),
+        _ => sqlite_kind(vfs, path),
     }
 }
 
-fn is_sqlite_indexed_db(vfs: &dyn Vfs, path: &Path) -> bool {
+/// Returns the kind of data in one of Chromium's SQLite files.
+fn sqlite_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
     let head = |path: &Path, size| {
         vfs.open(path, Access::Read).and_then(|file| read(&*file, 0, size)).unwrap_or_default()
     };
-    let has_schema = |path: &Path| {
-        head(path, 256 << 10).windows(INDEXED_DB_SCHEMA.len()).any(|it| it == INDEXED_DB_SCHEMA)
-    };
+    if !head(path, foreign::HEAD_SIZE).starts_with(b"SQLite format 3\0") {
+        return None;
+    }
     // Until SQLite's first checkpoint, the schema is only in SQLite's own WAL.
     let mut wal = path.as_os_str().to_owned();
     wal.push("-wal");
-    head(path, foreign::HEAD_SIZE).starts_with(b"SQLite format 3\0")
-        && (has_schema(path) || has_schema(Path::new(&wal)))
+    let bytes = [head(path, 256 << 10), head(Path::new(&wal), 256 << 10)].concat();
+    let has_schema = |schema: &[u8]| bytes.windows(schema.len()).any(|it| it == schema);
+    SQLITE_SCHEMAS.iter().find(|it| has_schema(it.0)).map(|it| it.1)
 }

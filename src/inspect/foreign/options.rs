@@ -1,10 +1,12 @@
 //! Reads the settings that affect reads from the OPTIONS file of RocksDB or Pebble.
 
 use std::collections::HashMap;
+use std::mem::{replace, take};
 use std::path::Path;
 
 use super::files::ForeignName;
 use super::merge::{MergeKind, MergeSettings};
+use super::ttl::Lifetime;
 use crate::error::Result;
 use crate::format::keyspace::DEFAULT_NAME;
 use crate::vfs::{self, Vfs, open_if_exists};
@@ -24,9 +26,16 @@ pub(super) struct StoreOptions {
     pub(super) lacks_transactions: bool,
     /// Whether a column family keeps timestamps out of its SSTables, and so may switch them on.
     pub(super) may_switch_timestamps: bool,
-    /// The standard merge operators, by the name of their column family.
-    pub(super) merge: HashMap<String, MergeSettings>,
+    /// The column families that have a merge operator or a TTL, by name.
+    pub(super) families: HashMap<String, FamilyOptions>,
     dirs: HashMap<&'static str, String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FamilyOptions {
+    pub(super) merge: MergeSettings,
+    /// This is `None` unless the store is a TTL database.
+    pub(super) lifetime: Option<Lifetime>,
 }
 
 impl StoreOptions {
@@ -56,10 +65,11 @@ impl StoreOptions {
 
     fn parse(text: &[u8]) -> StoreOptions {
         let (mut options, mut family) = (StoreOptions::default(), DEFAULT_NAME.to_owned());
+        let mut current = FamilyOptions::default();
         let unescaped = |bytes| String::from_utf8_lossy(&unescape(bytes)).into_owned();
         for line in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
             if let Some(name) = between(line, "[CFOptions \"", "\"]") {
-                family = unescaped(name);
+                options.add_family(replace(&mut family, unescaped(name)), take(&mut current));
                 continue;
             }
             let Some(equals) = line.iter().position(|byte| *byte == b'=') else { continue };
@@ -70,8 +80,11 @@ impl StoreOptions {
                     options.may_switch_timestamps = true
                 }
                 (b"merge_operator" | b"merger", value) => {
-                    // A column family has one operator, so its name is not needed again.
-                    options.merge.insert(std::mem::take(&mut family), merge_settings(value));
+                    let wrapped = between(value, "{id=TtlMergeOperator;user_operator=", ";}");
+                    current.merge = merge_settings(wrapped.unwrap_or(value));
+                }
+                (b"compaction_filter" | b"compaction_filter_factory", value) => {
+                    current.lifetime = lifetime(value).or(current.lifetime);
                 }
                 (name, value) => {
                     let option = DIR_OPTIONS.into_iter().find(|it| it.as_bytes() == name);
@@ -79,8 +92,31 @@ impl StoreOptions {
                 }
             }
         }
+        options.add_family(family, current);
         options
     }
+
+    fn add_family(&mut self, name: String, family: FamilyOptions) {
+        if family.merge.kind.is_some() || family.lifetime.is_some() {
+            self.families.insert(name, family);
+        }
+    }
+}
+
+/// Returns the TTL in a compaction filter, if that is the filter of a TTL database. It has a bare
+/// name, or the form `{id=NAME;…;ttl=SECONDS;}`.
+fn lifetime(filter: &[u8]) -> Option<Lifetime> {
+    let fields = str::from_utf8(between(filter, "{id=", ";}").unwrap_or(filter)).ok()?;
+    let name = fields.split(';').next()?;
+    let seconds =
+        fields.rsplit(';').find_map(|field| field.strip_prefix("ttl=")?.parse::<i32>().ok());
+    ["TtlCompactionFilterFactory", "TtlCompactionFilter", "Delete By TTL"]
+        .contains(&name)
+        .then_some(match seconds {
+            Some(seconds @ 1..) => Lifetime::Seconds(seconds.unsigned_abs().into()),
+            Some(_) => Lifetime::Unlimited,
+            None => Lifetime::Unknown,
+        })
 }
 
 /// Returns the number in a name such as `OPTIONS-000007` or `MANIFEST-000005`, or else 0.

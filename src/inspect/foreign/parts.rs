@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::table::{ForeignTable, ForeignWalk};
 use super::{ForeignNotes, ForeignStore, KeyOrder, is_table};
 use crate::error::{Error, Result};
-use crate::format::foreign::table::unpack::ForeignCompression;
+use crate::format::foreign::table::unpack::{ForeignCompression, MINLZ};
 use crate::format::keyspace::Keyspace;
 use crate::inspect::finding::Finding;
 use crate::inspect::selection::KeySelection;
@@ -13,6 +13,7 @@ use crate::inspect::table::TableTotals;
 use crate::inspect::versions::KeyRange;
 use crate::inspect::view::StoreTable;
 use crate::inspect::{FileType, identify};
+use crate::record::identify::lookalike;
 use crate::types::{FileNumber, Level, SeqNo};
 use crate::vfs::File;
 
@@ -82,6 +83,7 @@ impl ForeignStore {
 pub fn is_foreign_table(file: &Arc<dyn File>) -> bool {
     is_table(&**file)
         || identify(&**file).is_ok_and(|it| it == FileType::Unknown)
+            && lookalike(&**file).is_ok_and(|it| it.is_none())
             && (file.path().extension().is_some_and(|it| it == "ldb")
                 || standalone_table(file).and_then(|it| it.begins_with_block()).unwrap_or(false))
 }
@@ -229,6 +231,15 @@ impl ForeignEntry<'_> {
 }
 
 impl ForeignBlock {
+    /// Returns the name of the block's compression, which tells MinLZ from Snappy.
+    pub(crate) fn compression_name(&self, file: &dyn File) -> Option<String> {
+        let (compression, _) = self.packing?;
+        let trailer = || super::read(file, self.handle.offset + self.handle.size, 1);
+        let is_minlz =
+            compression == ForeignCompression::Snappy && trailer().is_ok_and(|it| it == [MINLZ]);
+        Some(if is_minlz { "minlz".to_owned() } else { compression.to_string() })
+    }
+
     fn add(&mut self, entry: &ForeignEntry<'_>, totals: &mut TableTotals) {
         let owned = |_| (entry.key.to_vec(), entry.seqno, entry.kind);
         let [_, last] = self.bounds.get_or_insert_with(|| std::array::from_fn(owned));

@@ -2,6 +2,7 @@
 //! flipped bit is read with that bit corrected. Without a footer or an index, blocks are located by
 //! their checksums.
 
+mod blob_file;
 mod blocks;
 mod head;
 mod index;
@@ -19,6 +20,7 @@ use crate::inspect::finding::{Code, Finding};
 use crate::inspect::view::StoreTable;
 use crate::types::SeqNo;
 
+pub(super) use blob_file::PebbleBlobFile;
 pub use head::ForeignHead;
 pub(super) use walk::ForeignWalk;
 

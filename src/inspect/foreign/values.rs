@@ -2,21 +2,27 @@
 //! several wide columns.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
+use super::table::PebbleBlobFile;
 use super::{ForeignNotes, ForeignStore, finding, none_if_malformed, read};
 use crate::error::Result;
 use crate::format::foreign::dialect::{Dialect, ForeignKind};
+use crate::format::foreign::pebble_blob::BlobHandle;
 use crate::format::foreign::table::unpack::Unpacker;
 use crate::format::foreign::table::{ForeignFormat, SIZE_MAX};
-use crate::format::foreign::value::{self, BLOB_HEADER_SIZE, BlobPlace};
+use crate::format::foreign::value::{self, BLOB_HEADER_SIZE, BlobPlace, StoredColumn};
 use crate::format::keyspace::Keyspace;
-use crate::inspect::finding::Code;
+use crate::inspect::finding::{Code, Finding};
 use crate::inspect::versions::{DeadReason, KeyVersion};
 use crate::vfs::File;
 
 /// The maximum number of corrupt values to report per blob file. One more finding summarises the
 /// rest.
 const FINDINGS_MAX: u64 = 100;
+
+/// Up to this many of Pebble's blob files keep their index and one block in memory.
+const OPEN_BLOB_FILES_MAX: usize = 64;
 
 /// Blobs are compressed like the blocks of this format.
 const BLOB_FORMAT: ForeignFormat =
@@ -32,6 +38,8 @@ pub(super) struct ValueReader {
     unpacker: Unpacker,
     blob: Vec<u8>,
     columns: value::WideColumns,
+    /// Pebble's blob files that were read recently, by number.
+    pebble_files: HashMap<u64, PebbleBlobFile>,
     /// The number of corrupt values in each blob file.
     damaged: HashMap<u64, u64>,
 }
@@ -48,58 +56,145 @@ impl ValueReader {
     ) -> Result<()> {
         let value = match kind {
             ForeignKind::TimedValue => it.value.split_last_chunk::<8>().map(|(value, _)| value),
-            ForeignKind::Columns => {
-                none_if_malformed(file, value::columns(it.value))?.map(|columns| {
-                    self.columns = columns;
-                    let plain = self.columns.first().filter(|(name, _)| name.is_empty());
-                    it.detail.columns = &self.columns[usize::from(plain.is_some())..];
-                    plain.map_or(&[][..], |(_, value)| value)
-                })
-            }
+            ForeignKind::Columns => match none_if_malformed(file, value::stored_columns(it.value))?
+            {
+                Some(columns) => {
+                    return self.wide_columns(store, (it, file), &columns, is_wanted, notes);
+                }
+                None => None,
+            },
+            _ if store.dialect == Dialect::Pebble => match BlobHandle::decode(it.value) {
+                Some(handle) => return self.pebble_blob(store, it, handle, is_wanted, notes),
+                None => None,
+            },
             _ => match none_if_malformed(file, value::blob_reference(it.value))? {
                 Some(reference) => {
                     it.is_expired = reference.expires.is_some_and(|at| at <= self.now_ms / 1000);
                     if let Some(place) = reference.place {
-                        return self.blob(store, it, place, is_wanted, notes);
+                        it.detail.blob = store
+                            .blobs
+                            .get(&place.file)
+                            .map(|(file, _)| (file.path(), place.offset));
+                        let is_read = self.read_blob(store, it, place, is_wanted, notes)?;
+                        set(it, is_read.then_some(&self.blob));
+                        return Ok(());
                     }
                     Some(reference.inline)
                 }
                 None => None,
             },
         };
-        if value.is_none() {
-            let found = finding(Code::BlockMalformed, file.path(), "a value is invalid");
-            notes.findings.push(found.at(it.place.offset, it.place.size).of_keys(it.key, it.key));
-        }
+        notes.findings.extend(value.is_none().then(|| invalid_value(it, file)));
         set(it, value);
         Ok(())
     }
 
-    fn blob<'a>(
+    /// Sets a version's columns, and reads those that are in blob files. Its value is the unnamed
+    /// default column.
+    fn wide_columns<'a>(
         &'a mut self,
-        store: &'a ForeignStore,
-        it: &mut KeyVersion<'a>,
-        place: BlobPlace,
+        store: &ForeignStore,
+        (it, file): (&mut KeyVersion<'a>, &dyn File),
+        columns: &[StoredColumn<'_>],
         is_wanted: bool,
         notes: &mut ForeignNotes,
     ) -> Result<()> {
+        self.columns.clear();
+        let (mut size, mut is_whole) = (0, true);
+        for column in columns {
+            let mut value = column.value;
+            if column.is_blob {
+                let reference = none_if_malformed(file, value::blob_reference(value))?;
+                // Many columns may refer to one large blob.
+                let place = reference.and_then(|it| it.place).filter(|_| size <= SIZE_MAX);
+                notes.findings.extend(place.is_none().then(|| invalid_value(it, file)));
+                is_whole = place.map_or(Ok(false), |place| {
+                    self.read_blob(store, it, place, is_wanted, notes)
+                })?;
+                if !is_whole {
+                    break;
+                }
+                value = &self.blob;
+            }
+            size += value.len();
+            self.columns.push((column.name.to_vec(), value.to_vec()));
+        }
+        let plain = self.columns.first().filter(|(name, _)| name.is_empty());
+        it.detail.columns = &self.columns[usize::from(plain.is_some())..];
+        set(it, is_whole.then(|| plain.map_or(&[][..], |(_, value)| value)));
+        Ok(())
+    }
+
+    fn pebble_blob<'a>(
+        &'a mut self,
+        store: &'a ForeignStore,
+        it: &mut KeyVersion<'a>,
+        handle: BlobHandle,
+        is_wanted: bool,
+        notes: &mut ForeignNotes,
+    ) -> Result<()> {
+        self.count_bytes(it, handle.size);
+        let table = it.place.table.map_or(0, |(table, _)| table.number.0);
+        let number = store.pebble_blobs.file_of(table, handle.reference);
+        let file = number.and_then(|number| store.blobs.get(&number)).map(|(file, _)| file);
+        let (true, Some(number), Some(file)) = (is_wanted, number, file) else {
+            let what = "the manifest does not name the blob file of its values";
+            let unnamed = || finding(Code::BlobDamaged, it.place.path, what);
+            notes.findings.extend(
+                is_wanted.then(|| number.map_or_else(unnamed, |it| store.missing_blobs(it))),
+            );
+            set(it, (!is_wanted).then_some(&[]));
+            return Ok(());
+        };
+        if self.pebble_files.len() >= OPEN_BLOB_FILES_MAX
+            && !self.pebble_files.contains_key(&number)
+        {
+            self.pebble_files.clear();
+        }
+        let blobs = match self.pebble_files.entry(number) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(free) => free.insert(PebbleBlobFile::open(file, notes)?),
+        };
+        let found = blobs.value(handle, notes)?;
+        if found.is_none() {
+            let lost =
+                finding(Code::BlobDamaged, file.path(), "a value is lost").of_keys(it.key, it.key);
+            notes.findings.push(limited(&mut self.damaged, number, lost));
+        }
+        it.detail.blob = found.map(|(_, offset)| (file.path(), offset));
+        set(it, found.map(|(value, _)| value));
+        Ok(())
+    }
+
+    /// Attributes bytes of the blob files to a version.
+    fn count_bytes(&mut self, it: &mut KeyVersion<'_>, size: u64) {
+        let bytes = size.min(self.garbage);
+        (it.bytes, self.garbage) = (it.bytes + bytes, self.garbage - bytes);
+    }
+
+    /// Reads one of RocksDB's blobs into `self.blob`, and returns whether it is intact. A blob that
+    /// is not wanted is empty.
+    fn read_blob(
+        &mut self,
+        store: &ForeignStore,
+        it: &mut KeyVersion<'_>,
+        place: BlobPlace,
+        is_wanted: bool,
+        notes: &mut ForeignNotes,
+    ) -> Result<bool> {
         let time = it.detail.timestamp.map(u64::to_le_bytes);
         let key = [Keyspace::split(it.key).1, time.as_ref().map_or(&[], |it| it)].concat();
         let before = (BLOB_HEADER_SIZE + key.len()) as u64;
         let (offset, size) =
             (place.offset.saturating_sub(before), place.size.saturating_add(before));
-        let bytes = size.min(self.garbage);
-        (it.bytes, self.garbage) = (it.bytes + bytes, self.garbage - bytes);
-        let file = store.blobs.get(&place.file).map(|(file, _)| &**file);
-        it.detail.blob = file.map(|file| (file.path(), place.offset));
+        self.count_bytes(it, size);
+        self.blob.clear();
         if !is_wanted {
-            set(it, Some(&[]));
-            return Ok(());
+            return Ok(true);
         }
-        let Some(file) = file else {
+        let Some(file) = store.blobs.get(&place.file).map(|(file, _)| &**file) else {
             notes.findings.push(store.missing_blobs(place.file));
-            set(it, None);
-            return Ok(());
+            return Ok(false);
         };
         let record =
             read(file, offset, size.min(file.size()?.saturating_sub(offset)).min(SIZE_MAX as u64))?;
@@ -112,18 +207,25 @@ impl ValueReader {
             None => false,
         };
         if !is_read {
-            let count = self.damaged.entry(place.file).and_modify(|it| *it += 1).or_insert(1);
-            let found = |what| finding(Code::BlobDamaged, file.path(), what);
-            notes.findings.push(match *count {
-                ..=FINDINGS_MAX => {
-                    found("no intact value at this offset").at(offset, size).of_keys(it.key, it.key)
-                }
-                _ => found("more values in this file are damaged than are listed"),
-            });
+            let lost = finding(Code::BlobDamaged, file.path(), "no intact value at this offset");
+            let lost = lost.at(offset, size).of_keys(it.key, it.key);
+            notes.findings.push(limited(&mut self.damaged, place.file, lost));
         }
-        set(it, is_read.then_some(&self.blob));
-        Ok(())
+        Ok(is_read)
     }
+}
+
+/// Counts a lost value of a blob file. Returns its finding, or a summary if there are too many.
+fn limited(counts: &mut HashMap<u64, u64>, file: u64, lost: Finding) -> Finding {
+    match *counts.entry(file).and_modify(|it| *it += 1).or_insert(1) {
+        ..=FINDINGS_MAX => lost,
+        _ => finding(lost.code, &lost.path, "more values in this file are damaged than are listed"),
+    }
+}
+
+fn invalid_value(it: &KeyVersion<'_>, file: &dyn File) -> Finding {
+    let found = finding(Code::BlockMalformed, file.path(), "a value is invalid");
+    found.at(it.place.offset, it.place.size).of_keys(it.key, it.key)
 }
 
 fn set<'a>(it: &mut KeyVersion<'a>, value: Option<&'a [u8]>) {

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
 
 use super::family::{DeletionSweep, KeyFormat, KeyOrder};
-use super::merge::{MergeSettings, Merger};
+use super::merge::Merger;
+use super::settings::ReadSettings;
 use super::table::ForeignWalk;
 use super::values::ValueReader;
 use super::{ForeignNotes, ForeignStore, PlacedTable, finding, skip_if_obsolete};
@@ -283,8 +284,17 @@ impl ForeignVersions {
         Progress { done: self.reading.notes.read, total: self.total }
     }
 
-    pub(in crate::inspect) fn override_merge(&mut self, settings: &MergeSettings) {
-        self.reading.store.merge_override.clone_from(settings);
+    pub(in crate::inspect) fn set_settings(&mut self, settings: &ReadSettings) {
+        self.reading.store.settings.clone_from(settings);
+    }
+
+    /// See [`ForeignStore::apply_ttl`].
+    pub(in crate::inspect) fn apply_ttl(
+        &self,
+        key: &[u8],
+        pair: (&mut Vec<u8>, &mut Attributes),
+    ) -> bool {
+        self.reading.store.apply_ttl(key, pair, self.reading.query.now_ms)
     }
 
     /// Merges the operand that `next` has just returned with the older versions of its `key`.
@@ -296,6 +306,8 @@ impl ForeignVersions {
         while merger.needs_more() && self.is_next_key(key)? {
             self.next()?.iter().for_each(|version| merger.add(version));
         }
+        self.reading.store.settings.counts.lock().with_odd_operand +=
+            u64::from(merger.has_odd_operand);
         Ok(Some(merger))
     }
 

@@ -8,6 +8,7 @@ use crate::format::header::{FileKind, HEADER_SIZE, Header, HeaderError};
 use crate::format::identity;
 use crate::inspect::finding::{Code, Finding};
 use crate::inspect::{FileType, identify, with_a_bit_flipped, wrong_kind};
+use crate::record::identify::lookalike;
 use crate::record::{ScanItem, Scanner};
 use crate::types::FileId;
 use crate::vfs::File;
@@ -25,6 +26,7 @@ pub(in crate::inspect) fn read_header(
     let (path, size) = (file.path().to_owned(), file.size()?);
     let (header, damage) = match Header::decode(bytes, kind) {
         Ok(header) => (Some(header), None),
+        Err(_) if lookalike(file)?.is_some() => return Err(wrong_kind(file, kind.name())?),
         Err(HeaderError::Newer(version)) => {
             return Err(Error::Unsupported { path, what: format!("format version {version}") });
         }

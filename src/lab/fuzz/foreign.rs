@@ -9,8 +9,10 @@ use crate::format::foreign::batch::ForeignBatch;
 use crate::format::foreign::dialect::Dialect;
 use crate::format::foreign::edit::{ForeignEdit, ForeignState};
 use crate::format::foreign::partial;
+use crate::format::foreign::pebble_blob::{BlobHandle, blob_footer};
 use crate::format::foreign::record::{self, masked};
 use crate::format::foreign::table::checksum::{BlockChecksum, ChecksumKind};
+use crate::format::foreign::table::columnar;
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::unpack::Unpacker;
@@ -37,6 +39,27 @@ const SEALED_MAX: usize = 64;
 pub(super) fn content(bytes: &[u8]) {
     let _ = (record::any_piece(bytes), record::repair_bit_flip(&mut bytes.to_vec()));
     let _ = (value::blob_reference(bytes), value::columns(bytes), value::blob(bytes, b""));
+    let _ = (value::stored_columns(bytes), BlobHandle::decode(bytes), blob_footer(bytes));
+    for convert in [
+        columnar::data_rows,
+        columnar::named_rows,
+        columnar::index_rows,
+        columnar::range_deletion_rows,
+    ] {
+        // Every converted block must be a valid row block.
+        let mut entries = convert(bytes)
+            .map(|rows| ForeignEntries::new(rows).expect("a row block"))
+            .unwrap_or_default();
+        while !entries.is_done() {
+            assert!(entries.advance().is_some());
+        }
+    }
+    for row in 0..3 {
+        let _ = (
+            columnar::blob_value(bytes, row).map(|it| &bytes[it]),
+            columnar::blob_block(bytes, row as u64, 1),
+        );
+    }
     let _ = ForeignFooter::decode(bytes, 1 << 20);
     let _ = (partial::block_content(bytes), partial::batch_ops(bytes).count());
     for dialect in DIALECTS {
@@ -50,7 +73,7 @@ pub(super) fn content(bytes: &[u8]) {
     for mut unpacker in [Unpacker::default(), Unpacker::with_dictionary(bytes.to_vec())] {
         for (dialect, version) in DIALECTS.into_iter().zip(0..) {
             let format = ForeignFormat { dialect, version, ..ForeignFormat::LEVELDB };
-            for compression in [1, 2, 4, 7] {
+            for compression in [1, 2, 4, 7, 8] {
                 let sealed = [bytes, &[compression; 5]].concat();
                 let _ = unpacker.unpack(format, &sealed, &mut Vec::new());
             }
@@ -204,7 +227,9 @@ fn seal_table(bytes: &mut [u8]) -> Option<()> {
     }
     let mut blocks = vec![seal(index.or(meta.handle("rocksdb.index"))?)?];
     for _ in 0..=u8::from(encoding.has_two_levels) {
-        for mut index in std::mem::take(&mut blocks).into_iter().filter_map(ForeignEntries::new) {
+        for mut index in
+            std::mem::take(&mut blocks).into_iter().filter_map(ForeignEntries::of_index)
+        {
             let handles = std::iter::from_fn(|| Some(index.advance_index(encoding)?.1));
             blocks.extend(handles.take(SEALED_MAX).filter_map(&mut seal));
         }

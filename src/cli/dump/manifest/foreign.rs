@@ -179,9 +179,7 @@ fn changes(dump: &Dump<'_>, edit: &ForeignEdit) -> Vec<String> {
     lines.extend(
         edit.garbage.iter().map(|it| format!("garbage in blob file {}: {}", it.0, amount(it.1))),
     );
-    lines.extend(
-        non_empty(edit.other_tags.iter()).map(|tags| format!("tags that change no read: {tags:?}")),
-    );
+    lines.extend(non_empty(edit.other_tags.iter()).map(|tags| format!("other tags: {tags:?}")));
     lines
 }
 

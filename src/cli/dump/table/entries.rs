@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::super::foreign_value::describe;
 use super::filter::EntryFilter;
 use super::foreign;
 use super::pretty::finding_line;
@@ -65,7 +66,7 @@ pub(super) fn family_label(head: &ForeignHead) -> String {
 
 pub(super) fn foreign_row(out: &Output, label: &str, entry: &ForeignEntry<'_>) -> PagedRow {
     let key = |key: &[u8]| format!("{label}{}", out.data.compact_user_key(key));
-    let value = (!entry.is_tombstone()).then(|| out.data.value_of(entry.key, entry.value));
+    let value = (!entry.is_tombstone()).then(|| describe(out, entry.kind, entry.key, entry.value));
     let end = (entry.kind == ForeignKind::RangeDeletion).then(|| key(entry.value));
     let kind = entry.kind.id().to_owned();
     row(entry.seqno, [kind, key(entry.key), value.unwrap_or_default(), String::new()], end)
@@ -119,6 +120,7 @@ impl<'s> EntryList<'s> {
         let totals = match foreign {
             Some(file) => filter.read_foreign(&file, true, &mut |item| match item {
                 ForeignItem::Head(head, findings) => {
+                    foreign::warn_of_range_keys(out, head);
                     label = family_label(head);
                     findings.iter().try_for_each(|found| add(out, Err(found)))
                 }

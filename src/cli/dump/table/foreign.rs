@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::filter::EntryFilter;
 use super::print;
 use crate::cli::dump::{OpenedFile, verdict};
-use crate::cli::{ByteString, CliResult, Dump, Status, fields, finding, plural, waiting};
+use crate::cli::{ByteString, CliResult, Dump, Output, Status, fields, finding, plural, waiting};
 use crate::inspect::foreign::parts::{
     ForeignBlock, ForeignEntry, ForeignHandle, ForeignHead, ForeignItem, ForeignKind,
     is_foreign_table, read_foreign_table,
@@ -80,7 +80,7 @@ pub(super) fn parts(
         ForeignItem::Head(it, findings) => head(dump, &**file, it, (findings, level)),
         ForeignItem::Block(it) => {
             progress.set(it.handle.offset);
-            block(dump, it, level)
+            block(dump, &**file, it, level)
         }
         ForeignItem::Entry(it) => entry(dump, &mut line, &it, None),
     })
@@ -195,6 +195,7 @@ fn head(
         let offset = found.offset.map_or(String::new(), |it| format!("{it:#010x} "));
         dump.out.line(format!("{offset}{}{}", verdict(found), print::keys(dump, found)))?;
     }
+    warn_of_range_keys(dump.out, head);
     if head.has_plain_keys {
         dump.out.hint("this SSTable has plain keys, so it is not part of a store; each entry is shown as a put with sequence number 0");
     }
@@ -202,6 +203,12 @@ fn head(
         dump.out.hint("this SSTable was built for ingestion: its sequence number 0 is a placeholder, and the store's manifest holds the real one");
     }
     report(dump, findings, level)
+}
+
+pub(super) fn warn_of_range_keys(out: &mut Output, head: &ForeignHead) {
+    if head.has_range_keys() {
+        out.warn("this SSTable also has Pebble range keys, which are not shown");
+    }
 }
 
 fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> CliResult<()> {
@@ -217,21 +224,30 @@ fn properties(dump: &mut Dump<'_>, head: &ForeignHead) -> CliResult<()> {
     Ok(())
 }
 
-fn block(dump: &mut Dump<'_>, block: &ForeignBlock, level: Option<Level>) -> CliResult<()> {
+fn block(
+    dump: &mut Dump<'_>,
+    file: &dyn File,
+    block: &ForeignBlock,
+    level: Option<Level>,
+) -> CliResult<()> {
     let ForeignBlock { position, handle, packing, entries, bounds, findings } = block;
+    let compression = block.compression_name(file);
     dump.out.report(fields!(
         t: if position.is_some() { "block" } else { "range_deletions" },
         block: position,
         ..handle,
-        compression: packing.map(|it| it.0),
+        compression: &compression,
         content_size: packing.map(|it| it.1),
         entries: bounds.as_ref().map(|_| entries),
         first: bounds.as_ref().map(|it| ByteString(&it[0].0)),
         last: bounds.as_ref().map(|it| ByteString(&it[1].0)),
         ..damage: finding::damage(findings.first()),
     ))?;
-    let mut about: Vec<_> =
-        packing.iter().map(|(it, size)| format!("{it}, {size} bytes of content")).collect();
+    let mut about: Vec<_> = compression
+        .iter()
+        .zip(packing)
+        .map(|(it, (_, size))| format!("{it}, {size} bytes of content"))
+        .collect();
     if let Some(bounds) = bounds {
         let [first, last] = bounds.each_ref().map(|(key, seqno, kind)| {
             let mut line = Vec::new();

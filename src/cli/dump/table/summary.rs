@@ -144,7 +144,9 @@ impl TableSummary {
                 ForeignItem::Block(block) => {
                     block.findings.iter().for_each(|found| self.add_finding(found));
                     if block.position.is_some() {
-                        let content = block.packing.map(|(it, size)| (it.to_string(), size as u64));
+                        let content = block
+                            .compression_name(&**file)
+                            .zip(block.packing.map(|it| it.1 as u64));
                         self.add_block(block.handle.end() - block.handle.offset, content);
                         data_end = block.handle.end();
                     }

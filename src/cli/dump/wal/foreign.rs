@@ -233,7 +233,12 @@ fn op_row(out: &Output, resolved: &ResolvedOp<'_>, mut row: Row) -> Row {
         ForeignKind::RangeDeletion => {
             (row.op, row.range_end) = ("del range", Some(up_to(out, op.value)))
         }
-        kind => (row.op, row.value) = (kind.id(), or_empty(out.data.value_of(op.key, op.value))),
+        kind => {
+            (row.op, row.value) = (
+                kind.id(),
+                or_empty(super::super::foreign_value::describe(out, kind, op.key, op.value)),
+            )
+        }
     }
     if resolved.is_old {
         row.state = if resolved.family.is_some() { "flushed" } else { "dropped" };

@@ -1,6 +1,7 @@
 //! Formats the values of a browser's storage, whose format depends on their keys, and counts the
 //! IndexedDB records that could not be decoded.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -82,6 +83,24 @@ impl DataFormat {
     pub(crate) fn undecoded_count(&self) -> Option<u64> {
         Some(self.rows.undecoded_count.get()).filter(|count| *count > 0)
     }
+
+    /// Returns a value without escapes: its decoded text if `--decode` applies, or else its bytes.
+    pub(crate) fn plain_value<'v>(&self, key: &[u8], value: &'v [u8]) -> Cow<'v, [u8]> {
+        unescaped(self.decoded_of(key, value), self.options.decode).unwrap_or(Cow::Borrowed(value))
+    }
+
+    /// Like [`DataFormat::plain_value`], for a key.
+    pub(crate) fn plain_key<'k>(&self, key: &'k [u8]) -> Cow<'k, [u8]> {
+        unescaped(self.decoded_key(key), self.key_decoder()).unwrap_or(Cow::Borrowed(key))
+    }
+}
+
+/// Returns decoded JSON as text. A string loses its quotes, unless the stored bytes were JSON too.
+fn unescaped<'b>(json: Option<Box<RawValue>>, decoder: Option<Decoder>) -> Option<Cow<'b, [u8]>> {
+    let json = json?;
+    let is_stored_json = decoder == Some(Decoder::Value(ValueDecoder::Json));
+    let text = json::as_string(&json).filter(|_| !is_stored_json);
+    Some(Cow::Owned(text.unwrap_or_else(|| json.get().to_owned()).into_bytes()))
 }
 
 impl Output {

@@ -5,6 +5,7 @@ use xxhash_rust::xxh32::{Xxh32, xxh32};
 use xxhash_rust::xxh64::{Xxh64, xxh64};
 
 use super::TRAILER_SIZE;
+use super::unpack::MINLZ;
 use crate::format::coding::flipped_bit_by;
 use crate::format::foreign::record::{masked, unmasked};
 
@@ -145,7 +146,7 @@ impl BlockChecksum {
 /// Whether this byte is a known compression type, which is the first byte of a block trailer.
 #[must_use]
 pub fn is_compression(byte: u8) -> bool {
-    byte <= 7 || byte == 0x40
+    byte <= MINLZ || byte == 0x40
 }
 
 /// Returns the offsets at which a block trailer could begin. A zero checksum is accepted only if

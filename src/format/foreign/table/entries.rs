@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::ForeignHandle;
+use super::{ForeignHandle, columnar};
 use crate::format::coding::ByteReader;
 
 /// A flag in a block's restart count: the block has a hash index.
@@ -55,6 +55,15 @@ impl ForeignEntries {
             restarts: values.map(|_| restarts),
             bytes,
             ..ForeignEntries::default()
+        })
+    }
+
+    /// Like [`ForeignEntries::new`], for an index block that may be columnar.
+    pub(crate) fn of_index(bytes: Vec<u8>) -> Option<ForeignEntries> {
+        ForeignEntries::new(if columnar::is_columnar(&bytes) {
+            columnar::index_rows(&bytes)?
+        } else {
+            bytes
         })
     }
 

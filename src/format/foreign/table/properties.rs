@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::columnar;
 use super::entries::{ForeignEntries, IndexEncoding};
 use crate::format::coding::ByteReader;
 use crate::format::foreign::content::ForeignDecodeError;
@@ -42,6 +43,8 @@ impl ForeignProperties {
     /// Decodes the named values in a decompressed block.
     #[must_use]
     pub fn decode(block: Vec<u8>) -> Option<ForeignProperties> {
+        let block =
+            if columnar::is_columnar(&block) { columnar::named_rows(&block)? } else { block };
         let (mut entries, mut all, mut size) = (ForeignEntries::new(block)?, BTreeMap::new(), 0);
         while !entries.is_done() {
             let (name, value) = entries.advance()?;

@@ -14,6 +14,9 @@ use crate::format::foreign::dialect::Dialect;
 
 const ZSTD_MAGIC: &[u8] = b"\x28\xb5\x2f\xfd";
 
+/// The number of MinLZ in the trailer of one of Pebble's blocks.
+pub(crate) const MINLZ: u8 = 8;
+
 /// Size of deflate's sliding window, in bytes.
 const DEFLATE_WINDOW: usize = 32 << 10;
 
@@ -24,7 +27,7 @@ const DEFLATE_WINDOW: usize = 32 << 10;
 pub enum ForeignCompression {
     /// Uncompressed.
     None,
-    /// Snappy.
+    /// Snappy, or Pebble's MinLZ, which extends it.
     Snappy,
     /// Deflate with the header of zlib.
     Zlib,
@@ -46,7 +49,7 @@ impl ForeignCompression {
         let refused = |name: &str| Err(Unknown(format!("a block with compression {name}")));
         Ok(match (dialect, *number) {
             (_, 0) => ForeignCompression::None,
-            (_, 1) => ForeignCompression::Snappy,
+            (_, 1) | (Dialect::Pebble, MINLZ) => ForeignCompression::Snappy,
             // In Google's LevelDB, type 2 is Zstandard. In Mojang's fork, 2 is zlib, 3 is
             // Zstandard, and 4 is raw deflate.
             (Dialect::LevelDb, 2 | 3) if packed.starts_with(ZSTD_MAGIC) => ForeignCompression::Zstd,
@@ -97,6 +100,12 @@ impl Unpacker {
             ForeignCompression::None => {
                 packed.clone_into(content);
                 Some(())
+            }
+            // A MinLZ block that does not start with a zero is in Snappy's format.
+            ForeignCompression::Snappy
+                if sealed[packed.len()] == MINLZ && packed.starts_with(&[0]) =>
+            {
+                minlz::minlz::decompress(packed).ok().map(|it| *content = it)
             }
             ForeignCompression::Snappy => snappy(packed, content),
             ForeignCompression::Zlib => {

@@ -73,6 +73,15 @@ pub(super) fn read<'a>(reader: &mut ByteReader<'a>) -> Option<HostObject<'a>> {
             let _unused_stack = text(reader)?;
             exception
         }
+        b'q' => {
+            let mut error = object("QuotaExceededError", &["message"], || text(reader))?;
+            let _unused_stack = text(reader)?;
+            for name in ["quota", "requested"] {
+                let (is_set, amount) = (reader.varint()? != 0, double(reader)?);
+                error[name] = if is_set { number(amount) } else { Value::Null };
+            }
+            error
+        }
         b'k' => object("RTCCertificate", &["privateKey", "certificate"], || text(reader))?,
         b'n' => handle("FileSystemFileHandle", reader)?,
         b'N' => handle("FileSystemDirectoryHandle", reader)?,

@@ -9,7 +9,7 @@ use crate::format::foreign::table::checksum::ChecksumKind;
 use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::{
-    FOOTER_SIZE_MAX, ForeignFooter, ForeignFormat, ForeignHandle, SIZE_MAX,
+    FOOTER_SIZE_MAX, ForeignFooter, ForeignFormat, ForeignHandle, SIZE_MAX, columnar,
 };
 use crate::format::key::Trailer;
 use crate::inspect::finding::Code;
@@ -25,6 +25,8 @@ pub(super) const RANGES: [&str; 2] = ["rocksdb.range_del2", "rocksdb.range_del"]
 pub(super) const DICTIONARY: &str = "rocksdb.compression_dict";
 /// The name of Pebble's index of value blocks in the meta index.
 pub(super) const VALUE_INDEX: &str = "pebble.value_index";
+/// The name of the property that names the key schema of columnar blocks.
+const KEY_SCHEMA: &str = "pebble.colblk.schema";
 /// The name of the index block in the meta index.
 const INDEX: &str = "rocksdb.index";
 
@@ -82,6 +84,11 @@ impl ForeignHead {
         RANGES.iter().find_map(|name| self.meta.handle(name))
     }
 
+    /// Whether the SSTable has range keys of Pebble, which are not read.
+    pub(crate) fn has_range_keys(&self) -> bool {
+        self.meta.0.contains_key("pebble.range_key")
+    }
+
     /// Returns the blocks listed in the meta index, except the index block, in file order.
     #[must_use]
     pub fn meta_blocks(&self) -> Vec<(ForeignHandle, &str)> {
@@ -122,9 +129,17 @@ impl ForeignTable {
         if self.dialect.is_none() && format.version <= 2 && head.properties.is_of_pebble() {
             format.dialect = Dialect::Pebble;
         }
-        if head.meta.0.contains_key("pebble.range_key") {
-            let what = "a Pebble range key".to_owned();
-            none_if_malformed::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))?;
+        let refuse = |what| {
+            none_if_malformed::<()>(&*self.file.file, Err(ForeignDecodeError::Unknown(what)))
+        };
+        if let Some(name) = head.properties.0.get(KEY_SCHEMA).filter(|_| head.format.is_columnar())
+            && !columnar::is_known_schema(name)
+        {
+            refuse(format!("the Pebble key schema \"{}\"", name.escape_ascii()))?;
+        }
+        // Range keys may hide a store's keys, but a single SSTable can be dumped without them.
+        if head.has_range_keys() && self.dialect.is_some() {
+            refuse("a Pebble range key".to_owned())?;
         }
         if head.format.checksum.kind == ChecksumKind::None {
             let what = "it was written without checksums, so corruption cannot be detected";
@@ -160,7 +175,11 @@ impl ForeignTable {
             && let Some((footer, (byte, bit))) = ForeignFooter::repair_bit_flip(&end, self.size)
         {
             let found = self.finding(Code::FooterDamaged, "footer: checksum mismatch");
-            note_flip(found.at(offset, FOOTER_SIZE_MAX), (offset + byte as u64, bit), notes);
+            note_flip(
+                found.at(footer.offset, self.size - footer.offset),
+                (offset + byte as u64, bit),
+                notes,
+            );
             return Ok(Some(footer));
         }
         let footer = none_if_malformed(&*self.file.file, decoded)?;
@@ -228,7 +247,12 @@ impl ForeignTable {
         let time: &[u8] = if self.needs_timestamp_padding(head) { &[0; 8] } else { &[] };
         let stored = |key: &[u8]| self.keyspace.key([key, time].concat()).into_stored();
         let zero = self.global_seqno(head);
-        let decode = |content| {
+        let decode = |content: Vec<u8>| {
+            let content = if head.format.is_columnar() {
+                columnar::range_deletion_rows(&content)?
+            } else {
+                content
+            };
             let (mut entries, mut all, mut size) = (ForeignEntries::new(content)?, Vec::new(), 0);
             while !entries.is_done() {
                 let (key, to) = entries.advance()?;
@@ -297,7 +321,7 @@ pub(super) fn with_global_seqno(trailer: Trailer, global_seqno: u64) -> Trailer 
 /// Returns the handles in an index block, or `None` if it is malformed or they are not in ascending
 /// order.
 pub(super) fn handles(content: Vec<u8>, encoding: IndexEncoding) -> Option<Vec<ForeignHandle>> {
-    let (mut entries, mut all) = (ForeignEntries::new(content)?, Vec::<ForeignHandle>::new());
+    let (mut entries, mut all) = (ForeignEntries::of_index(content)?, Vec::<ForeignHandle>::new());
     while !entries.is_done() {
         let (_, handle, _) = entries.advance_index(encoding)?;
         all.push(Some(handle).filter(|it| all.last().is_none_or(|last| last.end() <= it.offset))?);

@@ -266,7 +266,7 @@ fn visit(
     }
     for part in parts {
         let Some(mut entries) =
-            blocks.read_decoded((table, part), name, ForeignEntries::new, notes)?
+            blocks.read_decoded((table, part), name, ForeignEntries::of_index, notes)?
         else {
             return Ok(None);
         };
@@ -275,7 +275,8 @@ fn visit(
         let room = if head.format.dialect == Dialect::RocksDb { u64::MAX } else { 0 };
         let mut step = |entries: &mut ForeignEntries| {
             let (key, handle, _) = entries.advance_index(encoding)?;
-            let is_user_key = encoding.is_user_key || head.has_plain_keys;
+            let is_user_key =
+                encoding.is_user_key || head.has_plain_keys || head.format.is_columnar();
             let key = if is_user_key { key } else { split_key(key)?.0 };
             handle.offset.checked_sub(sums.end).filter(|it| *it <= room)?;
             sums.end =

@@ -22,7 +22,7 @@ use crate::format::foreign::table::entries::{ForeignEntries, IndexEncoding};
 use crate::format::foreign::table::properties::ForeignProperties;
 use crate::format::foreign::table::unpack::Unpacker;
 use crate::format::foreign::table::{
-    FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE,
+    FOOTER_SIZE, FOOTER_SIZE_MAX, ForeignFormat, ForeignHandle, SIZE_MAX, TRAILER_SIZE, columnar,
 };
 use crate::inspect::finding::Code;
 use crate::inspect::foreign::{ForeignNotes, none_if_malformed, read};
@@ -63,6 +63,8 @@ struct ChecksumSearch {
     /// Whether every value starts with the prefix that Pebble's table formats 3 and 4 add to
     /// values. `None` until a value is seen.
     has_prefixes: Option<bool>,
+    /// Whether a columnar data block was seen.
+    is_columnar: bool,
 }
 
 impl ForeignTable {
@@ -135,7 +137,8 @@ impl ForeignTable {
             head.format.checksum = checksum;
             return self.search(head, end, notes);
         }
-        let footer = if end == self.size { FOOTER_SIZE_MAX } else { 0 };
+        let footer = if search.is_columnar { FOOTER_SIZE_MAX } else { FOOTER_SIZE };
+        let footer = if end == self.size { footer } else { 0 };
         gaps.extend((end - done > footer).then_some(done..end));
         let is_unknown =
             done == 0 && head.footer.is_none() && self.dialect != Some(Dialect::LevelDb);
@@ -150,7 +153,9 @@ impl ForeignTable {
         head.format = ForeignFormat { checksum, ..search.formats[0] };
         let is_pebble =
             self.dialect.map_or(head.properties.is_of_pebble(), |it| it == Dialect::Pebble);
-        if head.footer.is_none() && is_pebble && search.has_prefixes == Some(true) {
+        if search.is_columnar && !head.format.is_columnar() {
+            (head.format.dialect, head.format.version) = (Dialect::Pebble, 5);
+        } else if head.footer.is_none() && is_pebble && search.has_prefixes == Some(true) {
             (head.format.dialect, head.format.version) = (Dialect::Pebble, 4);
             let what = "assuming Pebble format 3 or 4, since every value has that format's prefix; if the format is older, each value lacks its first byte";
             let is_sure = head.meta.0.contains_key(VALUE_INDEX);
@@ -176,7 +181,12 @@ impl ChecksumSearch {
             }
             Some(Dialect::LevelDb) => &[(Dialect::LevelDb, 0)],
             None if head.footer.is_some() => &[(Dialect::LevelDb, 0), (Dialect::RocksDb, 0)],
-            None => &[(Dialect::RocksDb, 2), (Dialect::RocksDb, 0), (Dialect::LevelDb, 0)],
+            None => &[
+                (Dialect::RocksDb, 2),
+                (Dialect::RocksDb, 0),
+                (Dialect::LevelDb, 0),
+                (Dialect::Pebble, 2),
+            ],
             Some(dialect) => &[(dialect, 2), (dialect, 0)],
         };
         let format = |&(dialect, version)| ForeignFormat { dialect, version, ..head.format };
@@ -192,6 +202,7 @@ impl ChecksumSearch {
             data: Vec::new(),
             is_past_data: false,
             has_prefixes: None,
+            is_columnar: false,
         }
     }
 
@@ -335,6 +346,13 @@ impl ChecksumSearch {
 
     /// Returns the kind of the first entry, if every entry has a valid internal key.
     fn first_kind(&mut self, content: &[u8]) -> Option<ForeignKind> {
+        if columnar::data_rows(content).is_some() {
+            self.is_columnar = true;
+            return Some(ForeignKind::Value);
+        }
+        if self.is_columnar {
+            return columnar::range_deletion_rows(content).map(|_| ForeignKind::RangeDeletion);
+        }
         let (mut entries, mut first) = (ForeignEntries::new(content.to_vec())?, None);
         let mut has_prefixes = self.has_prefixes;
         while !entries.is_done() {
@@ -370,7 +388,8 @@ impl ChecksumSearch {
                     IndexEncoding { is_delta, has_first_key, ..IndexEncoding::default() };
                 let all = handles(content.to_vec(), encoding).unwrap_or_default();
                 let is_only_handle = || {
-                    let mut entries = ForeignEntries::new(content.to_vec()).unwrap_or_default();
+                    let mut entries =
+                        ForeignEntries::of_index(content.to_vec()).unwrap_or_default();
                     entries.advance_index(encoding).is_some_and(|it| it.2.iter().all(|it| *it == 0))
                 };
                 all.last().is_some_and(|last| last.end() <= block.offset)

@@ -12,7 +12,7 @@ use crate::format::foreign::content::{ForeignDecodeError, split_key};
 use crate::format::foreign::dialect::ForeignKind;
 use crate::format::foreign::table::entries::ForeignEntries;
 use crate::format::foreign::table::unpack::{ForeignCompression, Unpacker};
-use crate::format::foreign::table::{ForeignFormat, ForeignHandle};
+use crate::format::foreign::table::{ForeignFormat, ForeignHandle, columnar};
 use crate::format::key::{self, Trailer};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::Code;
@@ -175,7 +175,12 @@ impl ForeignWalk {
         let report = |what: &str| self.index.finding(&self.table, Code::BlockDamaged, what);
         if self.blocks.read((&self.table, handle), &mut content, &report, notes)? {
             let packing = (self.blocks.compression, content.len());
-            match ForeignEntries::new(content) {
+            let rows = if self.head.format.is_columnar() {
+                columnar::data_rows(&content)
+            } else {
+                Some(content)
+            };
+            match rows.and_then(ForeignEntries::new) {
                 Some(entries) => (self.entries, self.packing) = (entries, Some(packing)),
                 None => notes.findings.push(report("its content is invalid")),
             }
@@ -261,11 +266,15 @@ impl ForeignWalk {
     /// Locates the current entry's value, and returns whether it is readable.
     #[inline]
     fn find_value(&mut self, notes: &mut ForeignNotes) -> Result<bool> {
-        let value = self.entries.value();
+        let (value, is_columnar) = (self.entries.value(), self.head.format.is_columnar());
         let place = match (&mut self.values, value.split_first()) {
             _ if self.kind == ForeignKind::Deletion => Some((false, 0..0)),
-            (Some(values), first) if self.trailer.0 as u8 == 1 => match first {
+            (Some(values), first) if self.trailer.0 as u8 == 1 || is_columnar => match first {
                 Some((..0x40, _)) => Some((false, 1..value.len())),
+                Some((0x40..0x80, _)) if is_columnar && self.kind == ForeignKind::Value => {
+                    self.kind = ForeignKind::Blob;
+                    Some((false, 0..value.len()))
+                }
                 Some((0x80..0xc0, handle)) => {
                     values.find(&self.table, handle, notes)?.map(|place| (true, place))
                 }

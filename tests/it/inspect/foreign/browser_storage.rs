@@ -307,3 +307,51 @@ fn session_storage_is_decoded() {
         assert_eq!(store.beach(mistake).0, 2, "{mistake}");
     }
 }
+
+/// The rows are those that Chromium writes for these items.
+#[test]
+fn a_value_of_local_storage_reaches_a_script_unescaped() {
+    let wide = |units: &[u16]| {
+        [0].into_iter().chain(units.iter().flat_map(|it| it.to_le_bytes())).collect::<Vec<u8>>()
+    };
+    let state = r#"{"name":"Ада \"A\""}"#;
+    let store = leveldb(
+        "leveldb.BytewiseComparator",
+        &[
+            row(b"META:site", b"\x08\xed\xc6\xa3\xa8\xee\xca\xf0\x17\x10>"),
+            row(b"_site\0\x01draft", &wide(&[0x41f, 0xd83d])),
+            row(b"_site\0\x01state", &wide(&state.encode_utf16().collect::<Vec<_>>())),
+        ],
+    );
+    let mut get = Command::new("beach");
+    get.arg("--db").arg(store.path("")).args(["get", "--raw", "--decode", "--", "site state"]);
+    assert_eq!(get.output().expect("it runs").stdout, state.as_bytes());
+    assert_eq!(store.beach("scan --decode -0 --match *state").1, format!("site state\t{state}\0"));
+    assert_eq!(store.beach("scan --decode --values-only --match *draft").1, "П\u{fffd}\n");
+    let metadata = store.beach("scan --decode --values-only META").1;
+    assert!(
+        metadata.starts_with(r#"{"modified":"2026-12-29T"#) && metadata.contains(r#""size":62"#),
+        "{metadata}"
+    );
+    assert!(store.beach("scan site --decode").2.contains("use --match"));
+}
+
+#[test]
+fn a_plain_scan_and_a_wrong_path_lead_to_the_records() {
+    let store = chat();
+    assert!(store.beach("scan").2.contains("`scan --records`"));
+    let (status, _, said) = store.beach("--db typo scan --records");
+    assert!(status == 5 && !said.contains("is not one"), "{said}");
+}
+
+#[test]
+fn a_quota_exceeded_error_is_decoded() {
+    let stored = hex::decode(
+        "02ff15fe000000000000000000000000ff105c710466756c6c00010000000000001440000000000000000000",
+    );
+    let store = indexeddb(&[row(&number(1.0), &stored.expect("hex"))]);
+    let (status, out, _) = store.beach("scan --records --values-only");
+    let error =
+        json!({"$type": "QuotaExceededError", "message": "full", "quota": 5, "requested": null});
+    assert_eq!((status, serde_json::from_str::<Value>(&out).ok()), (0, Some(error)), "{out}");
+}

@@ -75,6 +75,18 @@ impl StoreCopy {
     pub(super) fn beach(&self, line: &str) -> (i32, String, String) {
         self.tool("beach", line, "")
     }
+
+    /// Runs a scan, and returns the number of pairs and the CRC-32 of a line for each: the key and
+    /// the value's CRC-32, both in hexadecimal.
+    pub(super) fn digest(&self, options: &str) -> (usize, u32) {
+        let (status, out, err) = self.beach(&format!("scan --enc hex{options}"));
+        assert_eq!(status, 0, "{err}");
+        let line = |pair: &str| {
+            let (key, value) = pair.split_once('\t').expect("a pair");
+            format!("{key}\t{:08x}\n", crc32fast::hash(&hex::decode(value).expect("hex")))
+        };
+        (out.lines().count(), crc32fast::hash(out.lines().map(line).collect::<String>().as_bytes()))
+    }
 }
 
 /// Returns the CRC-32 of a listing with one line per pair. A line has the key in hexadecimal and

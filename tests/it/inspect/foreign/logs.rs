@@ -450,7 +450,6 @@ fn unsupported_records_and_commands_are_named_in_the_error() {
         ("beach-walDump", "--follow", log("0 b"), "following a WAL works only on"),
         ("beach-walDump", "salvage --dry-run", log("0 b"), "salvage works only on"),
         ("beach-manifest", "", edit("105 7 99"), "Pebble virtual SSTables"),
-        ("beach-manifest", "", edit("107 1 1 9 9 0"), "Pebble blob files"),
         ("beach-manifest", "", edit("103 0 5 99 a! b! 1 2 90 new 1"), "field 90"),
         ("beach-manifest", "", edit("500 1"), "tag 500"),
         ("beach-manifest", "", log("0 b"), "run: beach-walDump it"),

@@ -62,7 +62,7 @@ fn every_store_in_a_profile_is_listed() {
     symlink(".", store.path("../profile/loop")).expect("a link");
     let expected = "it contains 5 stores
 run one of these commands:
-  beach --db 'profile/Local Storage/leveldb' scan
+  beach --db 'profile/Local Storage/leveldb' scan --decode
   beach --db profile/a/b/c/d/e scan
   beach --db profile/chaindata scan
   beach --db profile/proto scan
@@ -106,7 +106,7 @@ fn indexed_db_in_sqlite_is_recognized() {
         for path in ["profile", "profile/IndexedDB/site_0", file] {
             let (status, _, said) = store.beach(&format!("--db {path} scan"));
             let has_command = said.contains(&format!("sqlite3 -readonly {file}"));
-            assert!(status == 5 && has_command && said.contains("IndexedDB in SQLite"), "{said}");
+            assert!(status == 5 && has_command && said.contains("this data in SQLite"), "{said}");
         }
     }
 }

@@ -3,10 +3,12 @@
 mod browser_storage;
 #[cfg(all(feature = "server", unix))]
 mod chromium_profile;
+mod columnar;
 mod detection;
 mod layouts;
 mod leveldb;
 mod logs;
+mod lookalikes;
 mod merge;
 mod mistaken_paths;
 mod replay;
@@ -14,4 +16,6 @@ mod rocksdb;
 mod running_writer;
 mod switched_timestamps;
 mod tables;
+mod ttl;
 mod unverified;
+mod wide_columns;

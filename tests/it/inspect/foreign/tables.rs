@@ -323,14 +323,12 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
         bytes
     };
     let trailer = Listing::of(&table("v5-none-none"), None).expect("a table").blocks[0].0.end - 5;
-    let range_key = vec![(b"pebble.range_key".into(), vec![0, 0])];
     for (bytes, line, name) in [
         (table("v2-xxhash64-bzip2"), "it", "bzip2"),
         (changed("v5-none-none", Some(trailer), 6), "it", "Xpress"),
         (changed("v5-none-none", Some(trailer), 0x81), "doctor it", "application-defined"),
         (changed("v5-xxh3-lz4", None, 9), "it", "a RocksDB SSTable in format 9"),
-        (PebbleTableBuilder::default().finish(5, Vec::new()), "it", "a columnar Pebble SSTable"),
-        (PebbleTableBuilder::default().finish(2, range_key), "it", "a Pebble range key"),
+        (PebbleTableBuilder::default().finish(8, Vec::new()), "it", "a Pebble SSTable in format 8"),
         (Vec::new(), "@rocksdb/plain-table/000009.sst", "RocksDB's PlainTable format"),
         (table("v5-xxh3-lz4"), "--layout it", "--layout supports only BeachDB's SSTables"),
         (table("v5-xxh3-lz4"), "--block 0 it", "--block supports only BeachDB's SSTables"),
@@ -343,6 +341,20 @@ fn unsupported_formats_and_commands_are_named_in_the_error() {
             "{line}: {status} {said}"
         );
     }
+}
+
+#[test]
+fn range_keys_are_refused_in_a_store_but_not_in_a_single_sstable() {
+    let mut builder = PebbleTableBuilder::default();
+    builder.data(&[(internal_key("tide", 1, 1), b"low".to_vec())]);
+    let range_keys = builder.block(&[(internal_key("a", 2, 21), Vec::new())]);
+    let bytes = builder.finish(2, vec![(b"pebble.range_key".into(), range_keys)]);
+    let (status, out, said, _) = tool(&bytes, "--entries it");
+    assert!(status == 0 && out.contains("low") && said.contains("range keys"), "{out}{said}");
+    let store = super::leveldb::StoreCopy::of("../pebble");
+    store.change("000005.sst", |old| *old = bytes);
+    let (status, _, said) = store.beach("scan");
+    assert!(status == 5 && said.contains("a Pebble range key"), "{said}");
 }
 
 /// Checks the text and the JSON output of each command for each engine. The file's name does not

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use beachdb::format::block::{self, Block};
 use beachdb::format::edit::Edit;
+use beachdb::format::foreign::table::unpack::Unpacker;
+use beachdb::format::foreign::table::{ForeignFooter, ForeignHandle};
 use beachdb::format::frame::{self, BatchPayload, Decoded};
 use beachdb::format::header::{FileKind, HEADER_SIZE, Header};
 use beachdb::format::table::{FOOTER_SIZE, Footer, Handle};
@@ -248,8 +250,27 @@ fn add_foreign_seeds(seeds: &mut Vec<Seed>) {
         (1, "rocksdb/tables/v7-xxh3-zstd-trained.sst", usize::MAX),
         (1, "rocksdb/tables/v7-xxhash64-lz4-dictionary.sst", usize::MAX),
         (2, "pebble/000007.log", 600),
+        (2, COLUMNAR, usize::MAX),
     ] {
         let bytes = [engine].into_iter().chain(read(path).into_iter().take(size_max));
         seeds.push(("foreign_file", flatten_path(path), bytes.collect()));
     }
+    add_columnar_seeds(seeds).expect("an SSTable");
+}
+
+const COLUMNAR: &str = "pebble-columnar/format-7/000031.sst";
+
+/// Adds the decompressed blocks of a columnar SSTable, because few mutations survive decompression.
+fn add_columnar_seeds(seeds: &mut Vec<Seed>) -> Option<()> {
+    let bytes = read(COLUMNAR);
+    let footer = ForeignFooter::decode(&bytes, bytes.len() as u64).ok()?;
+    let first_size = footer.format.checksum.block_sizes(&bytes, 0).next()?;
+    let data = ForeignHandle { offset: 0, size: first_size as u64 };
+    for (name, handle) in [("data", data), ("index", footer.index?), ("meta", footer.meta)] {
+        let (sealed, mut content) =
+            (&bytes[handle.offset as usize..handle.end() as usize], Vec::new());
+        Unpacker::default().unpack(footer.format, sealed, &mut content).ok()?;
+        seeds.push(("foreign_content", format!("columnar-{name}"), content));
+    }
+    Some(())
 }

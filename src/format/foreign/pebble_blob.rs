@@ -1,0 +1,121 @@
+//! Pebble's blob files: their footer, the references to their values, and their part of the manifest.
+
+use std::collections::BTreeMap;
+
+use super::record::masked;
+use super::table::ForeignHandle;
+use super::table::checksum::ChecksumKind;
+use super::{PEBBLE_BLOB_MAGIC, content};
+use crate::format::coding::ByteReader;
+
+/// The size of the footer in each format, in the order of [`PEBBLE_BLOB_MAGIC`].
+pub(crate) const BLOB_FOOTER_SIZES: [usize; 2] = [38, 70];
+
+/// Decodes the footer at the end of `end`, and returns the index block and the kind of checksum.
+pub(crate) fn blob_footer(end: &[u8]) -> Option<(ForeignHandle, ChecksumKind)> {
+    let format = PEBBLE_BLOB_MAGIC.iter().position(|magic| end.ends_with(magic))?;
+    let footer = &end[end.len().checked_sub(BLOB_FOOTER_SIZES[format])?..];
+    let mut reader = ByteReader::new(footer);
+    reader.u32().filter(|sum| *sum == masked(crc32c::crc32c(&footer[4..])))?;
+    let index = ForeignHandle { offset: reader.u64()?, size: reader.u64()? };
+    Some((index, ChecksumKind::from_repr(reader.u8()?)?))
+}
+
+/// An SSTable's reference to a value in a blob file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BlobHandle {
+    /// The position of the blob file in the list that the manifest has for the SSTable.
+    pub(crate) reference: u64,
+    pub(crate) size: u64,
+    pub(crate) block: u64,
+    pub(crate) value: u64,
+}
+
+impl BlobHandle {
+    /// Decodes a reference with its first byte, which distinguishes it from RocksDB's references.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<BlobHandle> {
+        let mut reader = ByteReader::new(bytes);
+        reader.u8().filter(|first| first >> 6 == 1)?;
+        let [reference, size, block, value] = [(); 4].map(|()| reader.varint());
+        Some(BlobHandle { reference: reference?, size: size?, block: block?, value: value? })
+    }
+}
+
+/// What the edits of a manifest say about blob files. A file keeps its id when it is rewritten.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BlobCatalog {
+    /// The file number of each live blob file, by its id.
+    files: BTreeMap<u64, u64>,
+    /// The ids of the blob files that each SSTable refers to, by the SSTable's number.
+    references: BTreeMap<u64, Vec<u64>>,
+}
+
+type Decoded<T> = Result<T, content::ForeignDecodeError>;
+
+impl BlobCatalog {
+    /// Reads a new blob file: its id, number, size, size of values and time of creation.
+    pub(super) fn read_added(&mut self, reader: &mut ByteReader<'_>) -> Decoded<()> {
+        self.files.insert(content::number(reader)?, content::number(reader)?);
+        (0..3).try_for_each(|_| content::number(reader).map(drop))
+    }
+
+    /// Reads a removed blob file. The same edit may already have added its replacement.
+    pub(super) fn read_removed(&mut self, reader: &mut ByteReader<'_>) -> Decoded<()> {
+        let (id, number) = (content::number(reader)?, content::number(reader)?);
+        if self.files.get(&id) == Some(&number) {
+            self.files.remove(&id);
+        }
+        Ok(())
+    }
+
+    /// Reads an SSTable's references. Each is an id that is followed by `size_count` sizes.
+    pub(super) fn read_references(
+        &mut self,
+        table: u64,
+        size_count: usize,
+        reader: &mut ByteReader<'_>,
+    ) -> Decoded<()> {
+        let (_depth, count) = (content::number(reader)?, content::number(reader)?);
+        let read = |_| {
+            let id = content::number(reader)?;
+            (0..size_count).try_for_each(|_| content::number(reader).map(drop)).map(|()| id)
+        };
+        self.references.insert(table, (0..count).map(read).collect::<Decoded<_>>()?);
+        Ok(())
+    }
+
+    /// The numbers of the live blob files.
+    pub(crate) fn live_files(&self) -> impl Iterator<Item = u64> {
+        self.files.values().copied()
+    }
+
+    /// Returns the number of the blob file that a reference of an SSTable means.
+    pub(crate) fn file_of(&self, table: u64, reference: u64) -> Option<u64> {
+        let id = self.references.get(&table)?.get(usize::try_from(reference).ok()?)?;
+        self.files.get(id).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::format::foreign::dialect::Dialect;
+    use crate::format::foreign::edit::ForeignState;
+
+    /// SSTable 5 refers to the blob files with the ids 8 and 6. File 6 is then rewritten as file 9.
+    #[test]
+    fn a_reference_follows_its_blob_file_through_a_rewrite() {
+        let key = [&[9, b'k'][..], &[1; 8]].concat();
+        let table = [&[103, 0, 5, 99][..], &key, &key, &[1, 1, 69, 2, 2, 8, 30, 6, 40, 1]].concat();
+        let mut state = ForeignState::default();
+        for edit in [
+            &table[..],
+            &[107, 6, 6, 0, 0, 0, 107, 8, 8, 0, 0, 0],
+            &[107, 6, 9, 0, 0, 0, 108, 6, 6],
+        ] {
+            state.apply_record(Dialect::Pebble, edit).unwrap();
+        }
+        assert_eq!([0, 1, 2].map(|it| state.pebble_blobs.file_of(5, it)), [Some(8), Some(9), None]);
+        state.apply_record(Dialect::Pebble, &[108, 8, 8]).unwrap();
+        assert!(state.live_blobs().eq([9]));
+    }
+}

@@ -1,0 +1,30 @@
+//! The user's choices for reading another engine's values, and what those reads have come across.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::merge::MergeSettings;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ReadSettings {
+    /// These settings take precedence over the OPTIONS file.
+    pub(crate) merge: MergeSettings,
+    /// Whether the values of a TTL database lose their write times, and get their expiry times.
+    pub(crate) decodes_ttl: bool,
+    /// Whether expired values of a TTL database are absent. RocksDB returns them until a compaction.
+    pub(crate) hides_expired: bool,
+    /// Clones of the settings share these counts.
+    pub(crate) counts: Arc<Mutex<ValueCounts>>,
+}
+
+/// The numbers of keys whose values call for a warning.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ValueCounts {
+    /// Values of a TTL database that still end with their write time.
+    pub(crate) with_write_time: u64,
+    pub(crate) with_unknown_ttl: u64,
+    pub(crate) expired: u64,
+    /// Values with an operand whose size does not suit the merge operator.
+    pub(crate) with_odd_operand: u64,
+}
