@@ -9,6 +9,9 @@ use super::groups::{self, OTHER_PROGRAMS};
 use crate::cli::Status;
 use crate::cli::output::terminal::preferred_width;
 
+/// The options for other engines' stores, which the short help of a command leaves out.
+const FOREIGN_OPTIONS: [&str; 3] = ["merge-operator", "merge-delimiter", "decode-ttl"];
+
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///
 /// Each block runs from top to bottom in an empty directory. A line's comment contains `exit N` if
@@ -107,7 +110,8 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         let relevant = command.get_arguments().filter(|option| {
             option.is_global_set() && groups::is_relevant(option.get_id().as_str(), path)
         });
-        let names: Vec<_> = relevant.filter_map(Arg::get_long).collect();
+        let is_listed = |name: &&str| is_long || !FOREIGN_OPTIONS.contains(name);
+        let names: Vec<_> = relevant.filter_map(Arg::get_long).filter(is_listed).collect();
         let text = format!("--{}; see `{program} --help`", names.join(", --"));
         sections.push(hang(&(heading(command, "Global options") + " "), 2, &text, width));
     }

@@ -1,9 +1,9 @@
 //! Describes other engines' wide columns and blob references for the terminal views.
 
 use crate::cli::{Output, plural};
-use crate::format::foreign::dialect::ForeignKind;
-use crate::format::foreign::pebble_blob::BlobHandle;
-use crate::format::foreign::value::{StoredColumn, blob_reference, stored_columns};
+use crate::inspect::foreign::parts::{
+    BlobHandle, ForeignKind, StoredColumn, blob_reference, stored_columns,
+};
 
 /// Returns the text for a stored value. A value that cannot be decoded is shown as it is stored.
 pub(super) fn describe(out: &Output, kind: ForeignKind, key: &[u8], value: &[u8]) -> String {

@@ -66,7 +66,9 @@ pub(crate) fn search(vfs: &dyn Vfs, root: &Path) -> NearbyData {
             let is_storage = |name: &OsStr| STORAGE_NAMES.iter().any(|it| name == *it);
             let kind = match depth {
                 0 | 1 => file_kind(vfs, &path),
-                _ => path.iter().any(is_storage).then(|| sqlite_kind(vfs, &path)).flatten(),
+                // A copy of the directory `IndexedDB` may have any name.
+                _ if depth == 2 || path.iter().any(is_storage) => sqlite_kind(vfs, &path),
+                _ => None,
             };
             data.found.extend(kind.map(|kind| (kind, path)));
             continue;
@@ -135,7 +137,9 @@ fn sqlite_kind(vfs: &dyn Vfs, path: &Path) -> Option<DataKind> {
     let head = |path: &Path, size| {
         vfs.open(path, Access::Read).and_then(|file| read(&*file, 0, size)).unwrap_or_default()
     };
-    if !head(path, foreign::HEAD_SIZE).starts_with(b"SQLite format 3\0") {
+    if path.metadata().is_ok_and(|it| !it.is_file())
+        || !head(path, foreign::HEAD_SIZE).starts_with(b"SQLite format 3\0")
+    {
         return None;
     }
     // Until SQLite's first checkpoint, the schema is only in SQLite's own WAL.

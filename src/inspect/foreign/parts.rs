@@ -19,7 +19,9 @@ use crate::vfs::File;
 
 pub use super::table::ForeignHead;
 pub use crate::format::foreign::dialect::ForeignKind;
+pub(crate) use crate::format::foreign::pebble_blob::BlobHandle;
 pub use crate::format::foreign::table::ForeignHandle;
+pub(crate) use crate::format::foreign::value::{StoredColumn, blob_reference, stored_columns};
 
 /// An item of an SSTable. The metadata (`Head`) comes first. Then come the data blocks, each
 /// followed by its entries, and finally the range deletions.

@@ -81,9 +81,10 @@ fn each_option_changes_each_command_or_causes_a_warning() {
             "--keyspace new",
             "--merge-operator none",
             "--merge-delimiter 2c",
+            "--decode-ttl=true",
         ] {
             let (ran, effects) = run(&template, &format!("{option} {command}"));
-            let name = option.split(' ').next().expect("a name");
+            let name = option.split([' ', '=']).next().expect("a name");
             if effects == plain && !ran.err.contains(&format!("warning: {name} has no effect")) {
                 silent.push(format!("{option} {command}"));
             }
@@ -109,7 +110,7 @@ fn an_ignored_option_causes_a_warning_but_keeps_the_result() {
     ] {
         let (plain, _) = run(&template, line);
         let (ran, _) = run(&template, &format!("{option} {line}"));
-        let name = option.split(' ').next().expect("a name");
+        let name = option.split([' ', '=']).next().expect("a name");
         assert!(!plain.err.contains("has no effect"), "{line}: {}", plain.err);
         assert_eq!((ran.code, ran.out.len()), (plain.code, plain.out.len()), "{line}");
         ran.stderr_has(&format!("warning: {name} has no effect"));

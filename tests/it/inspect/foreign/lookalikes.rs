@@ -71,3 +71,12 @@ fn web_storage_in_sqlite_is_named() {
         assert!(status == 5 && said.contains("in SQLite, which BeachDB does not read"), "{said}");
     }
 }
+
+#[test]
+fn a_renamed_copy_of_indexeddb_in_sqlite_is_named() {
+    let store = copy("ttl");
+    fs::create_dir_all(store.path("../copy/site")).expect("a directory");
+    fs::write(store.path("../copy/site/ABC"), "SQLite format 3\0CREATE TABLE indexed_db_metadata")
+        .expect("a file");
+    assert!(store.beach("--db copy scan").2.contains("in SQLite, which BeachDB does not read"));
+}
