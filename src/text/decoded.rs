@@ -243,7 +243,7 @@ mod tests {
             (ValueDecoder::Text, b"\x01a\x02", None),
             (ValueDecoder::Chromium, b"\x01K\xfcste\n", Some(r"Küste\n")),
             (ValueDecoder::Chromium, b"_file://\0\0\x3e\xd8\x80\xdd", Some("file:// 🦀")),
-            (ValueDecoder::Chromium, b"\0\x3e\xd8", None),
+            (ValueDecoder::Chromium, b"\0\x3e\xd8", Some("\u{fffd}")),
             (ValueDecoder::Chromium, b"\0a\0b", None),
             (ValueDecoder::Chromium, b"_file://\x01a", None),
         ] {
