@@ -115,7 +115,7 @@ async function fixtures() {
       for (const {damaged, entries} of objects(lines, 'summary')) assert.match(await text('#verdict'), new RegExp(`^${damaged ? `Damaged: ${damaged} ` : 'Sound'}.* ${entries.toLocaleString('en')} entr`));
     }
     await press('Files');
-    const files = (await page.$$eval('[name=file] option', (all) => all.map((e) => e.value))).filter((it) => /\.(sst|ldb|wal|log)$|MANIFEST/.test(it));
+    const files = (await page.$$eval('[name=file] option', (all) => all.map((e) => e.value))).filter((it) => /\.(sst|ldb|wal|log)$|MANIFEST/.test(it) && !it.includes('/marker.'));
     // Of a whole store, one file; the kinds take turns.
     for (const file of fs.existsSync(path.join(cwd, dir, 'CURRENT')) ? [files[index % files.length]] : files) {
       await then(() => page.select('[name=file]', file));
