@@ -86,10 +86,8 @@ impl NodeShared {
             if waiting.is_none() || waiting != progress.0 {
                 progress = (waiting, Instant::now());
             }
-            self.set_impairment(
-                Impairment::StalledDisk,
-                progress.1.elapsed() > timing.scaled(STALL_MIN),
-            );
+            let is_stalled = progress.1.elapsed() > timing.scaled(STALL_MIN);
+            self.set_impairment(Impairment::StalledDisk, is_stalled);
             if self.db.has_compaction_found_corruption() {
                 self.set_impairment(Impairment::Corruption, true);
             }
@@ -110,7 +108,10 @@ impl NodeShared {
                 )
             };
             raft.runtime_config().elect(!gives_way || is_cut_off);
-            if gives_way && self.term() > 0 && Instant::now() >= next_handover {
+            // A new leader first completes the others' logs. But if its disk stalls right after the
+            // election, it never applies the first entry of its term, and must not wait for that.
+            let can_hand_over = self.term() > 0 || is_stalled && metrics.state.is_leader();
+            if gives_way && can_hand_over && Instant::now() >= next_handover {
                 next_handover = Instant::now() + timing.outage();
                 let node = Arc::clone(&self);
                 tokio::spawn(async move { node.step_aside().await });

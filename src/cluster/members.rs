@@ -206,10 +206,11 @@ impl NodeShared {
 
     /// Transfers leadership, if this server is the leader and another voter is reachable.
     pub(super) async fn transfer_leadership(&self) {
-        self.transfer_if(|_| true).await;
+        self.transfer_if(|_| self.term() > 0).await;
     }
 
-    /// Like [`NodeShared::transfer_leadership`], but keeps leading unless that voter is fit.
+    /// Like [`NodeShared::transfer_leadership`], but keeps leading unless that voter is fit. It also
+    /// works for a leader that has yet to apply the first entry of its term.
     pub(super) async fn step_aside(&self) {
         self.transfer_if(|node| self.observations.lock().is_fit(node)).await;
     }
@@ -218,7 +219,9 @@ impl NodeShared {
         let Some(metrics) = self.metrics() else { return };
         let timing = self.transport.timing;
         let target = transfer_target(&metrics, &self.observations.lock(), timing);
-        if let Some(heir) = target.filter(|target| self.term() > 0 && is_acceptable(*target)) {
+        if let Some(heir) =
+            target.filter(|target| metrics.state.is_leader() && is_acceptable(*target))
+        {
             // If the transfer fails, the other servers notice that this leader is gone.
             let _ = self.transfer_to(heir).await;
         }

@@ -168,6 +168,13 @@ fn client_histories_are_linearizable_under_faults() {
     }
 }
 
+/// With this seed, a server's disk stalls before it has written the first entry of its term.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_leader_whose_disk_stalls_right_after_its_election_gives_way() {
+    SimRuntime::with_seed(32).block_on(simulate(32, WORKLOAD_TIME));
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_seed_repeats_its_run_exactly() {
