@@ -51,7 +51,7 @@ pub struct ForwardedClient {
     pub input: Vec<u8>,
 }
 
-/// What a client needs to move from one leader to the next.
+/// The state that the proxy needs to move a forwarded client from one leader to the next.
 #[derive(Debug)]
 pub(crate) struct Handback {
     /// The text with which a leader ends its replies.

@@ -45,7 +45,8 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN_ROUNDS: u64 = 40;
 
 /// Every cycle of this many faults includes one server that needs a snapshot, and one outage of the
-/// majority. Of the other faults, every second one checks the service, and the rest are random.
+/// majority. The remaining faults alternate between a random fault and the failure of a minority,
+/// during which the majority must accept writes.
 const FAULT_CYCLE: u64 = 16;
 /// The position in each cycle of the server that needs a snapshot.
 const LAG_POSITION: u64 = 1;

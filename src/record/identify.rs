@@ -119,8 +119,8 @@ pub(crate) fn is_go_store(vfs: &dyn Vfs, dir: &Path, names: &[String]) -> bool {
     manifests.any(|name| database(vfs, &dir.join(name)) == Some(GO_STORE))
 }
 
-/// Whether a file starts with an intact WAL or manifest record of the Go project. That has our magic
-/// string, then two ones, and the big-endian size and CRC-32C of its payload.
+/// Whether a file starts with an intact WAL or manifest record of the Go project. Such a record
+/// has our magic string, two bytes with the value 1, and the big-endian size and CRC-32C of its payload.
 fn is_go_record_file(file: &dyn File) -> Result<bool> {
     const HEADER_SIZE: usize = 18;
     const SIZE_MAX: u32 = 64 << 20;

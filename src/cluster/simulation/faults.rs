@@ -78,8 +78,8 @@ async fn break_links(world: &World, victim: u64) {
     }
 }
 
-/// Leaves a server connected to only one other. Of five servers, one also crashes, so that the only
-/// connected majority needs the server that still hears the victim.
+/// Creates a partial partition in which the victim reaches only one other server. In a cluster of
+/// five, a third server crashes, so that every connected majority includes the victim's last peer.
 pub(super) async fn bridge_partition(world: &Arc<World>, victim: u64) -> io::Result<()> {
     let mut others: Vec<u64> = world.numbers().filter(|it| *it != victim).collect();
     let crashed = others.pop_if(|_| world.node_count == 5).map(|it| (it, world.crash(it)));

@@ -39,8 +39,8 @@ impl SimNetwork {
         SimPeer { network: self.clone(), to }
     }
 
-    /// Simulates the delivery of a message. It is lost by chance, if the link is broken, or if the
-    /// sender is gone.
+    /// Simulates the delivery of a message. The message is lost if the link is broken or the sender
+    /// has crashed. A small share of the other messages is lost at random.
     async fn deliver(&self, to: u64) -> io::Result<SimNode> {
         let SimNetwork { world, number, incarnation } = self;
         let (delay, is_lost) = (world.below(4), world.below(100) == 0);

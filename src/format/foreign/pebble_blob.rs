@@ -41,7 +41,8 @@ impl BlobHandle {
     }
 }
 
-/// What the edits of a manifest say about blob files. A file keeps its id when it is rewritten.
+/// The live blob files and the references to them, as the manifest records them. A blob file keeps
+/// its id when it is rewritten under a new file number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BlobCatalog {
     /// The file number of each live blob file, by its id.

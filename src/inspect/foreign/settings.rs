@@ -1,4 +1,4 @@
-//! The user's choices for reading another engine's values, and what those reads have come across.
+//! The settings for reading another engine's values, and the counts of values that need a warning.
 
 use std::sync::Arc;
 
