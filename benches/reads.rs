@@ -25,9 +25,10 @@ const NEXTS: usize = 50;
 type Phase = (&'static str, fn(&Db, &Workload) -> u64);
 
 /// The measured operations. Each function returns the number of operations that it ran.
-const PHASES: [Phase; 9] = [
+const PHASES: [Phase; 10] = [
     ("get", get),
     ("get_with", get_with),
+    ("multi_get", multi_get),
     ("absent", absent),
     ("seek50", seek),
     ("scan", scan),
@@ -70,6 +71,16 @@ fn get_with(db: &Db, workload: &Workload) -> u64 {
     for key in &workload.present {
         let last = db.get_with(key, |value| value[VALUE_SIZE - 1]).expect("reads succeed");
         black_box(last.expect("the key is there"));
+    }
+    workload.present.len() as u64
+}
+
+/// Reads a hundred keys with each call.
+fn multi_get(db: &Db, workload: &Workload) -> u64 {
+    for keys in workload.present.chunks(100) {
+        for value in db.multi_get(keys).expect("reads succeed") {
+            black_box(value.expect("the key is there")[VALUE_SIZE - 1]);
+        }
     }
     workload.present.len() as u64
 }

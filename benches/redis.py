@@ -2,6 +2,7 @@
 """Measures `beach serve` and `redis-server` side by side, in rounds that take turns.
 
 usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get] [--keys N] [--memory SIZE]
+       benches/redis.py --after-writes [--rounds N] [--memory SIZE]
        benches/redis.py --latency
        benches/redis.py --scripts [--durability sync|none] [--rounds N]
 
@@ -83,19 +84,24 @@ def main():
     parser.add_argument("--memory", default="256M")
     parser.add_argument("--latency", action="store_true")
     parser.add_argument("--scripts", action="store_true", help="EVALSHA of a lock and of a rate limiter")
+    parser.add_argument("--after-writes", action="store_true", help="three runs of pipelined gets after random overwrites")
+    parser.add_argument("--before", help="an earlier build of `beach`, which takes the place of Redis")
     wanted = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
         ports = {"BeachDB": free_port(), "Redis": free_port()}
         redis = ["redis-server", "--port", ports["Redis"], "--save", "", "--dir", home]
         redis += ["--appendonly", "yes" if wanted.durability == "sync" else "no", "--appendfsync", "always"]
-        beach = [BEACH, "--db", f"{home}/store", "serve", "--listen", f"127.0.0.1:{ports['BeachDB']}"]
-        beach += ["--durability", wanted.durability, "--memory", wanted.memory]
+        options = ["--durability", wanted.durability, "--memory", wanted.memory]
+        beach = [BEACH, "--db", f"{home}/store", "serve", "--listen", f"127.0.0.1:{ports['BeachDB']}", *options]
+        if wanted.before:
+            redis = [wanted.before, "--db", f"{home}/before", "serve", "--listen", f"127.0.0.1:{ports['Redis']}", *options]
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
         servers = [subprocess.Popen(words, **quiet) for words in (redis, beach)]
         try:
             for port in ports.values():
                 wait_for(port)
-            (compare_latency if wanted.latency else compare_scripts if wanted.scripts else compare)(ports, wanted)
+            modes = [(wanted.latency, compare_latency), (wanted.scripts, compare_scripts), (wanted.after_writes, compare_after_writes)]
+            next((mode for is_chosen, mode in modes if is_chosen), compare)(ports, wanted)
         finally:
             for server in servers:
                 server.terminate()
@@ -126,6 +132,22 @@ def compare(ports, wanted):
                 print(f"| {what} | {ours:,.0f} | {theirs:,.0f} | {ours / theirs:.2f} | {late} |", flush=True)
     mean = math.exp(sum(map(math.log, ratios)) / len(ratios))
     print(f"\ngeometric mean of the ratios {mean:.2f}, the least {min(ratios):.2f}")
+
+
+def compare_after_writes(ports: dict[str, str], wanted: argparse.Namespace) -> None:
+    """Each round overwrites a million keys at random, and then runs 50 clients with 16 pipelined gets three times."""
+    runs = ["SET", "first run of GET", "second run", "third run"]
+    seen = {name: [] for name in ports}
+    for round_number in range(wanted.rounds):
+        for name in sorted(ports, reverse=round_number % 2 == 1):
+            sets = measure(ports[name], 50, 16, 1_000_000 if round_number else 3_000_000, 100, ["-t", "set"], 10**6)["SET"]
+            gets = [measure(ports[name], 50, 16, 500_000, 100, ["-t", "get"], 10**6)["GET"] for _ in runs[1:]]
+            seen[name].append([rate for rate, _ in (sets, *gets)])
+    print("| run | BeachDB a second | Redis a second | ratio |")
+    print("|---|---|---|---|")
+    for run, ours, theirs in zip(runs, zip(*seen["BeachDB"]), zip(*seen["Redis"])):
+        ratio = statistics.median(one / other for one, other in zip(ours, theirs))
+        print(f"| {run} | {statistics.median(ours):,.0f} | {statistics.median(theirs):,.0f} | {ratio:.2f} |")
 
 
 def compare_scripts(ports, wanted):

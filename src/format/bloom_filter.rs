@@ -124,6 +124,12 @@ impl Filter {
         }
     }
 
+    /// Returns the address of the cache line that [`Filter::may_contain`] reads for this hash.
+    #[inline]
+    pub(crate) fn line_address(&self, hash: u64) -> *const u8 {
+        self.lines.as_ptr().wrapping_add(line_index(hash, self.lines.len() as u32)).cast()
+    }
+
     /// Number of probes per key; 0 if there is no filter.
     #[must_use]
     pub fn probes(&self) -> u8 {

@@ -1,7 +1,18 @@
 //! Controls how much freed memory the C library keeps.
-#![expect(unsafe_code, reason = "`mallopt` has no safe wrapper")]
+#![allow(unsafe_code, reason = "`mallopt` and `malloc_trim` have no safe wrappers")]
+
+/// Makes the C library return the free pages inside its heaps to the system. glibc otherwise keeps
+/// them for the threads that allocate from the same arena. Elsewhere this does nothing.
+pub(crate) fn release_free_pages() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: `malloc_trim` takes only an integer, and changes no allocated memory.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
 
 /// Allocations of at least this size are mapped separately, and returned to the system when freed.
+#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 const MAPPED_MIN: libc::c_int = 1 << 20;
 
 /// Makes the C library return large buffers to the system when they are freed.
@@ -9,6 +20,7 @@ const MAPPED_MIN: libc::c_int = 1 << 20;
 /// Otherwise glibc raises its mmap threshold when the first large buffer is freed. From then on it
 /// keeps freed buffers of that size, up to 32 MiB, in each thread's heap. A server that once
 /// handled many large values would keep hundreds of megabytes forever.
+#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 pub(crate) fn pin_mmap_threshold() {
     // SAFETY: `mallopt` takes only two integers. A C library that does not support the option
     // changes nothing.
@@ -16,6 +28,7 @@ pub(crate) fn pin_mmap_threshold() {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
 mod tests {
     use super::*;
     use crate::runtime::usage::rss_bytes;

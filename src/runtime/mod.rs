@@ -6,7 +6,7 @@
 //! chooses.
 
 pub(crate) mod cgroup;
-#[cfg(all(target_os = "linux", target_env = "gnu", feature = "server"))]
+pub(crate) mod cpu_cache;
 pub(crate) mod heap;
 #[cfg(target_family = "wasm")]
 pub mod host;

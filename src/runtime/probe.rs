@@ -41,6 +41,14 @@ pub(crate) enum Probe {
     CutOffReplay,
     /// Such a replay had kept too few live keys, so the whole WAL was replayed after all.
     RepeatedReplay,
+    /// A `multi_get` found a key in a cached block with its staged lookup.
+    StagedGet,
+    /// A compaction replaced a cached block of an input with a block of an output.
+    ReplacedCachedBlock,
+    /// A block of a new SSTable was loaded into the free part of the block cache.
+    WarmedBlock,
+    /// The block cache gave the memory that it had borrowed back to the memtables.
+    RepaidLoan,
 }
 
 thread_local! {

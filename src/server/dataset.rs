@@ -11,6 +11,7 @@ use undo::Effects;
 
 use super::databases::Databases;
 use super::memory_pool::MemoryClaim;
+use super::prefetch::PrefetchedKeys;
 use super::state::{self, DATABASES, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
@@ -153,6 +154,7 @@ pub(crate) struct Dataset<'a> {
     pub(crate) handled_size: usize,
     /// Whether a key has been looked up since this flag was last cleared.
     pub(crate) has_read: bool,
+    pub(crate) prefetched: PrefetchedKeys,
 }
 
 impl<'a> Dataset<'a> {
@@ -180,6 +182,7 @@ impl<'a> Dataset<'a> {
             written_size: 0,
             handled_size: 0,
             has_read: false,
+            prefetched: PrefetchedKeys::default(),
         }
     }
 
@@ -202,6 +205,11 @@ impl<'a> Dataset<'a> {
     /// Whether this view belongs to a transaction.
     pub(crate) fn is_writable(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// Whether [`Dataset::get`] looks for its result among the prefetched values.
+    pub(crate) fn uses_prefetched_values(&self) -> bool {
+        !self.is_writable() && !self.may_block
     }
 
     /// Whether slow work on this thread would keep the server from reading other clients' requests
@@ -265,10 +273,14 @@ impl<'a> Dataset<'a> {
                     Err(size) => self.claim(usize::try_from(size).unwrap_or(usize::MAX))?,
                 }
             },
-            (None, false) => match &self.snapshot {
-                Some(snapshot) => snapshot.get_in_memory(key),
-                None => self.server.db.get_in_memory(key),
-            },
+            (None, false) => {
+                let (db, snapshot) = (&self.server.db, self.snapshot.as_ref());
+                match (self.prefetched.take(db, key, snapshot), snapshot) {
+                    (Some(found), _) => Ok(found),
+                    (None, Some(snapshot)) => snapshot.get_in_memory(key),
+                    (None, None) => db.get_in_memory(key),
+                }
+            }
         };
         let found = found?.filter(|value| !self.has_expired(value));
         let size = found.as_ref().map_or(0, |value| value.len());

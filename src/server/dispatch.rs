@@ -147,6 +147,7 @@ pub(crate) fn process_requests(client: &mut Client, data: &mut Dataset<'_>) -> B
         }
         answered += 1;
     };
+    data.prefetched.clear();
     client.needs_background_commit |= reason == BlockReason::LargeWrite;
     count(&server.stats.commands, answered as u64);
     reason

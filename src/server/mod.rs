@@ -202,7 +202,7 @@ impl Server {
             listener.map_err(|error| Error::io("listen on", at.to_string(), error))
         };
         let (address, listener) = listen(options.listen)?;
-        db.begin_compactions();
+        db.begin_serving();
         let http = options.http.map(listen).transpose()?;
         let clients_max = options.tls.as_ref().map_or_else(sockets_max, |_| connections_max());
         let parameters = Parameters::default()

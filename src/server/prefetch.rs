@@ -1,19 +1,19 @@
 //! Prefetches the keys of a client's pipelined requests, so that their memory and disk latencies
 //! overlap.
+//!
+//! Outside a transaction, the keys are looked up in stages and their values are kept. A command uses
+//! such a value only if no write has happened since, so it gets exactly the result of its own get.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::client::{Client, each_request};
-use super::commands::{self, Command, READ};
+use super::commands::{self, Command, READ, WRITE};
 use super::dataset::Dataset;
 use super::resp::parser::Arguments;
 use super::state::ServerState;
-use crate::Db;
 use crate::format::keyspace::Key;
-
-/// The number of keys prefetched at a time. It is small enough for their data to stay in the L1
-/// cache.
-const PREFETCH_KEYS: usize = 16;
+use crate::{Db, Keyspace, SeqNo, Snapshot, Value};
 
 /// The maximum number of bytes of a client's input that are scanned for keys.
 const LOOKAHEAD_SIZE: usize = 64 << 10;
@@ -46,24 +46,92 @@ fn has_single_key(client: &Client) -> bool {
     client.input.is_last() && client.input.request().count() <= 2
 }
 
-/// Prefetches the data for the client's next lookups into the CPU cache. Returns the number of
-/// pending requests that the prefetch covers.
-pub(crate) fn prefetch_keys(client: &Client, data: &Dataset<'_>) -> usize {
+/// The keys that the next commands will read, and the values that were found for them.
+#[derive(Debug, Default)]
+pub(crate) struct PrefetchedKeys {
+    /// The stored keys, one after the other.
+    bytes: Vec<u8>,
+    /// The place of each key in `bytes`.
+    spans: Vec<Range<usize>>,
+    /// The keys that were answered, in the order of the requests.
+    values: VecDeque<(Range<usize>, Option<Value>)>,
+    /// The sequence number at which the values were read.
+    seqno: SeqNo,
+}
+
+impl PrefetchedKeys {
+    /// Forgets all keys, and releases the memory that their values pin.
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.spans.clear();
+        self.values.clear();
+    }
+
+    fn push(&mut self, keyspace: Keyspace, key: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&keyspace.key_ref(key).stored());
+        self.spans.push(start..self.bytes.len());
+    }
+
+    /// Looks up the keys if `keeps_values` is set. Otherwise only prefetches them in the memtables.
+    fn fetch(&mut self, db: &Db, snapshot: Option<&Snapshot>, keeps_values: bool) {
+        if self.spans.len() < 2 {
+            return;
+        }
+        let keys: Vec<_> = self.spans.iter().map(|span| &self.bytes[span.clone()]).collect();
+        if !keeps_values {
+            return db.prefetch(&keys);
+        }
+        let (seqno, values) = db.get_staged(&keys, snapshot);
+        let answered = self.spans.drain(..).zip(values);
+        self.values.extend(answered.filter_map(|(span, value)| Some((span, value?))));
+        self.seqno = seqno;
+    }
+
+    /// Returns the result of a get of `key`, if it was prefetched and is still current.
+    #[inline]
+    pub(crate) fn take(
+        &mut self,
+        db: &Db,
+        key: impl Key,
+        snapshot: Option<&Snapshot>,
+    ) -> Option<Option<Value>> {
+        if self.values.is_empty() {
+            return None;
+        }
+        let stored = key.stored();
+        let index = self.values.iter().position(|(span, _)| self.bytes[span.clone()] == *stored)?;
+        let (_, value) = self.values.remove(index)?;
+        db.is_current((self.seqno, value.as_ref()), snapshot).then_some(value)
+    }
+}
+
+/// Prefetches the data for the client's next lookups. Returns the number of pending requests that
+/// the prefetch covers.
+pub(crate) fn prefetch_keys(client: &Client, data: &mut Dataset<'_>) -> usize {
     let Some(keyspace) = data.keyspace(client.session.database).filter(|_| !has_single_key(client))
     else {
         return 1;
     };
-    let (mut bytes, mut spans) =
-        (Vec::with_capacity(512), Vec::<Range<usize>>::with_capacity(PREFETCH_KEYS));
-    let requests = each_key(client, PREFETCH_KEYS, |key| {
-        let start = bytes.len();
-        bytes.extend_from_slice(&keyspace.key_ref(key).stored());
-        spans.push(start..bytes.len());
-    });
-    if spans.len() > 1 {
-        data.server.db.prefetch(&spans.into_iter().map(|place| &bytes[place]).collect::<Vec<_>>());
-    }
+    data.prefetched.clear();
+    let requests = each_key(client, Db::STAGED_KEYS, |key| data.prefetched.push(keyspace, key));
+    let only_reads = client.session.last_command.is_some_and(|last| !last.is(WRITE));
+    let keeps_values = only_reads && data.uses_prefetched_values();
+    data.prefetched.fetch(&data.server.db, None, keeps_values);
     requests
+}
+
+/// Prefetches the next keys of a command that reads more of them than [`prefetch_keys`] covers.
+pub(crate) fn prefetch_more<'k>(
+    data: &mut Dataset<'_>,
+    database: usize,
+    keys: impl Iterator<Item = &'k [u8]>,
+) {
+    let Some(keyspace) = data.keyspace(database) else { return };
+    data.prefetched.clear();
+    keys.take(Db::STAGED_KEYS).for_each(|key| data.prefetched.push(keyspace, key));
+    let keeps_values = data.uses_prefetched_values();
+    data.prefetched.fetch(&data.server.db, data.snapshot.as_ref(), keeps_values);
 }
 
 /// Starts disk reads for the keys of a request that had a cache miss, and of the requests after it.

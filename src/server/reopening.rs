@@ -193,7 +193,7 @@ pub(crate) fn reopen(mut shared: Arc<ServerState>, options: &Options) -> Result<
             opened => break opened?,
         }
     };
-    db.begin_compactions();
+    db.begin_serving();
     let databases = old.databases.read().replaced_by(&Databases::load(&db)?);
     // The writes with an unknown outcome may have been applied, so assume that every watched key
     // has changed and that databases were swapped.

@@ -1,5 +1,6 @@
 //! Tests the server without its sockets, on a simulated disk that loses power.
 
+mod pipelines;
 mod undo;
 
 use std::path::PathBuf;

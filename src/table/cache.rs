@@ -18,39 +18,39 @@
 //! Replacing a cached block costs about as much as reading such a block again, and a block that is
 //! read often is still admitted soon.
 //!
-//! Memory that open SSTables pin outside the cache is subtracted from its capacity.
+//! Memory that open SSTables pin outside the cache is subtracted from its capacity. Memory that the
+//! memtables do not use can be added to it; see [`loan`].
 //!
 //! Invariants:
-//! - A block in a slot is in exactly one queue and is counted in `size`. Queues may also have stale
-//!   entries with an empty slot, left by closed SSTables.
+//! - A block in a slot has an entry in its queue and is counted in `size`. Queues may also have stale
+//!   entries, left by removed blocks. The slot of such an entry is empty, or has been filled again.
 //! - A block in `hot` is also in its slot.
 //! - Nothing is dropped while the queues are locked, because dropping an index partition also
 //!   removes its data blocks from the cache.
 
+mod item;
+mod loan;
+
 use std::collections::VecDeque;
 use std::fmt;
-use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwapOption, Guard};
 use parking_lot::Mutex;
 
+pub(super) use self::item::{BlockGuard, CacheGuard, CacheItem};
+pub use self::item::{Cached, CachedBlock};
+use self::loan::Loan;
 use crate::format::block::Block;
-use crate::format::bloom_filter::Filter;
-
-/// Memory overhead of a cached block, in bytes: data structures, allocator, queue entry.
-const OVERHEAD: u64 = 144;
+use crate::runtime::cpu_cache::prefetch;
 
 /// Memory for a slot, in bytes.
 const SLOT_SIZE: u64 = 20;
 
 /// The queue of young (newly inserted) blocks may use the cache's capacity divided by this number.
 const YOUNG_DIVISOR: u64 = 10;
-
-/// The cap on a block's use count. Each use lets a block pass through the queue of old blocks once
-/// more, so an unused block is evicted after at most this many passes.
-const USES_MAX: u8 = 3;
 
 /// A block that was read this often since it entered the cache is read without a lock from then on.
 const HOT_READS: u8 = 8;
@@ -64,83 +64,6 @@ const FULL_DIVISOR: u64 = 64;
 /// The number of stale queue entries (left by closed SSTables) that may accumulate without
 /// triggering a cleanup.
 const STALE_MIN: usize = 1024;
-
-/// An item that the cache can hold.
-pub trait CacheItem: fmt::Debug + Send + Sync + 'static {
-    /// Memory used, in bytes.
-    fn memory_size(&self) -> u64;
-
-    /// Returns whether the item serves so many keys that it is likely to be needed again.
-    fn is_shared(&self) -> bool {
-        true
-    }
-}
-
-impl CacheItem for Block {
-    fn memory_size(&self) -> u64 {
-        self.size() as u64
-    }
-
-    fn is_shared(&self) -> bool {
-        false
-    }
-}
-
-impl CacheItem for Filter {
-    fn memory_size(&self) -> u64 {
-        self.size()
-    }
-}
-
-/// An item with its cache bookkeeping.
-#[derive(Debug)]
-pub struct Cached<T: ?Sized> {
-    /// The number of uses since the item entered its queue. Updates race on purpose, because a lost
-    /// update is harmless.
-    uses: AtomicU8,
-    old: AtomicBool,
-    /// How often the item was read under the lock of its slot.
-    locked_reads: AtomicU8,
-    item: T,
-}
-
-/// A data block with its bookkeeping for the cache.
-pub type CachedBlock = Cached<Block>;
-
-impl<T> Cached<T> {
-    pub(super) fn new(item: T) -> Cached<T> {
-        let (uses, locked_reads) = Default::default();
-        Cached { uses, old: AtomicBool::new(false), locked_reads, item }
-    }
-}
-
-impl<T: CacheItem + ?Sized> Cached<T> {
-    pub(super) fn weight(&self) -> u64 {
-        self.item.memory_size() + OVERHEAD
-    }
-
-    #[inline]
-    fn record_use(&self) {
-        let uses = self.uses.load(Ordering::Relaxed);
-        if uses < USES_MAX {
-            self.uses.store(uses + 1, Ordering::Relaxed);
-        }
-    }
-}
-
-impl<T> Deref for Cached<T> {
-    type Target = T;
-
-    #[inline]
-    fn deref(&self) -> &T {
-        &self.item
-    }
-}
-
-/// A cached item, held for the duration of one read. It is cheaper than an `Arc`, but must be
-/// dropped soon.
-pub(super) type CacheGuard<T> = Guard<Option<Arc<Cached<T>>>>;
-pub(super) type BlockGuard = CacheGuard<Block>;
 
 /// A cache of data blocks with a limited size in bytes.
 pub struct BlockCache {
@@ -161,6 +84,7 @@ pub struct BlockCache {
     size: AtomicU64,
     /// Counts the calls of [`BlockCache::declines`] while the cache is full.
     offers: AtomicU32,
+    loan: Loan,
     queues: Mutex<Queues>,
 }
 
@@ -197,7 +121,7 @@ struct QueueEntry {
 type Slot<T> = Mutex<Option<Arc<Cached<T>>>>;
 
 /// One slot for each data block of an SSTable, or for each partition of its Bloom filter or index.
-struct Slots<T> {
+struct Slots<T: CacheItem> {
     blocks: Box<[Slot<T>]>,
     /// The number of occupied slots.
     occupied: AtomicU32,
@@ -246,6 +170,7 @@ impl BlockCache {
             held_max: AtomicU64::new(u64::MAX),
             size: AtomicU64::new(0),
             offers: AtomicU32::new(0),
+            loan: Loan::default(),
             queues: Mutex::default(),
         }
     }
@@ -262,7 +187,8 @@ impl BlockCache {
         let [total, capacity_min, capacity_max] =
             [&self.total, &self.capacity_min, &self.capacity_max]
                 .map(|limit| limit.load(Ordering::Relaxed));
-        total.saturating_sub(self.held()).max(capacity_min).min(capacity_max)
+        let own = total.saturating_sub(self.held()).max(capacity_min);
+        own.saturating_add(self.loan.taken()).min(capacity_max)
     }
 
     /// Changes the limits, and evicts any excess immediately.
@@ -295,9 +221,13 @@ impl BlockCache {
     /// Returns whether the next block should stay out of the cache, provided that it is in the
     /// operating system's page cache.
     pub(super) fn declines(&self) -> bool {
+        self.is_full()
+            && !self.offers.fetch_add(1, Ordering::Relaxed).is_multiple_of(ADMISSION_INTERVAL)
+    }
+
+    fn is_full(&self) -> bool {
         let capacity = self.capacity();
         self.size() > capacity - capacity / FULL_DIVISOR
-            && !self.offers.fetch_add(1, Ordering::Relaxed).is_multiple_of(ADMISSION_INTERVAL)
     }
 
     fn evict_excess(&self) {
@@ -378,6 +308,28 @@ impl<T: CacheItem> TableBlocks<T> {
         hot
     }
 
+    /// Prefetches the slots that [`TableBlocks::get`] reads for `position`.
+    #[inline]
+    pub(super) fn prefetch_slot(&self, position: usize) {
+        prefetch(&raw const self.slots.blocks[position]);
+        if let Some(hot) = self.slots.hot.get() {
+            prefetch(&raw const hot[position]);
+        }
+    }
+
+    /// Prefetches the bookkeeping of the block at `position`, if the block is cached.
+    #[inline]
+    pub(super) fn prefetch_bookkeeping(&self, position: usize) {
+        let hot = self.slots.hot.get().map(|hot| hot[position].load());
+        let block = hot.and_then(|hot| hot.as_ref().map(Arc::as_ptr));
+        let block = block.or_else(|| self.slots.blocks[position].lock().as_ref().map(Arc::as_ptr));
+        if let Some(start) = block.map(<*const _>::cast::<u8>) {
+            // The reference counts lie before the block, and may be in another cache line.
+            prefetch(start.wrapping_sub(2 * size_of::<usize>()));
+            prefetch(start.wrapping_add(size_of::<Cached<T>>() - 1));
+        }
+    }
+
     /// Caches a block, unless it is too large for the cache.
     pub(super) fn insert(&self, position: usize, block: &Arc<Cached<T>>) {
         let capacity = self.cache.capacity();
@@ -389,11 +341,28 @@ impl<T: CacheItem> TableBlocks<T> {
         }
     }
 
+    /// Returns the block at `position`, if it is cached, without counting that as a use.
+    pub(super) fn peek(&self, position: usize) -> Option<Arc<Cached<T>>> {
+        self.slots.blocks[position].lock().clone()
+    }
+
+    /// Returns the positions of the cached blocks.
+    pub(super) fn occupied(&self) -> impl Iterator<Item = usize> {
+        let is_empty = self.slots.occupied.load(Ordering::Relaxed) == 0;
+        let count = if is_empty { 0 } else { self.slots.blocks.len() };
+        (0..count).filter(|position| self.slots.blocks[*position].lock().is_some())
+    }
+
+    /// Removes the block at `position`.
+    pub(super) fn remove(&self, position: usize) {
+        self.cache.with_queues(|queues| queues.remove(&*self.slots, position..position + 1));
+    }
+
     /// Removes all blocks.
     pub(super) fn clear(&self) {
         if self.slots.occupied.load(Ordering::Relaxed) > 0 {
-            self.cache
-                .with_queues(|queues| queues.remove_all(&*self.slots, self.slots.blocks.len()));
+            let positions = 0..self.slots.blocks.len();
+            self.cache.with_queues(|queues| queues.remove(&*self.slots, positions));
         }
     }
 
@@ -492,14 +461,16 @@ impl Queues {
             let young = self.young_size > capacity / YOUNG_DIVISOR || self.old.is_empty();
             let queue = if young { &mut self.young } else { &mut self.old };
             let Some(entry) = queue.pop_front() else { return };
-            self.evict_or_requeue(entry, young);
+            self.evict_or_requeue(entry);
         }
     }
 
     /// Keeps or evicts the block of an entry that reached the end of its queue.
-    fn evict_or_requeue(&mut self, entry: QueueEntry, young: bool) {
+    fn evict_or_requeue(&mut self, entry: QueueEntry) {
         let position = entry.position as usize;
         let Some(block) = entry.slots.peek(position) else { return };
+        // The entry may be stale, so its queue does not tell whether the block is young.
+        let young = !block.old.load(Ordering::Relaxed);
         let uses = block.uses.load(Ordering::Relaxed);
         if uses > 0 {
             block.uses.store(if young { 0 } else { uses - 1 }, Ordering::Relaxed);
@@ -519,10 +490,10 @@ impl Queues {
         self.removed.push(block);
     }
 
-    /// Removes all blocks of an SSTable. Their stale queue entries stay until they reach the end of
+    /// Removes blocks of an SSTable. Their stale queue entries stay until they reach the end of
     /// the queue or become too many.
-    fn remove_all(&mut self, slots: &dyn AnySlots, count: usize) {
-        for position in 0..count {
+    fn remove(&mut self, slots: &dyn AnySlots, positions: Range<usize>) {
+        for position in positions {
             let Some(block) = slots.take(position) else { continue };
             self.size -= block.weight();
             let young = !block.old.load(Ordering::Relaxed);

@@ -45,6 +45,12 @@ impl TableFilter {
         TableFilter { whole: OnceLock::new(), partitions: Some(partitions) }
     }
 
+    /// Returns the filter if it is loaded whole.
+    #[inline]
+    pub(super) fn whole(&self) -> Option<&Filter> {
+        self.whole.get()
+    }
+
     /// Returns the memory that the filter uses before any of it is loaded, in bytes.
     pub(super) fn size(&self) -> u64 {
         let partitions = self.partitions.as_ref();

@@ -15,6 +15,7 @@
 //!   absent because a read failed.
 //! - SSTables are immutable, so a verified block can be cached and shared without a lock.
 
+mod buffers;
 mod cache;
 mod entry;
 mod filter;
@@ -28,8 +29,10 @@ mod parts;
 mod readahead;
 mod reader;
 mod scan;
+mod staged;
 mod stats;
 mod verify;
+mod warm_up;
 mod window;
 mod writer;
 
@@ -52,6 +55,7 @@ pub use observer::{NoObserver, TableObserver};
 pub use parts::{read_block, read_footer};
 pub use reader::Table;
 pub use scan::{RawBlock, TableScan};
+pub(crate) use staged::{StagedLookup, get_cached};
 pub use stats::{TableCounter, TableStats};
 pub use writer::{TableOrigin, TableWriter, WriterOptions};
 

@@ -90,11 +90,9 @@ impl ReadAhead {
                 self.size = (self.size * 2).min(WINDOW_MAX);
             }
         }
-        let Some(sealed) = self.window.sealed(handle) else {
-            return table.read_data_block(leaf, position);
-        };
-        let mut content = Vec::new();
-        table.unpack(sealed, handle.offset, &mut content)?;
-        table.validate_data_block(leaf, position, content)
+        match self.window.sealed(handle) {
+            Some(sealed) => table.decode_data_block(leaf, position, sealed),
+            None => table.read_data_block(leaf, position),
+        }
     }
 }

@@ -52,10 +52,10 @@ pub struct Table {
     index: OnceLock<Arc<Cached<Leaf>>>,
     /// The top-level index. `None` in format version 1, where the index is always read whole.
     root: Option<TableRoot>,
-    leaves: Option<TableBlocks<Leaf>>,
+    pub(super) leaves: Option<TableBlocks<Leaf>>,
     /// How many leaves were read so far.
-    leaf_reads: AtomicU32,
-    cache: Option<Arc<BlockCache>>,
+    pub(super) leaf_reads: AtomicU32,
+    pub(super) cache: Option<Arc<BlockCache>>,
     /// The data blocks that were too large for the cache: maps each block's index to its memory
     /// size.
     oversized: Mutex<BTreeMap<usize, u64>>,
@@ -286,6 +286,12 @@ impl Table {
         Ok((position < leaf.positions().end).then_some((leaf, position)))
     }
 
+    /// Returns the index as a single leaf, if it is loaded whole.
+    #[inline]
+    pub(super) fn whole_index(&self) -> Option<&Arc<Cached<Leaf>>> {
+        self.index.get()
+    }
+
     /// Returns the index leaf that lists the data block at `position`.
     pub(super) fn leaf_of(&self, position: usize, fill_cache: bool) -> Result<LeafRef<'_>> {
         match (self.index.get(), &self.root) {
@@ -466,7 +472,7 @@ impl Table {
         Some(block)
     }
 
-    pub(super) fn stats(&self) -> &TableStats {
+    pub(crate) fn stats(&self) -> &TableStats {
         &self.account.stats
     }
 
@@ -537,7 +543,8 @@ impl Table {
         content: Vec<u8>,
     ) -> Result<Block> {
         let handle = leaf.handle(position);
-        let block = Block::new(content).map_err(|reason| self.damaged(handle, reason))?;
+        let block =
+            Block::with_spare_capacity(content).map_err(|reason| self.damaged(handle, reason))?;
         leaf.check_neighbours(&block, position, &self.meta.smallest)
             .map_err(|reason| self.damaged(handle, reason))?;
         for entry in 0..block.count() {

@@ -1,7 +1,11 @@
 //! Crate-private methods that the server needs in addition to the public API.
 
+use std::sync::atomic::Ordering;
+
 use super::Db;
 use crate::engine::read::clock::ReadPoint;
+use crate::engine::read::snapshot::Snapshot;
+use crate::engine::read::staged::{self, StagedValues};
 use crate::engine::read::trace::Trace;
 use crate::engine::read::value::Value;
 use crate::engine::write::transaction::Transaction;
@@ -12,6 +16,35 @@ use crate::types::SeqNo;
 impl Db {
     /// The maximum number of keys with outstanding disk reads.
     pub(crate) const READS_AHEAD: usize = crate::engine::read::snapshot::READS_AHEAD;
+
+    /// The maximum number of keys for [`Db::get_staged`].
+    pub(crate) const STAGED_KEYS: usize = staged::STAGED_KEYS;
+
+    /// Looks up stored keys together, as far as memory can answer them. It reads the given snapshot
+    /// or the latest state, and also returns the sequence number at which it read.
+    pub(crate) fn get_staged(
+        &self,
+        keys: &[&[u8]],
+        snapshot: Option<&Snapshot>,
+    ) -> (SeqNo, StagedValues) {
+        if let Some(snapshot) = snapshot {
+            return (snapshot.seqno(), snapshot.get_staged_stored(keys));
+        }
+        let (superversion, at, _pin) = self.reader.current_read_point();
+        (at.seqno, self.reader.get_staged(&superversion, keys, at))
+    }
+
+    /// Whether a result of [`Db::get_staged`] at `seqno` is still the result of a get, in the given
+    /// snapshot or in the latest state.
+    pub(crate) fn is_current(
+        &self,
+        (seqno, value): (SeqNo, Option<&Value>),
+        snapshot: Option<&Snapshot>,
+    ) -> bool {
+        let expires_ms = value.and_then(|value| value.attributes().expires_ms);
+        seqno == snapshot.map_or_else(|| self.reader.visible_seqno(), Snapshot::seqno)
+            && expires_ms.is_none_or(|expires_ms| expires_ms > self.reader.read_ms())
+    }
 
     /// Prefetches these stored keys in the memtables, so that the CPU cache misses of the following
     /// gets overlap.
@@ -93,9 +126,10 @@ impl Db {
     }
 
     /// Starts the compactions that an earlier process left pending. Otherwise they wait for the
-    /// next flush.
-    pub(crate) fn begin_compactions(&self) {
+    /// next flush. Also makes the compaction worker load new SSTables into the block cache.
+    pub(crate) fn begin_serving(&self) {
         if let Ok(writer) = self.writer() {
+            writer.warm_up.expects_reads.store(true, Ordering::Relaxed);
             writer.wake_compactor();
         }
     }

@@ -18,6 +18,7 @@ use std::ptr::NonNull;
 use super::arena::{Adopted, Arena, Bump};
 use crate::format::block::HUGE_SIZE;
 use crate::format::key::{self, Trailer};
+use crate::runtime::cpu_cache::prefetch;
 
 /// Size of an entry's header, before its user key.
 pub(super) const HEADER_SIZE: usize = 14;
@@ -159,22 +160,4 @@ impl SearchKey<'_> {
     pub(super) fn compare_from(self, skip: usize, other: SearchKey<'_>) -> Ordering {
         key::compare((&self.user[skip..], self.trailer), (&other.user[skip..], other.trailer))
     }
-}
-
-/// Prefetches a cache line that will be needed soon; only a hint.
-pub(super) fn prefetch<T>(place: *const T) {
-    #[cfg(target_arch = "x86_64")]
-    // SAFETY: a prefetch affects only the cache, whatever the address.
-    unsafe {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(place.cast());
-    }
-    #[cfg(target_arch = "aarch64")]
-    // SAFETY: a prefetch affects only the cache, whatever the address.
-    unsafe {
-        let address = place.addr();
-        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nomem, nostack, preserves_flags));
-    }
-    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-    let _ = place;
 }

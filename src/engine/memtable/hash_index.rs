@@ -13,8 +13,9 @@
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
 
-use super::entry::{MemEntry, prefetch};
+use super::entry::MemEntry;
 use crate::format::bloom_filter;
+use crate::runtime::cpu_cache::prefetch;
 
 const SLOTS: usize = 7;
 
@@ -95,7 +96,6 @@ impl<'t> HashPosition<'t> {
     }
 
     /// Prefetches the beginning of the entry.
-    #[cfg(all(feature = "server", unix))]
     pub(super) fn prefetch_entry(self) {
         if let HashLookup::Candidate(entry) = self.get() {
             (0..3).for_each(|line| {

@@ -40,7 +40,7 @@ use crate::types::{SeqNo, ValueKind};
 use arena::Adopted;
 use entry::SearchKey;
 use hash_index::{HashIndex, HashLookup};
-use tree::{BPlusTree, PREFETCH_BATCH, TreeWriter};
+use tree::{BPlusTree, TreeWriter};
 
 pub(crate) use dead_runs::{DeadRun, DeadRuns, ReadHorizon};
 pub use iter::MemtableIter;
@@ -137,7 +137,6 @@ impl Memtable {
 
     /// Prefetches the entries of these user keys, so that the cache misses of the upcoming gets
     /// overlap.
-    #[cfg(all(feature = "server", unix))]
     pub(crate) fn prefetch(&self, user_keys: &[&[u8]]) {
         let Some(index) = self.hash_index.get() else { return };
         let places: Vec<_> = user_keys.iter().map(|user| index.locate(user)).collect();
@@ -375,17 +374,8 @@ impl MemtableWriter {
         adopted: Option<Adopted<'_>>,
     ) -> Result<u64, String> {
         let mut count = 0;
-        let (ops, mut ahead) = (batch::Decoder::new(bytes)?, None);
-        if ops.left() > 3 && self.memtable.hash_index.get().is_some() {
-            ahead = Some(ops.clone());
-        }
-        for op in ops {
+        for op in batch::Decoder::new(bytes)? {
             let op = op?;
-            if let Some(ahead) =
-                ahead.as_mut().filter(|_| (count as usize).is_multiple_of(PREFETCH_BATCH))
-            {
-                self.prefetch_next(ahead);
-            }
             let trailer = Trailer::new(first.plus(count), op.kind());
             match op.kind() {
                 ValueKind::DeleteRange => self.insert_entry(op.key(), trailer, op.value()),
@@ -394,21 +384,6 @@ impl MemtableWriter {
             count += 1;
         }
         Ok(count)
-    }
-
-    /// Prefetches the hash buckets and tree nodes that the next operations will use.
-    fn prefetch_next(&self, ops: &mut batch::Decoder<'_>) {
-        let (mut keys, mut count) = ([&[][..]; PREFETCH_BATCH], 0);
-        for (key, op) in keys.iter_mut().zip(ops.map_while(Result::ok)) {
-            (*key, count) = (op.key(), count + 1);
-        }
-        if let Some(index) = self.memtable.hash_index.get() {
-            keys[..count].iter().for_each(|key| _ = index.locate(key));
-        }
-        // Ascending keys are usually neighbours in the tree, so they need no prefetch.
-        if !keys[..count].is_sorted() {
-            self.memtable.tree.prefetch(&keys[..count]);
-        }
     }
 
     /// Returns the memtable that this writer inserts into.

@@ -24,7 +24,8 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
 
 use super::arena::{Arena, Bump, LINE_SIZE};
-use super::entry::{MemEntry, SearchKey, prefetch};
+use super::entry::{MemEntry, SearchKey};
+use crate::runtime::cpu_cache::prefetch;
 
 /// Maximum number of entries in a leaf or separators in an inner node. Fifteen four-bit slot
 /// indexes and a four-bit count fill one 64-bit word.
@@ -85,9 +86,9 @@ pub(super) struct InnerNode {
 }
 
 /// A leaf takes four cache lines.
-pub(super) const LEAF_SIZE: usize = size_of::<NodeKeys>();
+const LEAF_SIZE: usize = size_of::<NodeKeys>();
 /// An inner node takes eight cache lines.
-pub(super) const INNER_SIZE: usize = size_of::<InnerNode>();
+const INNER_SIZE: usize = size_of::<InnerNode>();
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(LEAF_SIZE == 4 * LINE_SIZE && INNER_SIZE == 8 * LINE_SIZE);
 
@@ -170,7 +171,7 @@ impl<'t> Node<'t> {
     }
 
     /// Prefetches these cache lines of the node.
-    pub(super) fn prefetch(self, lines: Range<usize>) {
+    fn prefetch(self, lines: Range<usize>) {
         let start = self.as_ptr().cast::<u8>();
         for line in lines {
             prefetch(start.wrapping_add(line * LINE_SIZE));
@@ -240,17 +241,6 @@ impl NodeKeys {
             }
         }
         NodePosition { index, head_matches: same > 0 }
-    }
-
-    /// Prefetches the entries that a search for the target will read.
-    pub(super) fn prefetch_entries(&self, target: SearchKey<'_>) {
-        let head = target.head(self.skip());
-        for (other, entry) in self.heads.iter().zip(&self.entries).take(self.permutation().count())
-        {
-            if other.load(Relaxed) == head {
-                prefetch(entry.load(Relaxed));
-            }
-        }
     }
 
     /// Like [`NodeKeys::find`], but the target need not start with the common prefix.

@@ -20,15 +20,10 @@ use std::cmp::Ordering::Less;
 use std::sync::atomic::AtomicPtr;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-use super::arena::{Adopted, Arena, Bump, LINE_SIZE};
+use super::arena::{Adopted, Arena, Bump};
 use super::entry::{MemEntry, SearchKey};
-use super::node::{INNER_SIZE, InnerNode, LEAF_SIZE, Node, NodeKeys, Permutation, SLOT_COUNT};
-use crate::format::key::Trailer;
+use super::node::{InnerNode, Node, NodeKeys, Permutation, SLOT_COUNT};
 use crate::format::key::common_size;
-use crate::types::SeqNo;
-
-/// The number of searches whose prefetches are interleaved.
-pub(super) const PREFETCH_BATCH: usize = 16;
 
 /// The tree as readers see it.
 pub(super) struct BPlusTree {
@@ -134,33 +129,6 @@ impl BPlusTree {
             index: found.index,
             head_matches: found.head_matches,
             upper,
-        }
-    }
-
-    /// Prefetches the nodes on the paths to up to [`PREFETCH_BATCH`] user keys. The searches
-    /// descend together, one level at a time, so that their cache misses overlap.
-    pub(super) fn prefetch(&self, user_keys: &[&[u8]]) {
-        let target = |user| SearchKey { user, trailer: Trailer::seek(SeqNo::MAX) };
-        let mut nodes = [self.root(); PREFETCH_BATCH];
-        let mut at_root = true;
-        // All leaves are at the same depth, so checking the first search is enough.
-        while nodes[0].as_inner().is_some() {
-            for node in &nodes[..user_keys.len()] {
-                node.prefetch(LEAF_SIZE / LINE_SIZE..INNER_SIZE / LINE_SIZE);
-            }
-            for (node, user) in nodes.iter_mut().zip(user_keys) {
-                let Some(inner) = node.as_inner() else { continue };
-                let permutation = inner.keys().permutation();
-                let found = match at_root {
-                    true => inner.keys().find_any(permutation, target(user)),
-                    false => inner.keys().find(permutation, target(user)),
-                };
-                *node = inner.child(permutation, found.index);
-            }
-            at_root = false;
-        }
-        for (leaf, user) in nodes.iter().zip(user_keys) {
-            leaf.keys().prefetch_entries(target(user));
         }
     }
 }

@@ -21,7 +21,8 @@ pub(crate) struct PinnedValue {
     kind: ValueKind,
 }
 
-enum ValueLocation {
+/// The place where a get found a version of its key.
+pub(super) enum ValueLocation {
     Memtable(MemValue),
     Block(BlockEntry),
 }
@@ -192,6 +193,18 @@ pub(crate) fn get(
     let found = find(superversion, key, seqno, observer);
     observer.end(superversion, key, seqno);
     let Some((trailer, location)) = found? else { return Ok(None) };
+    unless_deleted(superversion, key, seqno, (trailer, location))
+}
+
+/// Returns the value of the newest version of `key` that is visible at `seqno`, unless that version
+/// is a tombstone or a range tombstone deletes it.
+#[inline]
+pub(super) fn unless_deleted(
+    superversion: &SuperVersion,
+    key: &[u8],
+    seqno: SeqNo,
+    (trailer, location): (Trailer, ValueLocation),
+) -> Result<Option<PinnedValue>> {
     let kind = known_kind(trailer)?;
     let is_value = !kind.is_tombstone() && !superversion.deletes(key, trailer, seqno);
     Ok(is_value.then_some(PinnedValue { location, kind }))
@@ -205,12 +218,8 @@ fn find(
     seqno: SeqNo,
     observer: &mut impl ReadObserver,
 ) -> Result<Option<(Trailer, ValueLocation)>> {
-    for (memtable, seqno) in superversion.memtables_at(seqno) {
-        let found = memtable.get(key, seqno);
-        observer.memtable(found.as_ref());
-        if let Some((trailer, value)) = found {
-            return Ok(Some((trailer, ValueLocation::Memtable(value))));
-        }
+    if let Some(found) = find_in_memtables(superversion, key, seqno, observer) {
+        return Ok(Some(found));
     }
     let mut hash = None;
     for file in superversion.version.candidates(key) {
@@ -227,6 +236,24 @@ fn find(
         }
     }
     Ok(None)
+}
+
+/// Like `find`, but searches only the memtables.
+#[inline(always)]
+pub(super) fn find_in_memtables(
+    superversion: &SuperVersion,
+    key: &[u8],
+    seqno: SeqNo,
+    observer: &mut impl ReadObserver,
+) -> Option<(Trailer, ValueLocation)> {
+    for (memtable, seqno) in superversion.memtables_at(seqno) {
+        let found = memtable.get(key, seqno);
+        observer.memtable(found.as_ref());
+        if let Some((trailer, value)) = found {
+            return Some((trailer, ValueLocation::Memtable(value)));
+        }
+    }
+    None
 }
 
 pub(crate) fn check_key(key: &[u8]) -> Result<()> {

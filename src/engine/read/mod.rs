@@ -8,6 +8,7 @@ pub(super) mod iter;
 mod merge;
 pub(super) mod reader;
 pub(super) mod snapshot;
+pub(super) mod staged;
 mod streak;
 pub(super) mod trace;
 pub(super) mod transaction_scope;

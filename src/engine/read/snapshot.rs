@@ -11,6 +11,7 @@ use super::cursor::Cursor;
 use super::get::PinnedValue;
 use super::iter::Iter;
 use super::reader::{ReadPin, StoreReader};
+use super::staged::{STAGED_KEYS, StagedValues};
 use super::transaction_scope::TransactionStart;
 use super::value::Value;
 use crate::engine::tree::superversion::SuperVersion;
@@ -203,30 +204,72 @@ impl Snapshot {
         &self,
         keys: impl IntoIterator<Item = K>,
     ) -> Result<Vec<Option<Value>>> {
+        let (mut keys, mut group) = (keys.into_iter().fuse(), Vec::new());
         let (mut values, mut pending) = (Vec::new(), VecDeque::new());
-        for key in keys {
-            match table::from_memory(|| self.find(&self.reader.stored(&key)?)) {
-                // The SSTable is not open yet, so no block read can be started. Do a blocking get
-                // instead.
-                (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
-                    values.push(self.get(key)?);
-                }
-                (Err(Error::NotInMemory), _) => {
-                    pending.push_back((values.len(), key));
-                    values.push(None);
-                }
-                (found, _) => values.push(found?.map(PinnedValue::into_value)),
+        loop {
+            group.extend(keys.by_ref().take(STAGED_KEYS));
+            if group.is_empty() {
+                break;
             }
-            if pending.len() > READS_AHEAD
-                && let Some((index, key)) = pending.pop_front()
-            {
-                values[index] = self.get(key)?;
+            let staged = self.get_staged(&group)?;
+            for (key, staged) in group.drain(..).zip(staged) {
+                match staged {
+                    Some(value) => values.push(value),
+                    None => self.start_get(key, &mut values, &mut pending)?,
+                }
             }
         }
         for (index, key) in pending {
             values[index] = self.get(key)?;
         }
         Ok(values)
+    }
+
+    /// Returns the result of a get for those of `keys` that the staged lookup can answer.
+    fn get_staged(&self, keys: &[impl Key]) -> Result<StagedValues> {
+        if keys.len() < 2 {
+            return Ok(StagedValues::default());
+        }
+        let mut stored: [_; STAGED_KEYS] = Default::default();
+        for (stored, key) in stored.iter_mut().zip(keys) {
+            *stored = self.reader.stored(key)?;
+        }
+        Ok(self.get_staged_stored(&stored.each_ref().map(|key| &**key)[..keys.len()]))
+    }
+
+    /// Like [`Snapshot::get_staged`], for keys in their stored form.
+    pub(crate) fn get_staged_stored(&self, keys: &[&[u8]]) -> StagedValues {
+        let latest = self.reader.superversion.load();
+        let superversion = self.superversion.as_deref().unwrap_or(&latest);
+        self.reader.get_staged(superversion, keys, self.at)
+    }
+
+    /// Appends the value of `key` to `values`. If the get needs the disk, starts the read, appends a
+    /// placeholder, and adds the key and the placeholder's index to `pending`.
+    fn start_get<K: Key>(
+        &self,
+        key: K,
+        values: &mut Vec<Option<Value>>,
+        pending: &mut VecDeque<(usize, K)>,
+    ) -> Result<()> {
+        match table::from_memory(|| self.find(&self.reader.stored(&key)?)) {
+            // The SSTable is not open yet, so no block read can be started. Do a blocking get
+            // instead.
+            (_, missing) if missing.iter().any(|it| it.part == TablePart::Root) => {
+                values.push(self.get(key)?);
+            }
+            (Err(Error::NotInMemory), _) => {
+                pending.push_back((values.len(), key));
+                values.push(None);
+            }
+            (found, _) => values.push(found?.map(PinnedValue::into_value)),
+        }
+        if pending.len() > READS_AHEAD
+            && let Some((index, key)) = pending.pop_front()
+        {
+            values[index] = self.get(key)?;
+        }
+        Ok(())
     }
 
     /// Every pair of the default keyspace, in key order.

@@ -43,14 +43,21 @@ impl<T> OnDemand<T> {
         open: impl FnOnce() -> Result<T>,
         register: impl FnOnce(),
     ) -> Result<Guard<Option<Arc<T>>>> {
-        let opened = self.opened.load();
+        let opened = self.get_if_open();
         if opened.is_none() {
             return self.open(open, register).map(|opened| Guard::from_inner(Some(opened)));
         }
-        if !self.used.load(Ordering::Relaxed) {
+        Ok(opened)
+    }
+
+    /// Like [`OnDemand::get`], but the guard is empty if the resource is closed.
+    #[inline]
+    pub(crate) fn get_if_open(&self) -> Guard<Option<Arc<T>>> {
+        let opened = self.opened.load();
+        if opened.is_some() && !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
         }
-        Ok(opened)
+        opened
     }
 
     #[cold]

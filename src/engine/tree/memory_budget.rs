@@ -6,7 +6,7 @@
 //!   that, the least recently read SSTables are closed.
 //! - If too many files are open, the least recently read files are closed.
 //! - The block cache gets the memory that memtables and open SSTables leave, but at least a
-//!   sixteenth of the budget.
+//!   sixteenth of the budget. It may also borrow the reserved memory that the memtables do not use.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,9 @@ use crate::engine::options::Options;
 use crate::engine::stats::{MemoryStats, ReadStats};
 use crate::runtime::limits;
 use crate::table::{BlockCache, TableCounter, TableStats};
+
+/// The memory that is not lent to the block cache follows the active memtable in this many steps.
+const LOAN_STEPS: u64 = 8;
 
 /// Divides the memory of a store between memtables, open SSTables and the block cache.
 #[derive(Debug)]
@@ -31,6 +34,9 @@ pub(crate) struct MemoryBudget {
     pub(crate) cache: Arc<BlockCache>,
     pub(crate) stats: Arc<TableStats>,
     memtable_bytes: AtomicU64,
+    /// The size up to which the active memtable can grow without the memory that is offered to the
+    /// block cache.
+    unlent_bytes: AtomicU64,
     /// Memory used by the range tombstones of SSTables.
     range_bytes: AtomicU64,
     /// Memory that the allocator wastes on large values. It stays reserved once they have occurred.
@@ -55,6 +61,7 @@ impl MemoryBudget {
             cache: Arc::new(BlockCache::new(0)),
             stats: Arc::default(),
             memtable_bytes: AtomicU64::new(0),
+            unlent_bytes: AtomicU64::new(u64::MAX),
             range_bytes: AtomicU64::new(0),
             overhead_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
@@ -73,16 +80,42 @@ impl MemoryBudget {
     pub(crate) fn reserve_for_memtables(&self, superversion: &SuperVersion, incoming: u64) {
         let waiting =
             superversion.immutables.iter().map(|waiting| waiting.memtable.allocated_bytes());
-        let active = (superversion.memtable.allocated_bytes() + incoming).max(self.memtable_size);
-        let bytes = waiting.fold(active, u64::saturating_add);
+        let active = superversion.memtable.allocated_bytes() + incoming;
+        let bytes = waiting.fold(active.max(self.memtable_size), u64::saturating_add);
         let usual = self.memtable_size.saturating_mul(2).min(self.memory_size / 2);
         self.memtable_bytes.store(bytes.max(usual), Ordering::Relaxed);
+        let may_lend = superversion.immutables.is_empty();
+        self.lend_unused(if may_lend { bytes.max(usual).min(self.memory_size) } else { 0 }, active);
         if superversion.immutables.iter().any(|waiting| waiting.memtable.has_large_values()) {
             self.overhead_bytes.store(self.memory_size / 8, Ordering::Relaxed);
         }
         let range_bytes = superversion.version.ranges_size.load(Ordering::Relaxed);
         self.range_bytes.store(range_bytes, Ordering::Relaxed);
         self.resize_block_cache();
+    }
+
+    /// Offers the block cache the part of `reserved` that an active memtable of `active` bytes will
+    /// not need soon.
+    fn lend_unused(&self, reserved: u64, active: u64) {
+        let step = (self.memtable_size / LOAN_STEPS).max(1);
+        let unlent = (active + step / 2).next_multiple_of(step);
+        let loan = reserved.saturating_sub(unlent);
+        self.unlent_bytes.store(if loan > 0 { unlent } else { u64::MAX }, Ordering::Relaxed);
+        self.cache.offer_loan(loan);
+    }
+
+    /// Whether an active memtable of this size needs memory that is offered to the block cache. The
+    /// caller must then call [`MemoryBudget::reserve_for_memtables`].
+    #[inline]
+    pub(crate) fn needs_lent_memory(&self, memtable_bytes: u64) -> bool {
+        memtable_bytes > self.unlent_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The size up to which the block cache may be filled with blocks that nobody has read. It
+    /// leaves room for one more memtable, and for the blocks that readers ask for.
+    pub(crate) fn warm_up_limit(&self) -> u64 {
+        let left = self.unreserved().saturating_sub(self.cache.held());
+        left.saturating_sub(self.memtable_size).min(self.cache.capacity()) / 8 * 7
     }
 
     /// Whether one more memtable fits without evicting blocks from the cache. Evicting them would not

@@ -310,6 +310,12 @@ impl TableFile {
         self.table.get(|| self.open(), || self.disk.table_cache.budget.register_table(self))
     }
 
+    /// Like [`TableFile::table_guard`], but the guard is empty if the SSTable is closed.
+    #[inline]
+    pub(crate) fn table_if_open(&self) -> TableGuard {
+        self.table.get_if_open()
+    }
+
     /// Opens the SSTable for reading.
     fn open(&self) -> Result<Table> {
         table::may_read(self.meta.id, TablePart::Root)?;

@@ -138,6 +138,10 @@ impl StoreWriter {
             let expected = write_state.wal.size_bytes() / 8 * 9;
             self.rotate(&mut write_state, expected)?;
         }
+        let memtable_bytes = write_state.memtable.memtable().allocated_bytes();
+        if self.tables.budget.needs_lent_memory(memtable_bytes + size) {
+            self.reserve_for_write(size);
+        }
         let transaction = group.iter().position(|request| request.evaluate.is_some());
         if transaction.is_some() {
             let superversion = self.superversion.load_full();

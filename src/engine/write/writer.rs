@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::background::range_delete_flush::RangeDeleteCheck;
+use super::background::warm_up::WarmUpQueue;
 use super::manifest::{Manifest, contradiction};
 use super::notifier::WriteNotifier;
 use super::queue::CommitQueue;
@@ -47,6 +48,7 @@ pub(crate) struct StoreWriter {
     pub(super) failed_flushes: AtomicU32,
     /// Whether the last flush found the WAL busy, and could not write its sync mark.
     pub(super) has_pending_mark: AtomicBool,
+    pub(crate) warm_up: WarmUpQueue,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
     pub(crate) old_logs: RetainedWals,
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
@@ -159,6 +161,7 @@ impl StoreWriter {
             background_error: Mutex::new(None),
             failed_flushes: AtomicU32::new(0),
             has_pending_mark: AtomicBool::new(false),
+            warm_up: WarmUpQueue::default(),
             flusher: OnceLock::new(),
             old_logs: RetainedWals::new(
                 options.old_logs_size.unwrap_or(options.default_old_logs_size),

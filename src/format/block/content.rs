@@ -13,7 +13,7 @@ use crate::format::key::{self, InternalKey, KEY_SIZE_MAX, Trailer};
 #[derive(Debug)]
 pub struct Block {
     // Kept small, so that a cached block takes one cache line besides its content.
-    content: Box<[u8]>,
+    content: Vec<u8>,
     count: u32,
     /// The offset of the key suffixes in `content`. The offsets of the regions before the suffixes
     /// are not stored; they are computed from the entry count.
@@ -30,6 +30,12 @@ impl Block {
     /// # Errors
     /// A region does not fit, the end offsets descend, or there are trailing bytes.
     pub fn new(content: Vec<u8>) -> Result<Block, String> {
+        Block::with_spare_capacity(content).map(Block::shrunk)
+    }
+
+    /// Like [`Block::new`], but keeps the unused capacity of `content`, so that the buffer can be
+    /// reused for a larger block.
+    pub(crate) fn with_spare_capacity(content: Vec<u8>) -> Result<Block, String> {
         let mut header = ByteReader::new(&content);
         let fields = (|| Some((header.u32()?, header.u8()?, header.u8()?, header.u16()?)))();
         let Some((count, flags, reserved, prefix_size)) = fields else {
@@ -54,7 +60,6 @@ impl Block {
         }
         // `fixed` is at most the content size, which is limited, so no sum below overflows.
         let suffixes = fixed as u32;
-        let content = content.into_boxed_slice();
         let mut block = Block { content, count, suffixes, values: suffixes, prefix_size, wide };
         let (key_ends, value_ends) = (block.key_ends(), block.value_ends());
         let key_size_max = KEY_SIZE_MAX.saturating_sub(prefix_size.into());
@@ -138,7 +143,18 @@ impl Block {
     /// Returns the content's memory, for reuse.
     #[must_use]
     pub fn into_content(self) -> Vec<u8> {
-        self.content.into_vec()
+        self.content
+    }
+
+    /// Frees the unused capacity of the block's buffer.
+    pub(crate) fn shrunk(mut self) -> Block {
+        self.content.shrink_to_fit();
+        self
+    }
+
+    /// Takes the buffer out of a block that is about to be dropped.
+    pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.content)
     }
 
     /// Whether the block is a single entry with a huge value.
@@ -256,6 +272,12 @@ impl Block {
         let keys = &self.content[self.key_ends()..self.values as usize];
         let lines = keys.iter().step_by(LINE).take(16);
         std::hint::black_box(lines.fold(0, |sum: u8, byte| sum | byte));
+    }
+
+    /// Returns the part of the content that a search reads: everything before the values.
+    #[inline]
+    pub(crate) fn searched_bytes(&self) -> &[u8] {
+        &self.content[..self.values as usize]
     }
 
     /// Returns the index of the first entry whose key is not less than the given key, or the entry

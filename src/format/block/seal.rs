@@ -393,7 +393,9 @@ impl Verified<'_> {
     ) -> Result<(), String> {
         let kind = self.kind;
         // Resize without clearing first: the old bytes are overwritten, so they need not be zeroed.
-        content.resize(self.content_size as usize, 0);
+        let size = self.content_size as usize;
+        content.reserve_exact(size.saturating_sub(content.len()));
+        content.resize(size, 0);
         match self.decompress(dictionary, content) {
             Ok(size) if size != content.len() => {
                 Err(format!("{kind} block: {size} bytes decompressed, expected {}", content.len()))

@@ -56,6 +56,10 @@ impl Default for Thresholds {
 /// A size threshold so large that no history reaches it.
 pub(crate) const LARGE: u64 = 1 << 20;
 
+/// A memtable of this size gets a memory budget that is hardly larger. The block cache then fills
+/// up, and borrows the memory that the memtable does not use.
+const LENDING_MEMTABLE_SIZE: u64 = 24 << 10;
+
 impl Thresholds {
     /// Draws a random strategy other than FIFO, one size from each list, and whether to compress.
     pub(crate) fn random(
@@ -82,7 +86,11 @@ impl Thresholds {
     /// Options with these thresholds.
     #[must_use]
     pub fn options(&self) -> Options {
-        Options::new()
+        let options = match self.memtable_size {
+            LENDING_MEMTABLE_SIZE => Options::new().memory_size(LENDING_MEMTABLE_SIZE + 4096),
+            _ => Options::new().cache_size(4096),
+        };
+        options
             .strategy(match self.strategy {
                 0 => Strategy::Hybrid,
                 1 => Strategy::Leveled,
@@ -94,7 +102,6 @@ impl Thresholds {
             .manifest_size(self.manifest_size)
             .log_size(self.log_size)
             .clock(Clock::Written)
-            .cache_size(4096)
             .compression(if self.compressed { Compression::Lz4 } else { Compression::None })
     }
 
@@ -366,6 +373,9 @@ impl TestCase {
         };
         if kind == 2 {
             shape.strategy = 3;
+        }
+        if kind == 1 && seed.is_multiple_of(2) {
+            shape.memtable_size = LENDING_MEMTABLE_SIZE;
         }
         let length = 30 + rng.below(60);
         let step = |_| match kind {

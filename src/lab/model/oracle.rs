@@ -339,7 +339,7 @@ impl Oracle {
     }
 
     /// Checks that a snapshot holds exactly the first `batches` batches, by forward scan, reverse
-    /// scan and gets. Returns the content.
+    /// scan, gets and one `multi_get`. Returns the content.
     ///
     /// # Errors
     /// The first difference.
@@ -351,9 +351,21 @@ impl Oracle {
             let expected = format_args!("no value under {}", key.escape_ascii());
             ensure(value.is_none(), expected, "a value that a get returns but a scan does not")?;
         }
+        // The keys of consecutive writes differ in their state: live, overwritten, deleted or expired.
+        let skipped = self.hash() as usize % self.keys().count().max(1);
+        let keys: Vec<_> = self.keys().skip(skipped).take(MULTI_GET_KEYS).collect();
+        let values =
+            snapshot.multi_get(keys.iter().map(|key| StoredKey::from_stored(key.as_slice())));
+        let values = expect_ok("a `multi_get`", values)?;
+        let due_values = keys.iter().map(|key| due.get(*key).map(Vec::as_slice));
+        let is_same = values.iter().map(Option::as_deref).eq(due_values);
+        ensure(is_same, "the same values from `multi_get` as from gets", "different values")?;
         Ok(due)
     }
 }
+
+/// The number of keys in the `multi_get` of each check. It is more than one stage holds.
+const MULTI_GET_KEYS: usize = 24;
 
 fn get_stored(snapshot: &Snapshot, key: &[u8]) -> crate::Result<Option<Value>> {
     snapshot.get(StoredKey::from_stored(key))

@@ -3,6 +3,7 @@
 use super::expiry::{ExpiryOption, MS, S, TimeUnit};
 use super::ranges::check_reply_size;
 use super::*;
+use crate::server::prefetch::prefetch_more;
 
 const STRING: Family = Family { group: "string", flags: 0, keys: ONE_KEY };
 
@@ -51,6 +52,9 @@ fn get_many(call: &mut CommandContext<'_, '_>) -> Result<(), RequestError> {
             call.args.get(index + crate::Db::READS_AHEAD).filter(|_| call.data.may_block)
         {
             call.data.prefetch(call.session.database, later);
+        }
+        if index > 1 && (index - 1).is_multiple_of(crate::Db::STAGED_KEYS) {
+            prefetch_more(call.data, call.session.database, call.args.from(index));
         }
         let found = call.lookup(index)?.filter(is_string);
         check_reply_size(call.reply.size() - begin)?;

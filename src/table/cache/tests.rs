@@ -205,3 +205,19 @@ fn a_miss_costs_the_same_however_many_threads_have_read() {
     check(&cache, &[&table]);
     assert!(beside_others < 4 * alone, "{alone:?} alone, {beside_others:?} beside 400 threads");
 }
+
+/// An open iterator can cache a block of an obsolete SSTable again, after a compaction has removed
+/// it. The slot then has two queue entries.
+#[test]
+fn a_slot_that_is_filled_again_after_a_removal_is_counted_once() {
+    let cache = cache_of(20);
+    let table = TableBlocks::new(Arc::clone(&cache), 200);
+    read_all(&table, 0..10);
+    table.clear();
+    read_all(&table, 0..10);
+    read_all(&table, 0..10);
+    for position in 10..200 {
+        read(&table, position);
+        check(&cache, &[&table]);
+    }
+}

@@ -32,6 +32,7 @@ impl Table {
         leaf: &Leaf,
         position: usize,
     ) -> Result<Arc<CachedBlock>> {
+        self.cache.as_ref().inspect(|cache| cache.count_missed_get());
         if self.cache_declines()
             && let (Ok(block), _) = from_memory(|| self.read_data_block(leaf, position))
         {
@@ -72,7 +73,7 @@ impl Table {
         fill_cache: bool,
         block: Block,
     ) -> Arc<CachedBlock> {
-        let block = Arc::new(CachedBlock::new(block));
+        let block = Arc::new(CachedBlock::new(if fill_cache { block.shrunk() } else { block }));
         if (1..block.weight()).contains(&self.cache_capacity()) {
             self.oversized.lock().insert(position, block.weight());
         }

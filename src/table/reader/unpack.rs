@@ -5,34 +5,49 @@ use super::Table;
 use crate::error::{Error, Result};
 use crate::format::block::zstd::{CARRIER_OFFSET_MAX, Dictionary};
 use crate::format::block::{Block, BlockKind, Codec, unseal, verify, verify_kind};
+use crate::table::buffers::{BUFFER_SIZE_MAX, SpareBuffer};
 use crate::table::leaf::Leaf;
 use crate::table::nonblocking::may_hold;
 use crate::table::parts::{read_bytes, read_into};
 use crate::table::stats::HeldPart;
-
-/// A compressed block of the default size fits into this many bytes, and is read without allocating.
-const STACK_BUFFER_SIZE: usize = 3600;
 
 impl Table {
     /// Reads the data block at `position` from the file.
     pub(in crate::table) fn read_data_block(&self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
         may_hold(handle.size.into())?;
-        let mut content = Vec::new();
-        if let Some(sealed) = [0; STACK_BUFFER_SIZE].get_mut(..handle.size as usize) {
-            read_into(self.file(), BlockKind::Data, handle, sealed)?;
-            self.unpack(sealed, handle.offset, &mut content)?;
-            return self.validate_data_block(leaf, position, content);
+        let size = handle.size as usize;
+        if size <= BUFFER_SIZE_MAX {
+            let mut buffer = SpareBuffer::Sealed.take();
+            if buffer.len() < size {
+                buffer = vec![0; size.next_power_of_two()];
+            }
+            let sealed = &mut buffer[..size];
+            let block = read_into(self.file(), BlockKind::Data, handle, sealed)
+                .and_then(|()| self.decode_data_block(leaf, position, sealed));
+            SpareBuffer::Sealed.keep(buffer);
+            return block;
         }
         let sealed = read_bytes(self.file(), BlockKind::Data, handle)?;
-        if Codec::stated_in(&sealed) == Some(Codec::None) {
-            // An uncompressed block keeps the buffer that it was read into.
-            content = unseal(BlockKind::Data, sealed, self.meta.id, handle.offset)
-                .map_err(|reason| Error::corruption(self.path(), handle.offset, reason))?;
-            self.count_read(1, handle.size.into());
-        } else {
-            self.unpack(&sealed, handle.offset, &mut content)?;
+        if Codec::stated_in(&sealed) != Some(Codec::None) {
+            return self.decode_data_block(leaf, position, &sealed);
         }
+        // A large uncompressed block keeps the buffer that it was read into.
+        let content = unseal(BlockKind::Data, sealed, self.meta.id, handle.offset)
+            .map_err(|reason| Error::corruption(self.path(), handle.offset, reason))?;
+        self.count_read(1, handle.size.into());
+        self.validate_data_block(leaf, position, content)
+    }
+
+    /// Verifies and decompresses `sealed`, the stored bytes of the data block at `position`.
+    pub(in crate::table) fn decode_data_block(
+        &self,
+        leaf: &Leaf,
+        position: usize,
+        sealed: &[u8],
+    ) -> Result<Block> {
+        let mut content = SpareBuffer::Content.take();
+        self.unpack(sealed, leaf.handle(position).offset, &mut content)?;
         self.validate_data_block(leaf, position, content)
     }
 

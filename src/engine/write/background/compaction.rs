@@ -47,7 +47,13 @@ impl StoreWriter {
         if self.check_may_wait().is_err() || self.poison.is_set() || self.compactions.is_closing() {
             return Step::Idle;
         }
-        let (next, version) = match self.next_job() {
+        let next = self.next_job();
+        if !matches!(next, Ok((Pick::Job(_), _)))
+            && let Some(step) = self.warm_up_step()
+        {
+            return step;
+        }
+        let (next, version) = match next {
             Ok(next) => next,
             Err(none) => return none,
         };
@@ -238,7 +244,7 @@ impl StoreWriter {
             }
             (None, _) => Vec::new(),
         };
-        let tables = added.iter().map(|table| table.number).collect();
+        let tables: Vec<_> = added.iter().map(|table| table.number).collect();
         let edit = Edit {
             reason: if job.action == Action::Move { Reason::Move } else { Reason::Compaction },
             job: id,
@@ -255,6 +261,10 @@ impl StoreWriter {
         self.install(edit, count, None)?;
         if job.action != Action::Move {
             self.tables.retire(&inputs);
+        }
+        if job.action == Action::Merge {
+            self.replace_cached_blocks(&inputs, &tables);
+            self.queue_warm_up(&tables);
         }
         self.counters.compacted(job.action, inputs.len() as u64, merged.as_ref());
         let us = self.files.runtime.monotonic_us().saturating_sub(started);

@@ -124,6 +124,7 @@ impl StoreWriter {
             table: counted.as_ref().map(|table| (table.number, table.size)),
             us: self.files.runtime.monotonic_us().saturating_sub(started),
         });
+        counted.inspect(|table| self.queue_warm_up(&[table.number]));
         self.after_flush(immutable)
     }
 
@@ -247,9 +248,15 @@ impl StoreWriter {
             let taken: u64 = superversion.memtables().map(|memtable| memtable.size_bytes()).sum();
             superversion.immutables.is_empty() || taken + size as u64 <= budget
         })?;
-        let _tree = self.tree.lock();
-        self.tables.budget.reserve_for_memtables(&self.superversion.load(), size as u64);
+        self.reserve_for_write(size as u64);
         Ok(())
+    }
+
+    /// Takes the memory for a write of `size` bytes from the block cache, if that is necessary.
+    #[cold]
+    pub(crate) fn reserve_for_write(&self, size: u64) {
+        let _tree = self.tree.lock();
+        self.tables.budget.reserve_for_memtables(&self.superversion.load(), size);
     }
 
     fn stall_until(&self, has_room: impl Fn() -> bool) -> Result<()> {

@@ -6,3 +6,4 @@ pub(super) mod flush;
 mod garbage_scan;
 mod own_records;
 pub(super) mod range_delete_flush;
+pub(super) mod warm_up;

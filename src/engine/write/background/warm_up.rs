@@ -1,0 +1,120 @@
+//! Keeps the block cache warm when flushes and compactions move data into new SSTables.
+//!
+//! - A compaction replaces the cached blocks of its inputs, if readers have asked for them.
+//! - While no compaction is due, the compaction worker loads new SSTables into the free part of the
+//!   cache. It does so only for a handle that serves reads, so a bulk load does not pay for it.
+//!
+//! Neither step evicts a block. Both ignore errors, which the next read of that block reports.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::engine::tree::table_cache::TableFile;
+use crate::engine::write::writer::StoreWriter;
+use crate::runtime::{Step, heap};
+use crate::table::TableCounter;
+use crate::types::FileNumber;
+
+/// The number of blocks that one step of the worker loads. A due compaction waits for one step.
+const STEP_BLOCKS: usize = 256;
+
+/// A handle serves reads once it has read this many data blocks from the cache or into it.
+const READS_MIN: u64 = 256;
+
+/// A handle that only expects reads loads no SSTable with fewer bytes of data than this. Readers
+/// load such an SSTable within a millisecond or two.
+const TABLE_SIZE_MIN: u64 = 1 << 20;
+
+/// Free pages go back to the system when a compaction has removed this many bytes from the cache.
+/// They may belong to an arena of the allocator that the next reader does not use.
+const RELEASE_SIZE_MIN: u64 = 8 << 20;
+
+/// The new SSTables that wait to be loaded.
+#[derive(Debug, Default)]
+pub(crate) struct WarmUpQueue {
+    /// Each SSTable with the position of its next block. The newest SSTable is first.
+    tables: Mutex<VecDeque<(Weak<TableFile>, usize)>>,
+    /// Whether the handle belongs to a server, which expects reads before it has seen any.
+    pub(crate) expects_reads: AtomicBool,
+}
+
+impl StoreWriter {
+    /// Returns the live SSTables with these numbers.
+    fn live_tables(&self, numbers: &[FileNumber]) -> Vec<Arc<TableFile>> {
+        let superversion = self.superversion.load();
+        let tables = superversion.version.tables();
+        tables.filter(|file| numbers.contains(&file.meta.number)).cloned().collect()
+    }
+
+    /// Returns how many data blocks readers have asked for.
+    fn block_reads(&self) -> u64 {
+        let stats = &self.tables.budget.stats;
+        stats.get(TableCounter::CacheHit) + stats.get(TableCounter::CacheMiss)
+    }
+
+    /// Queues new SSTables to be loaded into the cache, if this handle serves reads.
+    pub(super) fn queue_warm_up(&self, numbers: &[FileNumber]) {
+        let size_min = match self.warm_up.expects_reads.load(Ordering::Relaxed) {
+            _ if self.block_reads() >= READS_MIN => 0,
+            true => TABLE_SIZE_MIN,
+            false => return,
+        };
+        let files = self.live_tables(numbers);
+        let mut queue = self.warm_up.tables.lock();
+        queue.retain(|(file, _)| file.strong_count() > 0);
+        for file in files.iter().filter(|file| file.meta.raw_bytes >= size_min) {
+            queue.push_front((Arc::downgrade(file), 0));
+        }
+        drop(queue);
+        self.wake_compactor();
+    }
+
+    /// Loads some blocks of the newest queued SSTable. Returns `None` if the queue is empty.
+    pub(super) fn warm_up_step(&self) -> Option<Step> {
+        let (queued, first) = self.warm_up.tables.lock().pop_front()?;
+        let budget = &self.tables.budget;
+        let size_max = budget.warm_up_limit();
+        // Nothing tells which blocks will be read, so an SSTable is loaded only if all of it fits.
+        let fits = |file: &Arc<TableFile>| {
+            first > 0 || budget.cache.size().saturating_add(file.meta.raw_bytes) <= size_max
+        };
+        if let Some(table) = queued.upgrade().filter(fits).and_then(|file| file.table().ok()) {
+            let end = table.block_count().min(first + STEP_BLOCKS);
+            if table.warm_up(first..end, size_max).unwrap_or(false) && end < table.block_count() {
+                self.warm_up.tables.lock().push_front((queued, end));
+            }
+        }
+        Some(Step::Worked)
+    }
+
+    /// Replaces the cached blocks of a compaction's inputs with the blocks of its outputs that hold
+    /// the same keys.
+    pub(super) fn replace_cached_blocks(&self, inputs: &[Arc<TableFile>], outputs: &[FileNumber]) {
+        let cache = &self.tables.budget.cache;
+        let size_before = cache.size();
+        if size_before == 0 {
+            return;
+        }
+        let inputs: Vec<_> =
+            inputs.iter().filter_map(|file| file.table_if_open().as_ref().cloned()).collect();
+        let mut hot: Vec<_> = inputs.iter().flat_map(|table| table.hot_blocks()).collect();
+        hot.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        for file in self.live_tables(outputs) {
+            let start = hot.partition_point(|block| block.key < file.meta.smallest.user);
+            let end = hot.partition_point(|block| block.key <= file.meta.largest.user);
+            if start < end && !self.compactions.is_closing() {
+                let _ = file.table().and_then(|table| table.replace_cached(&hot[start..end]));
+            }
+        }
+        inputs.iter().for_each(|table| table.forget_blocks());
+        if size_before.saturating_sub(cache.size()) >= RELEASE_SIZE_MIN {
+            heap::release_free_pages();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
