@@ -22,6 +22,10 @@ use crate::table::{BlockCache, TableCounter, TableStats};
 /// The memory that is not lent to the block cache follows the active memtable in this many steps.
 const LOAN_STEPS: u64 = 8;
 
+/// The budget divided by this number is never lent. The buffers of compactions and the overhead of
+/// the allocator otherwise fit into the memory that the memtables leave unused.
+const UNLENT_DIVISOR: u64 = 8;
+
 /// Divides the memory of a store between memtables, open SSTables and the block cache.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
@@ -99,7 +103,7 @@ impl MemoryBudget {
     fn lend_unused(&self, reserved: u64, active: u64) {
         let step = (self.memtable_size / LOAN_STEPS).max(1);
         let unlent = (active + step / 2).next_multiple_of(step);
-        let loan = reserved.saturating_sub(unlent);
+        let loan = reserved.saturating_sub(unlent + self.memory_size / UNLENT_DIVISOR);
         self.unlent_bytes.store(if loan > 0 { unlent } else { u64::MAX }, Ordering::Relaxed);
         self.cache.offer_loan(loan);
     }

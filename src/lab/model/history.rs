@@ -374,7 +374,7 @@ impl TestCase {
         if kind == 2 {
             shape.strategy = 3;
         }
-        if kind == 1 && seed.is_multiple_of(2) {
+        if kind == 1 {
             shape.memtable_size = LENDING_MEMTABLE_SIZE;
         }
         let length = 30 + rng.below(60);
