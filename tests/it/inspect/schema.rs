@@ -108,15 +108,30 @@ fn collect_names(part: &Value, names: &mut BTreeSet<String>) {
     }
 }
 
-/// A name is a lower-case word in backquotes in `docs/json.md`. The section on input has no schema,
-/// and is left out.
+/// Returns the text of every description in a part of a schema. A field that is itself named
+/// `description` has an object as its definition, so it is searched like any other field.
+fn descriptions(part: &Value) -> Vec<&str> {
+    match part {
+        Value::Object(members) => {
+            let own = members.get("description").and_then(Value::as_str);
+            own.into_iter().chain(members.values().flat_map(descriptions)).collect()
+        }
+        Value::Array(items) => items.iter().flat_map(descriptions).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// A name is a lower-case word in backquotes, either in `docs/reference/json.md` or in a
+/// description in a schema.
 #[test]
-fn every_name_on_the_page_is_in_a_schema() {
+fn every_name_on_the_page_or_in_a_description_is_in_a_schema() {
+    let schemas: Vec<Value> = schemas().map(|(_, schema)| schema).collect();
     let mut known = BTreeSet::new();
-    schemas().for_each(|(_, schema)| collect_names(&schema, &mut known));
-    let sections = include_str!("../../../docs/json.md").split("\n## ");
-    let output = sections.filter(|section| !section.starts_with("Operations: input"));
-    let prose = output.flat_map(|section| section.split("```").step_by(2));
+    for schema in &schemas {
+        collect_names(schema, &mut known);
+    }
+    let page = include_str!("../../../docs/reference/json.md").split("```").step_by(2);
+    let prose = page.chain(schemas.iter().flat_map(descriptions));
     let is_name = |text: &&str| {
         text.starts_with(|c: char| c.is_ascii_lowercase())
             && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
@@ -125,5 +140,5 @@ fn every_name_on_the_page_is_in_a_schema() {
         prose.flat_map(|text| text.split('`').skip(1).step_by(2)).filter(is_name).collect();
     assert!(names.len() > 100, "{names:?}");
     let unknown: Vec<_> = names.iter().filter(|name| !known.contains(**name)).collect();
-    assert!(unknown.is_empty(), "in docs/json.md, but in no schema: {unknown:?}");
+    assert!(unknown.is_empty(), "named in the documentation, but in no schema: {unknown:?}");
 }
