@@ -5,7 +5,7 @@ usage: benches/cluster.py [--rounds N]
 
 All servers share this machine's disk and processors with the load, which goes to the leader. The load comes from redis-benchmark
 for BeachDB, and from h2load for etcd's gRPC interface. The script needs those programs, etcd, etcdctl and `cargo build --release`.
-It prints medians: the table of docs/benchmarks.md.
+It prints medians: the table of docs/reference/benchmarks.md.
 """
 
 import argparse

@@ -5,7 +5,7 @@ usage: benches/peers.py SETTING [--rounds N] [--dir DIR]
 
 The script builds benches/peers itself. It links against the RocksDB in $ROCKSDB_PREFIX. Without that variable, it
 installs RocksDB from conda-forge with micromamba. The settings with a memory limit need root.
-Prints the tables of docs/benchmarks.md: medians with least and most, and the median of the ratios within a round.
+Prints the tables of docs/reference/benchmarks.md: medians with least and most, and the median of the ratios within a round.
 """
 
 import argparse

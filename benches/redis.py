@@ -8,7 +8,7 @@ usage: benches/redis.py [--durability sync|none] [--rounds N] [--tests set,get] 
 
 The load comes from redis-benchmark; with --latency from `beach bench --server`: requests at fixed times.
 Needs redis-server and redis-benchmark, and `cargo build --release` before. With sync, Redis runs with `appendfsync always`;
-with none, without any persistence. Prints the table of docs/benchmarks.md: medians, and the geometric mean of the ratios.
+with none, without any persistence. Prints the table of docs/reference/benchmarks.md: medians, and the geometric mean of the ratios.
 """
 
 import argparse

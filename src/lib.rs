@@ -50,8 +50,8 @@
 //! | Make backups | [`Db::checkpoint`], [`backup`] |
 //!
 //! In the repository, `docs/library.md` is the guide, with an example of each feature.
-//! `docs/guarantees.md` lists the guarantees, and `docs/formats` describes the files on disk.
-//! Comments in the source that cite a numbered rule refer to the list in `docs/durability.md`.
+//! `docs/reference/guarantees.md` lists the guarantees, and `docs/formats` describes the files on disk.
+//! Comments in the source that cite a numbered rule refer to the list in `docs/internals/durability.md`.
 
 // The browser build compiles the code behind the writing commands, but never calls it.
 #![cfg_attr(target_family = "wasm", allow(dead_code, unused_imports))]

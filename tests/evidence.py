@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Runs the campaigns, keeps what each of them said, and writes docs/evidence.md from that.
+"""Runs the campaigns, keeps what each of them said, and writes docs/internals/evidence.md from that.
 
 usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the results
-       tests/evidence.py page              write the tables of docs/evidence.md
+       tests/evidence.py page              write the tables of docs/internals/evidence.md
        tests/evidence.py list              name what can be run
 
-`run` builds what it needs, replaces the record of each name in docs/evidence.json (date, commit, command,
+`run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
 failed, and the exit status is 1. All of them take over two hours on two cores; `fuzz` needs a
 nightly compiler and cargo-fuzz, `coverage` cargo-tarpaulin, `syscalls` strace.
@@ -24,8 +24,8 @@ import tempfile
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-RECORDS = os.path.join(ROOT, "docs", "evidence.json")
-PAGE = os.path.join(ROOT, "docs", "evidence.md")
+RECORDS = os.path.join(ROOT, "tests", "evidence.json")
+PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
 FEATURES = "failpoints,mutants"
 FUZZ_DIR = ["--fuzz-dir", "fuzz/.package"]
 FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
@@ -155,7 +155,7 @@ def coverage(_):
     return status, {"summary": total, "rows": rows}
 
 
-# The modules that are the engine, in the sense of docs/architecture.md.
+# The modules that are the engine, in the sense of docs/internals/architecture.md.
 ENGINE = ("engine", "format", "record", "runtime", "table", "vfs")
 
 RUNS = {

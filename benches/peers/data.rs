@@ -3,8 +3,12 @@
 use std::fs;
 use std::io::Write;
 use std::ops::{Deref, Range};
+use std::process::Command;
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+
+/// The text comes from the manual of this commit, so that later edits do not change the benchmark.
+const TEXT_COMMIT: &str = "5c59f4d";
 
 /// The SplitMix64 generator.
 pub struct Rng(pub u64);
@@ -54,7 +58,7 @@ pub enum DataSet {
     Synthetic(usize),
     /// Keys of 50 bytes, and JSON orders of about 350 bytes.
     Orders,
-    /// The same keys, and passages of 350 bytes from the manual.
+    /// The same keys, and passages of 350 bytes from a fixed version of the manual.
     Text,
 }
 
@@ -111,11 +115,15 @@ impl Values {
 }
 
 fn passages(count: u64, rng: &mut Rng) -> Values {
-    let entries = fs::read_dir(format!("{REPOSITORY}/docs")).unwrap();
-    let mut pages: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-    pages.retain(|path| path.extension().is_some_and(|it| it == "md"));
-    pages.sort();
-    let bytes: Vec<u8> = pages.iter().flat_map(|path| fs::read(path).unwrap()).collect();
+    let git = |words: &[&str]| {
+        let output = Command::new("git").args(["-C", REPOSITORY]).args(words).output().unwrap();
+        assert!(output.status.success(), "the text needs a full clone, with commit {TEXT_COMMIT}");
+        output.stdout
+    };
+    let names = git(&["ls-tree", "--name-only", TEXT_COMMIT, "docs/"]);
+    let pages = str::from_utf8(&names).unwrap().lines().filter(|name| name.ends_with(".md"));
+    let bytes: Vec<u8> =
+        pages.flat_map(|name| git(&["show", &format!("{TEXT_COMMIT}:{name}")])).collect();
     let starts = (0..count).map(|_| rng.below(bytes.len() as u64 - 350) as usize);
     Values { ranges: starts.map(|start| start..start + 350).collect(), bytes }
 }

@@ -2,7 +2,7 @@
 //! them is never lost.
 //!
 //! Consensus comes from openraft, which no code outside this module uses directly.
-//! [docs/cluster.md](../../../docs/cluster.md) explains how it works.
+//! `docs/internals/architecture.md` explains how it works.
 //!
 //! ```text
 //! server ── node ── openraft ── log: a separate store

@@ -1,7 +1,7 @@
 //! The type that describes every problem found in a store's files.
 //!
 //! A finding records what was found and where, why it is or is not a problem, and which command to
-//! run next. Its code identifies the kind of problem; `docs/error-codes.md` explains each code.
+//! run next. Its code identifies the kind of problem; `docs/reference/error-codes.md` explains each code.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -304,10 +304,10 @@ codes! {
     BlobDamaged = "BS012", Damage, Nothing, "a value in a blob file is corrupt or missing";
 }
 
-const FINDINGS: &str = include_str!("../../docs/error-codes.md");
+const FINDINGS: &str = include_str!("../../docs/reference/error-codes.md");
 
 impl Code {
-    /// Returns this code's page from `docs/error-codes.md`, as Markdown without the heading.
+    /// Returns this code's page from `docs/reference/error-codes.md`, as Markdown without the heading.
     ///
     /// The page consists of the code's own section, the introduction to its group of codes and, for
     /// corruption, the instructions for repairing a store.
@@ -384,7 +384,7 @@ mod tests {
         assert_eq!(FINDINGS.matches("\n### B").count(), Code::ALL.len());
     }
 
-    /// Each page includes the commands that it recommends, although `docs/error-codes.md` lists
+    /// Each page includes the commands that it recommends, although `docs/reference/error-codes.md` lists
     /// them in one shared section.
     #[test]
     fn a_page_has_the_commands_that_it_advises() {

@@ -50,7 +50,7 @@ impl Mutant {
 }
 
 /// The rules that the engine depends on, numbered from 1. A `Rule N` comment in the engine refers
-/// to this list. A test keeps it equal to the list in `docs/durability.md`.
+/// to this list. A test keeps it equal to the list in `docs/internals/durability.md`.
 pub const RULES: [&str; 20] = [
     "Invalid bytes count as a torn tail only if they lie beyond the last sync promise.",
     "The sync promise in a mark covers only fsynced data, and close frames come in pairs.",
@@ -234,7 +234,7 @@ mod tests {
         let list: String =
             (1..).zip(RULES).map(|(number, rule)| format!("{number}. {rule}\n")).collect();
         let unwrapped = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let page = unwrapped(include_str!("../../docs/durability.md"));
+        let page = unwrapped(include_str!("../../docs/internals/durability.md"));
         assert!(page.contains(&unwrapped(&list)), "{list}");
     }
 

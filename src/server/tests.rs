@@ -236,7 +236,7 @@ fn command_list() -> String {
 #[allow(clippy::disallowed_methods, reason = "reads a page, not a store")]
 fn the_page_lists_all_commands() {
     let rows = command_list();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/redis.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/server/redis.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (begin, end) = ("<!-- commands -->\n", "<!-- end of commands -->\n");
     let (before, rest) = page.split_once(begin).unwrap();

@@ -7,7 +7,7 @@ import sys
 
 import redis
 
-manual = (pathlib.Path(__file__).parents[2] / "docs/recipes.md").read_text()
+manual = (pathlib.Path(__file__).parents[2] / "docs/server/recipes.md").read_text()
 exec(manual.split("## Counting exactly once")[1].split("```python")[1].split("```")[0])
 
 

@@ -108,7 +108,8 @@ pub(super) fn install_manuals(dir: &Path, out: &mut Output) -> CliResult {
 }
 
 /// A manual page and its file name. The exit statuses and the examples come last, as is usual in manual pages.
-fn manual(page: Command) -> CliResult<(String, Vec<u8>)> {
+fn manual(mut page: Command) -> CliResult<(String, Vec<u8>)> {
+    let usage = page.render_usage().to_string();
     let examples = page.get_before_help().map(ToString::to_string).unwrap_or_default();
     let page =
         clap_mangen::Man::new(page.before_help(None).after_long_help(format!("\n{examples}\n")));
@@ -118,7 +119,17 @@ fn manual(page: Command) -> CliResult<(String, Vec<u8>)> {
     // The roff request `.nf` keeps each example command on one line.
     let headings = format!(".SH \"EXIT STATUS\"\n{statuses}\n.SH EXAMPLES\n.nf");
     let text = String::from_utf8_lossy(&text).replace(".SH EXTRA", &headings);
-    Ok((page.get_filename(), text.into_bytes()))
+    Ok((page.get_filename(), with_synopsis(&text, &usage).into_bytes()))
+}
+
+/// Replaces the synopsis of a manual page with the usage lines of the help. The generated synopsis
+/// lists every option without its value, and omits the arguments that the help hides.
+fn with_synopsis(page: &str, usage: &str) -> String {
+    let Some((before, rest)) = page.split_once(".SH SYNOPSIS\n") else { return page.to_owned() };
+    let after = rest.find(".SH ").map_or("", |start| &rest[start..]);
+    let lines = usage.trim_start_matches("Usage:").lines();
+    let lines: Vec<_> = lines.map(|line| line.trim().replace('-', "\\-")).collect();
+    format!("{before}.SH SYNOPSIS\n{}\n{after}", lines.join("\n.br\n"))
 }
 
 /// Prints the text as it is, or as one JSON object.

@@ -79,7 +79,7 @@ pub(crate) enum CrashVerb {
     ///
     /// The program and all its child processes are killed at system calls and at random moments.
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
-    /// time. To test power loss, use `power`. See docs/crash-testing.md.
+    /// time. To test power loss, use `power`.
     ///
     /// With --dir instead of a program, BeachDB's built-in writers are tested.
     #[command(
@@ -97,7 +97,7 @@ pub(crate) enum CrashVerb {
     ///
     /// The setup, the program and the check all run in --dir. A script that is named as in
     /// `sh run.sh` or `./run.sh` is also found in the current directory, whose path is in
-    /// BEACH_START_DIR. The test needs Linux and ptrace, but not root. See docs/crash-testing.md.
+    /// BEACH_START_DIR. The test needs Linux and ptrace, but not root.
     ///
     /// Without a program, BeachDB itself is tested, with a power loss at every operation of a
     /// simulated disk and with every allowed outcome.
@@ -125,7 +125,7 @@ pub(crate) enum CrashVerb {
     /// files that it leaves. The check finds the program's exit status in BEACH_STATUS.
     ///
     /// The setup, the program and the check all run in --dir, as for `power`. No real disk is filled.
-    /// The test needs Linux and ptrace, but not root. See docs/crash-testing.md.
+    /// The test needs Linux and ptrace, but not root.
     #[command(
         override_usage = "beach-crash disk-full [OPTIONS] --dir <DIR> <--check <COMMAND>|--dump <COMMAND>|--db <DIR>> -- <PROGRAM>..."
     )]

@@ -52,12 +52,13 @@ pub(crate) struct TrialArgs {
     /// the whole lines that the program had printed before the crash
     #[arg(long, value_name = "COMMAND", group = "judge", requires = "program")]
     check: Option<String>,
-    /// Instead of --check, for a program that prints its operations as for `run`: a shell command
-    /// that prints all keys and values in the format of `beach load`
+    /// A shell command that prints all keys and values in the format of `beach load`. Use it in place
+    /// of --check if the program prints its operations, as `beach-crash help run` describes
     #[arg(long, value_name = "COMMAND", group = "judge", requires = "program")]
     dump: Option<String>,
-    /// Instead of --check, for a program that prints its operations as for `run`: its BeachDB
-    /// store, relative to --dir. The setup and the program get the path in BEACH_DB
+    /// The program's BeachDB store, relative to --dir. Use it in place of --check if the program
+    /// prints its operations, as `beach-crash help run` describes. The setup and the program get the
+    /// path in BEACH_DB
     #[arg(long, value_name = "DIR", group = "judge", requires = "program")]
     db: Option<PathBuf>,
     #[command(flatten)]

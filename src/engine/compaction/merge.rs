@@ -91,7 +91,7 @@ impl Source {
     /// Moves to the first entry of the next block, which may be in the next SSTable.
     fn next_block(&mut self) -> Result<()> {
         while let Some(scan) = &mut self.scan {
-            // Rule 16 in docs/durability.md: if a compaction cannot read an input, it installs
+            // Rule 16 in docs/internals/durability.md: if a compaction cannot read an input, it installs
             // nothing.
             if scan.next_block()? {
                 self.entries += scan.entry().map_or(0, |(block, _)| block.count() as u64);

@@ -92,7 +92,7 @@ impl<'a> RetentionPolicy<'a> {
     fn stripe_of(&self, seqno: SeqNo) -> usize {
         match self.snapshots.last() {
             // A snapshot at sequence number s sees entries up to and including s (Rule 13 in
-            // docs/durability.md).
+            // docs/internals/durability.md).
             Some(&last) if seqno <= last => self.snapshots.partition_point(|&s| s < seqno),
             _ => self.snapshots.len(),
         }

@@ -180,7 +180,7 @@ impl Runner<'_> {
                 self.maybe_split_output()?;
             }
             // Versions of one key must come newest first. They go to the same output, so that a
-            // level has all versions of a key in one SSTable (Rule 15 in docs/durability.md).
+            // level has all versions of a key in one SSTable (Rule 15 in docs/internals/durability.md).
             Ordering::Equal if self.trailer > trailer => {}
             _ => return Err(source.out_of_order()),
         }
@@ -196,7 +196,7 @@ impl Runner<'_> {
             return Ok(());
         }
         // An expired value must keep hiding older versions, so it becomes a tombstone (Rule 19 in
-        // docs/durability.md).
+        // docs/internals/durability.md).
         let trailer = match is_expired(trailer, source.value(), self.now_ms) {
             true => Trailer::new(trailer.seqno(), ValueKind::Delete),
             false => trailer,
@@ -241,7 +241,7 @@ impl Runner<'_> {
     fn end_key(&mut self) -> Result<()> {
         match self.retention.end_key() {
             None => Ok(()),
-            // Rule 14 in docs/durability.md: a tombstone is dropped only if nothing older can
+            // Rule 14 in docs/internals/durability.md: a tombstone is dropped only if nothing older can
             // exist.
             Some(tombstone) if self.older.may_hold(&self.user) => self.write(tombstone, &[]),
             Some(_) => {

@@ -222,7 +222,7 @@ impl CheckpointBuilder<'_> {
     fn write_memtables(&self) -> Result<Vec<(Level, TableMeta)>> {
         let immutables =
             self.superversion.immutables.iter().rev().map(|immutable| &immutable.memtable);
-        // Rule 17 in docs/durability.md: a checkpoint includes the writes that were only in the
+        // Rule 17 in docs/internals/durability.md: a checkpoint includes the writes that were only in the
         // memtables and the WAL.
         let memtables = immutables.chain([&self.superversion.memtable]);
         let compression = self.reader.options.compression;

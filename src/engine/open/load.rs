@@ -120,7 +120,7 @@ impl LoadedStore {
     /// Returns the first file number above all numbers in the manifest and the directory.
     pub(super) fn next_number(&self) -> FileNumber {
         let above = filename::number_above(&self.names).0;
-        // Rule 10 in docs/durability.md: new file numbers are above every number seen on disk.
+        // Rule 10 in docs/internals/durability.md: new file numbers are above every number seen on disk.
         FileNumber(self.state.next_file.0.max(above))
     }
 }
@@ -158,7 +158,7 @@ pub(crate) fn classify_missing_current(vfs: &dyn Vfs, dir: &Path) -> Result<Miss
             FileName::Table(_) | FileName::TableAside(_) | FileName::Log(_) if unfinished => {}
             // These files prove that the store was fully created, so a missing CURRENT is
             // corruption. Only an interrupted creation may be repeated (Rule 9 in
-            // docs/durability.md).
+            // docs/internals/durability.md).
             FileName::Table(_) | FileName::TableAside(_) | FileName::OldLog(_) => {
                 return Err(missing(&name));
             }
@@ -265,7 +265,7 @@ fn load_state(
             replay.log(file, header, end, gapless)
         })?;
         log.records_end = replay.records_end;
-        // Once a WAL is incomplete, later WALs are not replayed (Rule 4 in docs/durability.md).
+        // Once a WAL is incomplete, later WALs are not replayed (Rule 4 in docs/internals/durability.md).
         gapless &= log.facts.ending().is_complete();
         logs.push(log);
     }
@@ -413,12 +413,12 @@ fn open_log(
     let path = dir.join(filename::log(meta.number));
     let file = open_referenced(vfs, &path, access, "the manifest")?;
     let size = file.size()?;
-    // Rule 3 in docs/durability.md: a WAL is at least as large as the manifest records.
+    // Rule 3 in docs/internals/durability.md: a WAL is at least as large as the manifest records.
     if let Some(detail) = identity::too_short(size, meta.size) {
         return Err(Error::corruption(path, size, detail));
     }
     let header = record::read_header(&*file, FileKind::Wal).map_err(foreign_as_corruption)?;
-    // Rule 3 in docs/durability.md: this file is the WAL that the manifest refers to.
+    // Rule 3 in docs/internals/durability.md: this file is the WAL that the manifest refers to.
     let other = identity::header_mismatch(&header, Some(store), Some(meta.id), Some(meta.number));
     if let Some(detail) = other {
         return Err(Error::corruption(path, 0, detail));

@@ -162,7 +162,7 @@ pub(crate) fn create_dir(vfs: &dyn Vfs, dir: &Path) -> Result<()> {
     }
     vfs.create_dir_all(dir)?;
     // Sync the parent of each new directory, so that the store's path survives a crash (Rule 9 in
-    // docs/durability.md).
+    // docs/internals/durability.md).
     for path in made {
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         vfs.sync_dir(parent.unwrap_or(Path::new(".")))?;
@@ -260,7 +260,7 @@ fn resume(
         manifest.require_rollover();
     }
     // Append to the last WAL only after a clean close, and never after a torn tail (Rule 7 in
-    // docs/durability.md). A new manifest also needs a new WAL, because the close frames of the
+    // docs/internals/durability.md). A new manifest also needs a new WAL, because the close frames of the
     // last WAL name the old manifest.
     let wal = if loaded.can_continue() && compression == remembered {
         resume_clean(&files, &counters, &loaded)?

@@ -59,12 +59,12 @@ pub(super) fn recover(
         let edit = Edit { logs_added: added, ..edit.clone() };
         manifest.append(edit).map_err(WriteFailure::into_error)?;
         rewrite_unsynced(&mut wal, loaded)?;
-        // Rule 7 in docs/durability.md: replayed writes are durable before they can be read.
+        // Rule 7 in docs/internals/durability.md: replayed writes are durable before they can be read.
         wal.sync_written()?;
     } else {
         edit.logs_added = added;
     }
-    // Rule 4 in docs/durability.md: the edit that adds the next WAL records where the old WALs end.
+    // Rule 4 in docs/internals/durability.md: the edit that adds the next WAL records where the old WALs end.
     end_logs(&mut edit, loaded);
     manifest.append(edit).map_err(WriteFailure::into_error)?;
     if unsynced > 0 {

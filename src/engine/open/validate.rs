@@ -115,7 +115,7 @@ fn check_recorded_end(log: &LogFacts, end: u64) -> Result<(), Error> {
 
 fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
     // The WAL must be valid at least up to the offset that is recorded as synced (Rule 1 in
-    // docs/durability.md).
+    // docs/internals/durability.md).
     if promised <= log.scan.valid_end {
         return Ok(());
     }
@@ -125,7 +125,7 @@ fn check_promised(log: &LogFacts, promised: u64) -> Result<(), Error> {
 }
 
 fn check_no_bit_flip(bad: Option<&BadRegion>, log: &LogFacts) -> Result<(), Error> {
-    // Rule 1 in docs/durability.md: a crash tears and loses sectors, but does not flip bits.
+    // Rule 1 in docs/internals/durability.md: a crash tears and loses sectors, but does not flip bits.
     match bad.filter(|bad| bad.flipped.is_some()) {
         Some(bad) => Err(log.damage(bad.offset, &bad.detail)),
         None => Ok(()),
@@ -172,7 +172,7 @@ pub(super) fn validate_manifest(
     marks: Option<(FileNumber, u64)>,
 ) -> Result<Option<DroppedTail>, Error> {
     // The WALs record which manifest was synced. If that is a later manifest, this one is out of
-    // date (Rule 2 in docs/durability.md).
+    // date (Rule 2 in docs/internals/durability.md).
     if let Some((marked, _)) = marks.filter(|(marked, _)| *marked > number) {
         let detail =
             format!("the manifest is out of date: a WAL refers to the newer manifest {marked}");

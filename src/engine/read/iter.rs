@@ -189,7 +189,7 @@ impl Iter {
         &mut self,
         taken: Result<Option<(Vec<u8>, Value)>>,
     ) -> Option<Result<(Vec<u8>, Value)>> {
-        // Rule 16 in docs/durability.md: after an error an iterator yields nothing more.
+        // Rule 16 in docs/internals/durability.md: after an error an iterator yields nothing more.
         self.failed |= taken.is_err();
         taken.transpose()
     }

@@ -43,7 +43,7 @@ impl SnapshotList {
         let mut pinned = self.pinned.lock();
         let read_point = current();
         // Register the pin, so that flushes and compactions keep the versions that it sees (Rule 13
-        // in docs/durability.md).
+        // in docs/internals/durability.md).
         *pinned.entry(read_point).or_default() += 1;
         read_point
     }

@@ -1,5 +1,5 @@
 //! The command table. It defines each command's handler and arity, the output of `COMMAND`, and the
-//! command list in `docs/redis.md`.
+//! command list in `docs/server/redis.md`.
 
 mod admin;
 mod apply;

@@ -43,6 +43,8 @@ fn completions_and_manual_pages_are_generated() {
         assert!(ran.text().contains(".TH") && ran.text().contains("beach"));
         assert!(ran.text().contains("\n.SH EXAMPLES\n.nf\n") && ran.text().contains("EXIT STATUS"));
     }
+    let put = run(&["man", "put"]).expect(0);
+    assert!(put.text().contains(".SH SYNOPSIS\nbeach put [OPTIONS] <KEY>"), "{}", put.text());
     run(&["man", "nope"]).expect(2).stderr_has("nope");
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("man1");

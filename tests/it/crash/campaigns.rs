@@ -140,13 +140,13 @@ fn artifacts_are_listed_and_replayed() {
     }
 }
 
-/// `docs/evidence.md` has a row for each run recorded in `docs/evidence.json`, and each run
+/// `docs/internals/evidence.md` has a row for each run recorded in `tests/evidence.json`, and each run
 /// succeeded.
 #[test]
 fn the_page_of_evidence_shows_every_run() {
-    let docs = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    let page = fs::read_to_string(docs.join("evidence.md")).expect("the page");
-    let runs = fs::read_to_string(docs.join("evidence.json")).expect("the runs");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let page = fs::read_to_string(root.join("docs/internals/evidence.md")).expect("the page");
+    let runs = fs::read_to_string(root.join("tests/evidence.json")).expect("the runs");
     let runs: Value = serde_json::from_str(&runs).expect("JSON");
     let runs = runs.as_object().expect("runs by their names");
     for campaign in ["power", "faults", "damage", "bits", "run", "failpoints", "mutants"] {

@@ -1,9 +1,12 @@
 //! Runs the commands on each documentation page in a shell, from top to bottom, and checks that
 //! they print the output that the page shows.
 //!
-//! Each page with `console` blocks is one session in an empty directory. A line that begins with `$ ` is a command, and the
-//! lines after it are its output. The quick tier checks only the README. `UPDATE_GOLDEN=1` rewrites the pages. A page names each
-//! special requirement in a comment, `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails.
+//! Each page with `console` blocks is one session in an empty directory, and the comment
+//! `<!-- new session -->` starts another one. A line that begins with `$ ` is a command, and the lines
+//! after it are its output. A session names each special requirement in a comment,
+//! `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails.
+//!
+//! The quick tier checks only the README. `UPDATE_GOLDEN=1` rewrites the pages.
 #![allow(clippy::disallowed_methods, reason = "these tests read pages, not a store")]
 
 use std::path::Path;
@@ -30,6 +33,9 @@ const VARYING: &[&str] = &[
     "checksum is ########, expected ########",
     "(stored ########, computed ########)",
 ];
+
+/// Separates the sessions of a page.
+const NEW_SESSION: &str = "<!-- new session -->\n";
 
 /// Marks the end of a command's output; no tool prints it.
 const END: char = '\x1e';
@@ -86,7 +92,7 @@ fn printed(exchanges: &[Exchange]) -> Vec<String> {
     text.split_terminator(END).map(str::to_owned).collect()
 }
 
-/// Whether the machine has everything that the page needs. Each probe runs in an empty directory.
+/// Whether the machine has everything that a session needs. Each probe runs in an empty directory.
 fn can_run(page: &str) -> bool {
     let comments =
         page.lines().filter_map(|line| line.strip_prefix("<!-- needs ")?.strip_suffix(" -->"));
@@ -160,13 +166,18 @@ fn every_page_shows_what_its_commands_print() {
     assert!(pages.iter().any(|(name, _)| *name == "README.md"), "the README has no commands");
     let mut wrong = Vec::new();
     let is_in_tier = |name: &str| name == "README.md" || cfg!(feature = "full-tests");
-    for (name, page) in pages.into_iter().filter(|(name, page)| is_in_tier(name) && can_run(page)) {
-        let (found, anew) = compare(name, page);
+    for (name, page) in pages.into_iter().filter(|(name, _)| is_in_tier(name)) {
+        let check = |session: &str| match can_run(session) {
+            true => compare(name, session),
+            false => (Vec::new(), session.to_owned()),
+        };
+        let (found, sessions): (Vec<_>, Vec<_>) = page.split(NEW_SESSION).map(check).unzip();
+        let anew = sessions.join(NEW_SESSION);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(name), anew)
                 .expect("written");
         } else {
-            wrong.extend(found);
+            wrong.extend(found.concat());
         }
     }
     let remedy = "UPDATE_GOLDEN=1 cargo test-full --test it readme:: writes the pages anew";

@@ -114,7 +114,9 @@ fn tests_start_their_children_through_the_shared_command() {
 
 #[test]
 fn no_link_is_dead() {
-    assert_none(&docs::dead_links(&Tree::repository()));
+    let tree = Tree::repository();
+    assert_none(&docs::dead_links(&tree));
+    assert_none(&docs::dead_paths(&tree));
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn the_modes_of_redis_cli_work() {
 }
 
 /// Each part of a client program prints a line when it has passed. If an interpreter or its
-/// packages are missing, the skip is reported; `docs/testing.md` explains how to install them.
+/// packages are missing, the skip is reported with the command that installs them.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn python_node_and_go_clients_work() {

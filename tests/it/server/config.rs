@@ -316,10 +316,11 @@ fn systemd_is_notified_of_readiness_liveness_reload_and_shutdown() {
 #[test]
 fn the_systemd_unit_is_valid() {
     let home = tempfile::tempdir().expect("a directory");
-    let conf = include_str!("../../../docs/beachdb.conf").replace("/var/lib/beachdb", "sand");
+    let conf =
+        include_str!("../../../docs/deploy/beachdb.conf").replace("/var/lib/beachdb", "sand");
     fs::write(home.path().join("beach.conf"), &conf).expect("written");
     assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
-    let unit = include_str!("../../../docs/beachdb.service");
+    let unit = include_str!("../../../docs/deploy/beachdb.service");
     let installed =
         unit.replace("/usr/local/bin/beach", &format!("'{}'", env!("CARGO_BIN_EXE_beach")));
     assert_ne!(unit, installed);

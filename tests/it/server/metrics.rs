@@ -58,7 +58,7 @@ fn promtool_accepts_the_metrics() {
     assert!(said.status.success() && said.stderr.is_empty(), "{said:?}\n{page}");
 }
 
-/// The tables in `docs/monitoring.md` have one row for each metric. The server is a cluster of one,
+/// The tables in `docs/server/monitoring.md` have one row for each metric. The server is a cluster of one,
 /// because only a member of a cluster reports all metrics.
 #[test]
 fn the_manual_lists_every_metric() {
@@ -71,7 +71,7 @@ fn the_manual_lists_every_metric() {
     });
     let mut reported: Vec<&str> =
         metrics.lines().filter_map(|it| it.strip_prefix("# TYPE ")?.split(' ').next()).collect();
-    let manual = include_str!("../../../docs/monitoring.md");
+    let manual = include_str!("../../../docs/server/monitoring.md");
     let (_, tables) = manual.split_once("\n## Metrics\n").expect("a section");
     let mut listed: Vec<&str> =
         tables.lines().filter_map(|it| it.strip_prefix("| `")?.split('`').next()).collect();
@@ -87,7 +87,7 @@ fn the_manual_lists_every_metric() {
 /// Returns every query of the Grafana dashboard, with the title of its panel.
 fn dashboard_queries() -> Vec<(String, String)> {
     let board: serde_json::Value =
-        serde_json::from_str(include_str!("../../../docs/grafana.json")).expect("JSON");
+        serde_json::from_str(include_str!("../../../docs/deploy/grafana.json")).expect("JSON");
     let panels = board["panels"].as_array().expect("panels").iter();
     let asked = panels.flat_map(|panel| {
         let targets = panel["targets"].as_array().into_iter().flatten();

@@ -132,12 +132,12 @@ impl LoadedStore {
             scan.ended = has_ended;
             // Retry if a frame is incomplete. Also retry if the WAL refers to synced manifest edits
             // that have not been read yet, because the WAL's later records must be applied after
-            // those edits (Rule 2 in docs/durability.md).
+            // those edits (Rule 2 in docs/internals/durability.md).
             if !is_whole || marked > Some(manifest) {
                 return Ok(Some(false));
             }
             // Do not read later WALs until this one has its end frame (Rule 4 in
-            // docs/durability.md).
+            // docs/internals/durability.md).
             if !has_ended {
                 return Ok(Some(index + 1 == self.state.logs.len()));
             }

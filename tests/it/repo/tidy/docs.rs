@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Tree;
 
 /// The pages from which every other page must be reachable.
-const ENTRY_PAGES: &[&str] = &["README.md", "docs/architecture.md"];
+const ENTRY_PAGES: &[&str] = &["README.md"];
 
 /// The pages with numbered guarantees, each with the letter that its ids start with.
 const GUARANTEE_PAGES: &[(&str, char)] =
-    &[("docs/guarantees.md", 'S'), ("docs/durability.md", 'D')];
+    &[("docs/reference/guarantees.md", 'S'), ("docs/internals/durability.md", 'D')];
 
-/// The page that has a row of tests for each guarantee.
-const PROOFS: &str = "docs/testing.md";
+/// The file that has a row of tests for each guarantee.
+const PROOFS: &str = "tests/guarantees.txt";
 
 /// The number of guarantees that may lack a test. It must only decrease.
 const UNPROVEN_MAX: usize = 0;
@@ -29,6 +29,24 @@ pub(super) fn dead_links(tree: &Tree) -> Vec<String> {
                 Some((file, anchor)) => {
                     found.extend(dead_link_reason(tree, &file, &anchor).map(|why| at + &why));
                 }
+            }
+        }
+    }
+    found
+}
+
+/// Finds paths in `docs` that a comment, a message or a script names, but that do not exist.
+pub(super) fn dead_paths(tree: &Tree) -> Vec<String> {
+    let is_in_path = |c: char| c.is_ascii_alphanumeric() || "/-_.".contains(c);
+    let mut found = Vec::new();
+    // The tests in this file name missing pages on purpose, and the fixtures never change.
+    let is_exempt = |file: &str| file == file!() || file.starts_with("fixtures/");
+    for (file, text) in tree.under("").filter(|(file, _)| !is_exempt(file)) {
+        for word in text.split(|c| !is_in_path(c)) {
+            let path = word.trim_start_matches(['.', '/']).trim_end_matches(['.', '/']);
+            let has_placeholder = path.contains("NAME");
+            if path.starts_with("docs/") && !has_placeholder {
+                found.extend(dead_link_reason(tree, path, "").map(|why| format!("{file}: {why}")));
             }
         }
     }
@@ -204,10 +222,10 @@ fn bold_number(line: &str, letter: char) -> Option<u32> {
     rest.split_once("**")?.0.parse().ok()
 }
 
-/// Parses the rows of the form `S1 a_test another_test` in the code blocks of a page.
+/// Parses the rows of the form `S1 a_test another_test`.
 fn test_rows(text: &str, found: &mut Vec<String>) -> BTreeMap<String, Vec<String>> {
     let mut rows = BTreeMap::new();
-    for line in text.split("```").skip(1).step_by(2).flat_map(str::lines) {
+    for line in text.lines() {
         let mut words = line.split_whitespace();
         let Some(id) = words.next() else { continue };
         let is_promise = GUARANTEE_PAGES.iter().any(|(_, letter)| {
@@ -258,6 +276,14 @@ mod tests {
         assert_eq!(found, expected);
     }
 
+    #[test]
+    fn a_dead_path_in_a_comment_is_found() {
+        let source =
+            "// See docs/a.md, `docs/json/NAME.json` and docs/. include_str!(\"../docs/b.md\")";
+        let tree = Tree::of(&[("docs/a.md", ""), ("src/lib.rs", source)]);
+        assert_eq!(dead_paths(&tree), ["src/lib.rs: there is no docs/b.md"]);
+    }
+
     /// A page that is linked only indirectly is reachable. A page that has only outgoing links is
     /// not.
     #[test]
@@ -276,23 +302,20 @@ mod tests {
     fn a_guarantee_without_a_test_is_found() {
         let tree = Tree::of(&[
             (
-                "docs/guarantees.md",
+                "docs/reference/guarantees.md",
                 "<a id=\"s1\"></a>**S1** a\n<a id=\"s2\"></a>**S2** b\n**S2** c\n<a id=\"s3\"></a>**S3** d",
             ),
-            (
-                "docs/testing.md",
-                "S3 is prose\n```text\nS1  it_holds lost\nS2\nS2\n\nS4\nSEED=1 cargo test\n```",
-            ),
+            ("tests/guarantees.txt", "# S3 is a comment\nS1  it_holds lost\nS2\nS2\n\nS4\n"),
             ("src/lib.rs", "#[test] fn it_holds() {} fn lost() {}"),
         ]);
         let expected = [
-            "docs/guarantees.md:3: S2 does not rise",
-            "docs/guarantees.md:3: S2 has no anchor",
-            "docs/testing.md: S2 has two rows",
-            "docs/testing.md: no row for S3",
-            "docs/testing.md: S1: there is no test lost",
-            "docs/testing.md: S4 is promised nowhere",
-            "docs/testing.md: 2 rows without a test, limit is 0",
+            "docs/reference/guarantees.md:3: S2 does not rise",
+            "docs/reference/guarantees.md:3: S2 has no anchor",
+            "tests/guarantees.txt: S2 has two rows",
+            "tests/guarantees.txt: no row for S3",
+            "tests/guarantees.txt: S1: there is no test lost",
+            "tests/guarantees.txt: S4 is promised nowhere",
+            "tests/guarantees.txt: 2 rows without a test, limit is 0",
         ];
         assert_eq!(untested_guarantees(&tree), expected);
     }

@@ -1,4 +1,4 @@
-//! Checks `src` against the table of module dependencies in `docs/architecture.md`.
+//! Checks `src` against the table of module dependencies in `docs/internals/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ const OLD_PATH: (&str, &str) = ("src/lab/mod.rs", "crate::cli::crash");
 
 /// Each module of the crate, and the modules that it may use. `bin` is every file in `src/bin`.
 pub(super) static LAYERS: LazyLock<Vec<Layer>> =
-    LazyLock::new(|| parse_layers(include_str!("../../../../docs/architecture.md")));
+    LazyLock::new(|| parse_layers(include_str!("../../../../docs/internals/architecture.md")));
 
 type Layer = (&'static str, Vec<&'static str>);
 
