@@ -7,6 +7,8 @@ mod crash;
 mod engine;
 mod inspect;
 #[cfg(unix)]
+mod procedures;
+#[cfg(unix)]
 mod repo;
 #[cfg(all(feature = "server", unix))]
 mod server;

@@ -7,6 +7,7 @@ mod fitness;
 mod handover;
 mod health;
 mod mistakes;
+mod procedures;
 mod scripts;
 
 use std::fs;
@@ -702,12 +703,11 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// Follows the procedures in `docs/cluster.md`, "Recover from a failure".
+/// Follows the procedures in `docs/server/cluster.md`, "Recover from a failure".
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn the_documented_recovery_procedures_work() {
-    let mut servers = TestCluster::new(3);
-    assert_eq!(servers.call(1, &["SET", "k", "v"]), "+OK\r\n");
+    let (mut servers, mut expected) = TestCluster::realistic();
     // A disk is lost: the others remove that server, and a new one joins.
     servers.lose(1);
     let leader = servers.leader();
@@ -720,23 +720,20 @@ fn the_documented_recovery_procedures_work() {
     let join = format!("--join 127.0.0.1:{}\n", servers.peer_ports[0]);
     assert!(status == 0 && said.contains("--node 4 ") && said.ends_with(&join), "{said}");
     servers.join();
-    assert_eq!(servers.call(4, &["GET", "k"]), "$1\r\nv\r\n");
-    until("it has a vote", || {
-        let (_, out, _) = servers.beach(4, &["cluster", "status", "--json"]);
-        (!out.contains("catches up")).then_some(())
-    });
+    servers.write_more(4, &mut expected);
+    servers.assert_all_hold(&expected);
     // A majority is lost: the remaining server starts a cluster of its own.
     servers.lose(2);
     servers.lose(3);
     servers.kill(4);
     let (status, _, said) = servers.beach(4, &["cluster", "recover"]);
     assert!(status == 0 && said.contains("--bootstrap"), "{said}");
-    assert_eq!(servers.beach(4, &["get", "k"]).1, "v\n");
+    expected.assert_in(&servers.dir(4));
     servers.start(4, &["--node", "1", "--bootstrap"]);
-    assert_eq!(servers.call(4, &["SET", "k", "w"]), "+OK\r\n");
+    servers.write_more(4, &mut expected);
     servers.peer_ports[0] = servers.peer_ports[3];
     servers.join();
-    assert_eq!(servers.call(5, &["GET", "k"]), "$1\r\nw\r\n");
+    servers.assert_all_hold(&expected);
 }
 
 /// A short campaign; `beach-crash cluster` can run for any length of time.
