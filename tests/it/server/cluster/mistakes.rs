@@ -28,7 +28,7 @@ fn a_wiped_member_that_is_bootstrapped_again_stops_and_keeps_its_data() {
     assert_eq!(servers.beach(1, &["get", "stray"]).1, "kept\n");
 }
 
-/// Follows "Restore a cluster from a backup" in `docs/cluster.md`. Then even a majority of the old
+/// Follows "Restore a cluster from a backup" in `docs/server/cluster.md`. Then even a majority of the old
 /// members returns, and lists the new first member's number and address.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
