@@ -34,6 +34,18 @@ fn an_upgrade_keeps_all_data_and_a_rollback_returns_the_data_of_the_backup() {
     }
 }
 
+/// Most of the data is only in the Raft log, so the recovery has to decode its entries.
+#[test]
+#[cfg(feature = "server")]
+fn the_raft_log_of_an_earlier_build_yields_all_its_writes() {
+    let mut shop = from_fixture("raft/member");
+    assert_eq!(shop.run("beach --db shop scan --values-only --prefix tide"), "low");
+    shop.run("beach --db shop cluster recover");
+    shop.assert_holds_all("shop");
+    shop.write_more();
+    shop.assert_holds_all("shop");
+}
+
 #[test]
 #[cfg(feature = "zstd")]
 fn a_store_returns_from_format_4_to_format_3_with_all_its_data() {
