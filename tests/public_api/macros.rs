@@ -18,7 +18,7 @@ macro_rules! members {
 
 /// Names the fields of a struct.
 macro_rules! fields {
-    ($name:ident: $($field:tt)+) => {
+    ($name:path: $($field:tt)+) => {
         const _: fn($name) = |$name { $($field: _,)+ .. }| ();
     };
 }

@@ -14,6 +14,7 @@
 //! | module | what it pins |
 //! |---|---|
 //! | `signatures`, `structs`, `enums`, `impls` | the root names and every type that they expose, in full detail |
+//! | `handles`, `generics` | keyspace handles, and the other generic methods and traits of keys and values |
 //! | `traits` | the methods and supertraits of every public trait |
 //! | `paths` | every public path, and the names of the members that the modules above do not cover |
 //! | `wrappers` | the behaviour of deprecated wrappers; these are the only tests that run |
@@ -35,6 +36,8 @@
 mod macros;
 
 mod enums;
+mod generics;
+mod handles;
 mod impls;
 mod paths;
 mod signatures;

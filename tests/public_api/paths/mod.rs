@@ -4,6 +4,7 @@
 //! its other paths. The members of traits, of root types and of the types that those expose are pinned outside this module.
 #![allow(clippy::duplicate_mod, reason = "`lab.rs` is compiled twice on purpose")]
 
+mod additions;
 mod backup;
 #[cfg(feature = "cli")]
 mod cli;
