@@ -6,7 +6,7 @@ use std::sync::{Arc, Barrier};
 use proptest::prelude::*;
 
 use super::entry::{HEADER_SIZE, MemEntry};
-use super::node::{INNER_SIZE, LEAF_SIZE, Node};
+use super::node::{InnerNode, Node, NodeKeys};
 use super::tree::skip_between;
 use super::*;
 use crate::support::by_tier;
@@ -69,7 +69,10 @@ fn check_whole(model: &Model, memtable: &Arc<Memtable>) {
     let entries = keys + values + HEADER_SIZE * model.len();
     let nodes = memtable.size_bytes() as usize - entries;
     let shape = memtable.tree.shape();
-    assert!(nodes.is_multiple_of(LEAF_SIZE) && nodes >= shape.bytes(), "{nodes} {shape:?}");
+    assert!(
+        nodes.is_multiple_of(size_of::<NodeKeys>()) && nodes >= shape.bytes(),
+        "{nodes} {shape:?}"
+    );
     assert!(memtable.allocated_bytes() >= memtable.size_bytes());
 }
 
@@ -490,7 +493,7 @@ struct Shape {
 
 impl Shape {
     fn bytes(&self) -> usize {
-        self.leaves * LEAF_SIZE + self.inners * INNER_SIZE
+        self.leaves * size_of::<NodeKeys>() + self.inners * size_of::<InnerNode>()
     }
 }
 
