@@ -99,6 +99,8 @@ async function fixtures() {
   const dirs = await page.$$eval('#folders option', (all) => all.map((e) => e.textContent.split(',')[0]));
   Object.assign(report, {stores: 0, files: 0, keys: 0, findings: 0});
   for (const [index, dir] of dirs.entries()) {
+    // For a cluster member, the installed programs try to reach its server and warn. A browser cannot do that.
+    if (dir.startsWith('fixtures/raft/')) continue;
     await then(() => (index ? page.select('#folders', String(index)) : click('#many [data-go=\'{"store":0}\']')));
     if (await page.$$eval('#views button', (all) => all.length > 2)) {
       report.stores++;

@@ -4,7 +4,8 @@
 //! - While no compaction is due, the compaction worker loads new SSTables into the free part of the
 //!   cache. It does so only for a handle that serves reads, so a bulk load does not pay for it.
 //!
-//! Neither step evicts a block. Both ignore errors, which the next read of that block reports.
+//! Neither step evicts a block. Both report an I/O error as any failed background job does. They
+//! leave corruption to the reads of that block, so that it does not fail an unrelated write.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,8 +13,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use crate::engine::tree::files::WriteFailure;
 use crate::engine::tree::table_cache::TableFile;
 use crate::engine::write::writer::StoreWriter;
+use crate::error::{Error, Result};
 use crate::runtime::{Step, heap};
 use crate::table::TableCounter;
 use crate::types::FileNumber;
@@ -55,6 +58,12 @@ impl StoreWriter {
         stats.get(TableCounter::CacheHit) + stats.get(TableCounter::CacheMiss)
     }
 
+    fn report_io_error(&self, result: Result<()>) {
+        if let Err(error @ Error::Io { .. }) = result {
+            self.background_failed(WriteFailure::Refused(error));
+        }
+    }
+
     /// Queues new SSTables to be loaded into the cache, if this handle serves reads.
     pub(super) fn queue_warm_up(&self, numbers: &[FileNumber]) {
         let size_min = match self.warm_up.expects_reads.load(Ordering::Relaxed) {
@@ -81,12 +90,15 @@ impl StoreWriter {
         let fits = |file: &Arc<TableFile>| {
             first > 0 || budget.cache.size().saturating_add(file.meta.raw_bytes) <= size_max
         };
-        if let Some(table) = queued.upgrade().filter(fits).and_then(|file| file.table().ok()) {
+        let load = |file: Arc<TableFile>| {
+            let table = file.table()?;
             let end = table.block_count().min(first + STEP_BLOCKS);
-            if table.warm_up(first..end, size_max).unwrap_or(false) && end < table.block_count() {
-                self.warm_up.tables.lock().push_front((queued, end));
+            if table.warm_up(first..end, size_max)? && end < table.block_count() {
+                self.warm_up.tables.lock().push_front((Arc::downgrade(&file), end));
             }
-        }
+            Ok(())
+        };
+        self.report_io_error(queued.upgrade().filter(fits).map_or(Ok(()), load));
         Some(Step::Worked)
     }
 
@@ -106,7 +118,8 @@ impl StoreWriter {
             let start = hot.partition_point(|block| block.key < file.meta.smallest.user);
             let end = hot.partition_point(|block| block.key <= file.meta.largest.user);
             if start < end && !self.compactions.is_closing() {
-                let _ = file.table().and_then(|table| table.replace_cached(&hot[start..end]));
+                let replaced = file.table().and_then(|it| it.replace_cached(&hot[start..end]));
+                self.report_io_error(replaced);
             }
         }
         inputs.iter().for_each(|table| table.forget_blocks());

@@ -43,6 +43,7 @@ pub(super) fn dead_paths(tree: &Tree) -> Vec<String> {
     let is_exempt = |file: &str| file == file!() || file.starts_with("fixtures/");
     for (file, text) in tree.under("").filter(|(file, _)| !is_exempt(file)) {
         for word in text.split(|c| !is_in_path(c)) {
+            let word = word.strip_prefix("REPO").unwrap_or(word);
             let path = word.trim_start_matches(['.', '/']).trim_end_matches(['.', '/']);
             let has_placeholder = path.contains("NAME");
             if path.starts_with("docs/") && !has_placeholder {
