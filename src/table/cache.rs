@@ -346,11 +346,11 @@ impl<T: CacheItem> TableBlocks<T> {
         self.slots.blocks[position].lock().clone()
     }
 
-    /// Returns the positions of the cached blocks.
-    pub(super) fn occupied(&self) -> impl Iterator<Item = usize> {
+    /// Returns the cached blocks with their positions, without counting that as a use.
+    pub(super) fn peek_all(&self) -> impl Iterator<Item = (usize, Arc<Cached<T>>)> {
         let is_empty = self.slots.occupied.load(Ordering::Relaxed) == 0;
         let count = if is_empty { 0 } else { self.slots.blocks.len() };
-        (0..count).filter(|position| self.slots.blocks[*position].lock().is_some())
+        (0..count).filter_map(|position| Some((position, self.peek(position)?)))
     }
 
     /// Removes the block at `position`.

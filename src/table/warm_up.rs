@@ -31,16 +31,13 @@ pub(crate) struct HotBlock {
 impl Table {
     /// Returns the cached data blocks that readers have asked for.
     pub(crate) fn hot_blocks(&self) -> Vec<HotBlock> {
-        let partitions =
-            self.leaves.iter().flat_map(|all| all.occupied().filter_map(|number| all.peek(number)));
+        let partitions = self.leaves.iter().flat_map(|all| all.peek_all()).map(|(_, leaf)| leaf);
         let mut hot = Vec::new();
         for leaf in self.whole_index().cloned().into_iter().chain(partitions) {
             let Some(blocks) = &leaf.blocks else { continue };
-            for slot in blocks.occupied() {
-                if let Some(block) = blocks.peek(slot).filter(|block| block.was_read()) {
-                    let key = block.user_key(block.count() / 2);
-                    hot.push(HotBlock { leaf: Arc::clone(&leaf), slot, key });
-                }
+            for (slot, block) in blocks.peek_all().filter(|(_, block)| block.was_read()) {
+                let key = block.user_key(block.count() / 2);
+                hot.push(HotBlock { leaf: Arc::clone(&leaf), slot, key });
             }
         }
         hot

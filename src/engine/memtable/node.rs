@@ -18,7 +18,6 @@
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::marker::PhantomData;
-use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicPtr, AtomicU64};
@@ -170,10 +169,10 @@ impl<'t> Node<'t> {
         self.keys().inner.then(|| unsafe { self.start.cast().as_ref() })
     }
 
-    /// Prefetches these cache lines of the node.
-    fn prefetch(self, lines: Range<usize>) {
+    /// Prefetches the keys of the node.
+    fn prefetch(self) {
         let start = self.as_ptr().cast::<u8>();
-        for line in lines {
+        for line in 0..LEAF_SIZE / LINE_SIZE {
             prefetch(start.wrapping_add(line * LINE_SIZE));
         }
     }
@@ -295,7 +294,7 @@ impl InnerNode {
         let start = self.children[place].load(Relaxed);
         // SAFETY: as in `NodeKeys::entry`.
         let node = unsafe { Node::from_ptr(start) };
-        node.prefetch(0..LEAF_SIZE / LINE_SIZE);
+        node.prefetch();
         node
     }
 

@@ -19,7 +19,7 @@ use crate::engine::stats::{MemoryStats, ReadStats};
 use crate::runtime::limits;
 use crate::table::{BlockCache, TableCounter, TableStats};
 
-/// The memory that is not lent to the block cache follows the active memtable in this many steps.
+/// While the active memtable fills up, the loan to the block cache shrinks in this many steps.
 const LOAN_STEPS: u64 = 8;
 
 /// The budget divided by this number is never lent. The buffers of compactions and the overhead of

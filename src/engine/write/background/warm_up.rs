@@ -27,7 +27,7 @@ const STEP_BLOCKS: usize = 256;
 /// A handle serves reads once it has read this many data blocks from the cache or into it.
 const READS_MIN: u64 = 256;
 
-/// A handle that only expects reads loads no SSTable with fewer bytes of data than this. Readers
+/// Until a server has served reads, it skips SSTables with fewer bytes of data than this. Readers
 /// load such an SSTable within a millisecond or two.
 const TABLE_SIZE_MIN: u64 = 1 << 20;
 
@@ -66,10 +66,12 @@ impl StoreWriter {
 
     /// Queues new SSTables to be loaded into the cache, if this handle serves reads.
     pub(super) fn queue_warm_up(&self, numbers: &[FileNumber]) {
-        let size_min = match self.warm_up.expects_reads.load(Ordering::Relaxed) {
-            _ if self.block_reads() >= READS_MIN => 0,
-            true => TABLE_SIZE_MIN,
-            false => return,
+        let size_min = if self.block_reads() >= READS_MIN {
+            0
+        } else if self.warm_up.expects_reads.load(Ordering::Relaxed) {
+            TABLE_SIZE_MIN
+        } else {
+            return;
         };
         let files = self.live_tables(numbers);
         let mut queue = self.warm_up.tables.lock();
