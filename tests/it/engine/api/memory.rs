@@ -270,6 +270,9 @@ fn reads_are_counted() -> Result<()> {
     let (_dir, sand) = sand();
     let db = without_compactions().open(&sand)?;
     fill(&db, 1, 1000, 100)?;
+    // The handle that flushed the SSTable may load its blocks in the background.
+    db.close()?;
+    let db = without_compactions().open(&sand)?;
     (0..1000).try_for_each(|n| db.get(key(n)).map(drop))?;
     let first = db.stats().reads;
     assert_eq!((first.filter_checked, first.filter_negative), (1000, 0));
