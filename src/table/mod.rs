@@ -15,7 +15,6 @@
 //!   absent because a read failed.
 //! - SSTables are immutable, so a verified block can be cached and shared without a lock.
 
-mod buffers;
 mod cache;
 mod entry;
 mod filter;

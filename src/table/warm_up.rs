@@ -5,14 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::buffers::BUFFER_SIZE_MAX;
 use super::cache::{Cached, CachedBlock};
 use super::leaf::Leaf;
 use super::observer::NoObserver;
 use super::reader::Table;
 use super::window::{BlockWindow, Direction};
 use crate::error::Result;
-use crate::format::block::Block;
+use crate::format::block::{BUFFER_SIZE_MAX, Block};
 use crate::format::key::Trailer;
 use crate::runtime::probe::Probe;
 

@@ -109,3 +109,8 @@ fn client() -> std::io::Result<()> {
     let _: [beachdb::server::RespValue; 2] = [client.call(&["PING"])?, client.ask(&["PING"])?];
     Ok(())
 }
+
+/// Code that is generic over a cached item needs no bound.
+fn cached_item<T>(cached: &beachdb::table::Cached<T>) -> &T {
+    cached
+}

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use super::buffers::SpareBuffer;
 use super::columns::Columns;
 use super::{Builder, CONTENT_SIZE_MAX, FLAG_WIDE, HEADER_SIZE, HUGE_SIZE};
 use crate::format::coding::ByteReader;
@@ -22,6 +23,12 @@ pub struct Block {
     values: u32,
     prefix_size: u16,
     wide: bool,
+}
+
+impl Drop for Block {
+    fn drop(&mut self) {
+        SpareBuffer::Content.keep(std::mem::take(&mut self.content));
+    }
 }
 
 impl Block {
@@ -142,19 +149,14 @@ impl Block {
 
     /// Returns the content's memory, for reuse.
     #[must_use]
-    pub fn into_content(self) -> Vec<u8> {
-        self.content
+    pub fn into_content(mut self) -> Vec<u8> {
+        std::mem::take(&mut self.content)
     }
 
     /// Frees the unused capacity of the block's buffer.
     pub(crate) fn shrunk(mut self) -> Block {
         self.content.shrink_to_fit();
         self
-    }
-
-    /// Takes the buffer out of a block that is about to be dropped.
-    pub(crate) fn take_buffer(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.content)
     }
 
     /// Whether the block is a single entry with a huge value.

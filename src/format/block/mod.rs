@@ -9,6 +9,7 @@
 //! checks, but only [`Block::verify_order`] checks that its keys ascend. A sealed block can be
 //! opened only at its own offset in its own file, and as its own kind.
 
+mod buffers;
 mod build;
 mod codec;
 mod columns;
@@ -16,6 +17,7 @@ mod content;
 mod seal;
 pub(crate) mod zstd;
 
+pub(crate) use buffers::{BUFFER_SIZE_MAX, SpareBuffer};
 pub use build::Builder;
 pub(crate) use codec::Codec;
 pub use columns::origin;

@@ -9,7 +9,6 @@ use arc_swap::Guard;
 
 use crate::format::block::Block;
 use crate::format::bloom_filter::Filter;
-use crate::table::buffers::SpareBuffer;
 
 /// Memory overhead of a cached block, in bytes: data structures, allocator, queue entry.
 pub(super) const OVERHEAD: u64 = 144;
@@ -27,9 +26,6 @@ pub trait CacheItem: fmt::Debug + Send + Sync + 'static {
     fn is_shared(&self) -> bool {
         true
     }
-
-    /// Called just before the item is dropped, to keep its memory for reuse.
-    fn recycle(&mut self) {}
 }
 
 impl CacheItem for Block {
@@ -39,10 +35,6 @@ impl CacheItem for Block {
 
     fn is_shared(&self) -> bool {
         false
-    }
-
-    fn recycle(&mut self) {
-        SpareBuffer::Content.keep(self.take_buffer());
     }
 }
 
@@ -54,7 +46,7 @@ impl CacheItem for Filter {
 
 /// An item with its cache bookkeeping.
 #[derive(Debug)]
-pub struct Cached<T: CacheItem + ?Sized> {
+pub struct Cached<T: ?Sized> {
     /// The number of uses since the item entered its queue. Updates race on purpose, because a lost
     /// update is harmless.
     pub(super) uses: AtomicU8,
@@ -69,7 +61,7 @@ pub struct Cached<T: CacheItem + ?Sized> {
 /// A data block with its bookkeeping for the cache.
 pub type CachedBlock = Cached<Block>;
 
-impl<T: CacheItem> Cached<T> {
+impl<T> Cached<T> {
     pub(in crate::table) fn new(item: T) -> Cached<T> {
         let (uses, locked_reads) = Default::default();
         Cached { uses, old: AtomicBool::new(false), locked_reads, is_speculative: false, item }
@@ -104,13 +96,7 @@ impl<T: CacheItem + ?Sized> Cached<T> {
     }
 }
 
-impl<T: CacheItem + ?Sized> Drop for Cached<T> {
-    fn drop(&mut self) {
-        self.item.recycle();
-    }
-}
-
-impl<T: CacheItem> Deref for Cached<T> {
+impl<T> Deref for Cached<T> {
     type Target = T;
 
     #[inline]

@@ -4,8 +4,9 @@
 use super::Table;
 use crate::error::{Error, Result};
 use crate::format::block::zstd::{CARRIER_OFFSET_MAX, Dictionary};
-use crate::format::block::{Block, BlockKind, Codec, unseal, verify, verify_kind};
-use crate::table::buffers::{BUFFER_SIZE_MAX, SpareBuffer};
+use crate::format::block::{
+    BUFFER_SIZE_MAX, Block, BlockKind, Codec, SpareBuffer, unseal, verify, verify_kind,
+};
 use crate::table::leaf::Leaf;
 use crate::table::nonblocking::may_hold;
 use crate::table::parts::{read_bytes, read_into};
