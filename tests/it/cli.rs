@@ -26,6 +26,8 @@ mod json;
 mod keyspaces;
 mod kv;
 mod locks;
+#[cfg(any(feature = "multicall", debug_assertions))]
+mod multicall;
 mod options;
 mod oversized;
 mod package;

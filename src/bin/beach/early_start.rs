@@ -20,6 +20,7 @@ extern "C" fn run_short_command() {
     // The runtime replaces a closed standard stream, so that no file of the store takes its place.
     if !is_short_command() || !(0..3).all(is_open) {
         // A server could have run out of file descriptors by the time that it needs the library.
+        #[cfg(not(target_feature = "crt-static"))]
         crate::lazy_math::load();
         return;
     }
