@@ -3,12 +3,12 @@
 
 usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the results
        tests/evidence.py page              write the tables of docs/internals/evidence.md
-       tests/evidence.py list              name what can be run
+       tests/evidence.py list              name what can be run, and whether its record is from the current code
 
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
-failed, and the exit status is 1. All of them take over two hours on two cores; `fuzz` needs a
-nightly compiler and cargo-fuzz, `coverage` cargo-tarpaulin, `syscalls` strace.
+failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
+cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
 
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
 """
@@ -26,7 +26,12 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "tests", "evidence.json")
 PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
-FEATURES = "failpoints,mutants"
+# A record is current while these paths are the same as at its commit.
+SOURCES = ["src", "build.rs", "Cargo.toml", "Cargo.lock"]
+RELEASE = "target/release/beach-crash"
+# Only development builds have failpoints and know where their sources are.
+DEVELOPMENT = "cargo run --bin beach-crash --"
+OPTIMIZED_DEVELOPMENT = "cargo run --features full-tests --config tests/optimized.toml --bin beach-crash --"
 FUZZ_DIR = ["--fuzz-dir", "fuzz/.package"]
 FUZZ_SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
 
@@ -54,14 +59,14 @@ WITH_STORE = ("run", "bank", "server", "cluster")
 # What is run. Each takes the words that a person would type, and gives status and what was found.
 
 
-def campaign(*words):
+def campaign(*words, program=RELEASE):
     """A campaign of beach-crash: the summary, and the rows before it."""
 
     def run(_):
         scratch = tempfile.mkdtemp(dir=os.environ.get("CRASH_LAB_DIR", shm()))
         place = ["--dir", os.path.join(scratch, "store")] if words[0] in WITH_STORE else []
-        program = os.path.join(target_dir(), "release", "beach-crash")
-        status, text = output_of([program, *words, *place, "--json", "-q"])
+        start = [os.path.join(target_dir(), "release", "beach-crash")] if program == RELEASE else program.split()
+        status, text = output_of([*start, *words, *place, "--json", "-q"])
         if status == 0:
             shutil.rmtree(scratch, ignore_errors=True)
         found = objects(text)
@@ -71,8 +76,8 @@ def campaign(*words):
         last = found[-1] if found and found[-1]["t"] == "summary" else {}
         return status, {"summary": last, "rows": kept}
 
-    shown = ["target/release/beach-crash", *words] + (["--dir DIR"] if words[0] in WITH_STORE else [])
-    return {"command": " ".join(shown), "build": True, "run": run}
+    shown = [program, *words] + (["--dir DIR"] if words[0] in WITH_STORE else [])
+    return {"command": " ".join(shown), "build": program == RELEASE, "run": run}
 
 
 def shm():
@@ -125,39 +130,6 @@ def fuzz(_):
     return (1 if failed else 0), {"summary": total, "rows": rows}
 
 
-TARPAULIN = "tarpaulin --engine llvm --lib --tests"
-
-
-def coverage(_):
-    with tempfile.TemporaryDirectory() as out:
-        words = f"cargo {TARPAULIN} --skip-clean --out Json --timeout 3000 --output-dir {out}"
-        # What drives the tools and hostile bytes is slow when it is instrumented, and says little of the engine.
-        skipped = ["--skip", "campaigns::", "--skip", "lab::", "--skip", "kills::", "--skip", "cli::", "--skip", "inspect::"]
-        status, _ = output_of([*words.split(), "--", *skipped])
-        try:
-            with open(os.path.join(out, "tarpaulin-report.json")) as report:
-                files = json.load(report)["files"]
-        except OSError:
-            return status or 1, {"summary": {}}
-    modules = {}
-    for file in files:
-        path = "/".join(file["path"]).replace("//", "/")
-        path = os.path.relpath(path, ROOT).split("/")
-        if path[0] != "src" or path[1] not in ENGINE or "tests" in path[-1]:
-            continue
-        covered, coverable = modules.get(path[1], (0, 0))
-        modules[path[1]] = (covered + file["covered"], coverable + file["coverable"])
-    rows = [
-        {"module": name, "lines": coverable, "covered": covered}
-        for name, (covered, coverable) in sorted(modules.items())
-    ]
-    total = {name: sum(row[name] for row in rows) for name in ("lines", "covered")}
-    return status, {"summary": total, "rows": rows}
-
-
-# The modules that are the engine, in the sense of docs/internals/architecture.md.
-ENGINE = ("engine", "format", "record", "runtime", "table", "vfs")
-
 RUNS = {
     "power": campaign("power", "--profile", "full"),
     "faults": campaign("faults", "--profile", "full"),
@@ -168,12 +140,12 @@ RUNS = {
     "mixed": campaign("mixed", "--seed", "1000", "--duration", "180"),
     "crowd": campaign("crowd", "--profile", "full"),
     "run": campaign("run", "--profile", "full", "--seed", "31"),
-    "failpoints": campaign("run", "--profile", "full", "--seed", "32", "--failpoints"),
+    "failpoints": campaign("run", "--profile", "full", "--seed", "32", "--failpoints", program=OPTIMIZED_DEVELOPMENT),
     "bank": campaign("bank", "--profile", "full", "--seed", "33"),
     "server": campaign("server", "--cycles", "3000", "--seed", "34"),
     "cluster": campaign("cluster", "--servers", "5", "--networks", "--duration", "3600", "--seed", "36"),
     "simulation": script(
-        "cargo test --release --lib cluster::simulation",
+        "cargo test-full --lib cluster::simulation",
         PASSED,
         ("tests", "failed"),
         {"SEEDS": "2000"},
@@ -184,7 +156,7 @@ RUNS = {
         ("commands", "failed"),
         {"BEACH_COMPARED": "10000000", "BEACH_SEED": "35"},
     ),
-    "mutants": campaign("mutants"),
+    "mutants": campaign("mutants", program=DEVELOPMENT),
     "syscalls": script(
         "tests/kill_at_every_syscall.py",
         r"(\d+) kills at system calls, (\d+) not reached, (\d+) broken promises",
@@ -202,11 +174,11 @@ RUNS = {
     "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
     "fuzz": {"command": "cargo +nightly fuzz run TARGET", "build": False, "run": fuzz},
     "asan": script(".ci/asan", PASSED, ("tests", "failed")),
-    "coverage": {
-        "command": f"cargo {TARPAULIN}",
-        "build": False,
-        "run": coverage,
-    },
+    "wine": script(
+        ".ci/wine",
+        r"(?s)ok\. (\d+) passed.*ok\. (\d+) passed.*\n(\d+) stores and (\d+) files give the same dumps",
+        ("unit_tests", "integration_tests", "stores", "files"),
+    ),
 }
 
 
@@ -218,9 +190,16 @@ def read_records():
         return {}
 
 
+def is_current(commit):
+    return output_of(["git", "diff", "--quiet", commit, "--", *SOURCES])[0] == 0
+
+
 def run(names):
+    commit = output_of(["git", "rev-parse", "--short=7", "HEAD"])[1].strip()
+    if not is_current(commit):
+        sys.exit("the sources have uncommitted changes, so a record could not name their commit")
     if any(RUNS[name]["build"] for name in names):
-        build = ["cargo", "build", "--release", "--locked", "--features", FEATURES]
+        build = ["cargo", "build", "--release", "--locked"]
         if output_of(build)[0] != 0:
             sys.exit("it does not build")
     failed = []
@@ -229,7 +208,6 @@ def run(names):
         began = time.monotonic()
         status, result = RUNS[name]["run"](name)
         took = round(time.monotonic() - began)
-        commit = output_of(["git", "rev-parse", "--short", "HEAD"])[1].strip()
         records = read_records()
         records[name] = {
             "command": RUNS[name]["command"],
@@ -281,9 +259,10 @@ SENTENCES = {
     "flips": "{flips} flipped bits, each located by `beach check`",
     "hostile": "20,000 mutated inputs for each fuzz target",
     "orderings": "{tests} `loom` models",
-    "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../fuzz/README.md#recorded-runs))",
+    "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../../fuzz/README.md#recorded-runs))",
     "asan": "{tests} tests of the unsafe code under AddressSanitizer",
-    "coverage": "{covered} of the engine's {lines} lines covered, not counting the campaigns",
+    "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
+    "and the same dumps as on Linux for {stores} stores of other engines",
 }
 
 
@@ -359,7 +338,9 @@ def main():
         page()
     elif words == ["list"]:
         for name, what in RUNS.items():
-            print(f"{name:12}{what['command']}")
+            record = read_records().get(name)
+            state = "missing" if not record else "current" if is_current(record["commit"]) else "outdated"
+            print(f"{name:12}{state:10}{what['command']}")
     else:
         sys.exit(__doc__.strip())
 
