@@ -322,7 +322,7 @@ fn the_systemd_unit_is_valid() {
     assert_eq!(run_to_completion(&mut beach(CHECK, home.path())).0, Some(0));
     let unit = include_str!("../../../docs/deploy/beachdb.service");
     let installed =
-        unit.replace("/usr/local/bin/beach", &format!("'{}'", env!("CARGO_BIN_EXE_beach")));
+        unit.replace("ExecStart=beach", &format!("ExecStart='{}'", env!("CARGO_BIN_EXE_beach")));
     assert_ne!(unit, installed);
     let file = home.path().join("beachdb.service");
     fs::write(&file, installed).expect("written");
