@@ -61,14 +61,13 @@ impl LogHistory {
     pub(crate) fn encode_hints(&self, seqno: SeqNo, hints: &mut Vec<u8>) {
         let describe =
             |(&number, &LogStatus { id, end, dropped_at }): (&FileNumber, &LogStatus)| {
-                Some(DroppedLog {
-                    number,
-                    id,
-                    end,
-                    dropped_at: dropped_at.filter(|at| *at >= seqno)?,
-                })
+                Some(DroppedLog { number, id, end, dropped_at: dropped_at? })
             };
-        DroppedLog::encode_all(&self.logs.iter().filter_map(describe).collect::<Vec<_>>(), hints);
+        // Recovery drops an empty WAL before the older WALs are flushed. A position in that WAL is
+        // therefore as recent as theirs, whatever its own `dropped_at` says.
+        let needed =
+            self.logs.iter().skip_while(|(_, log)| log.dropped_at.is_some_and(|at| at < seqno));
+        DroppedLog::encode_all(&needed.filter_map(describe).collect::<Vec<_>>(), hints);
         if let Some(ingest) = self.last_ingest.filter(|it| it.seqno >= seqno) {
             ingest.encode(hints);
         }
