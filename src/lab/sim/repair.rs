@@ -369,6 +369,12 @@ mod tests {
         }
     }
 
+    /// In this case, a backup replaces a corrupt SSTable, and a lost WAL had overwritten its key.
+    #[test]
+    fn a_replaced_table_may_have_old_values_if_a_wal_is_reported_as_lost() {
+        assert_eq!(run(&TestCase::churning(706), 4), Ok(()));
+    }
+
     /// For several histories, no repair hides a loss or restores deleted data, and every kind of
     /// result occurs.
     #[test]

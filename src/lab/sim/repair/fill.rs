@@ -22,6 +22,9 @@ const BACKUP: &str = "/beach/backup";
 /// The directory of the new store.
 const FILLED: &str = "/beach/filled";
 
+/// The directory of the store that the same plan gives without a fill.
+const UNFILLED: &str = "/beach/unfilled";
+
 /// The totals of the repairs with backups.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize)]
 pub(crate) struct FillCounts {
@@ -59,8 +62,11 @@ pub(super) fn check(
     counts: &mut FillCounts,
 ) -> Result<(), Violation> {
     let DiskImage { oracle, backups, .. } = image;
-    let plan = repair::plan_with_backups(disk, Path::new(DIR), backups, &mut |_| {});
-    let mut plan = expect_ok("planning a repair with backups", plan)?;
+    let new_plan = || {
+        let plan = repair::plan_with_backups(disk, Path::new(DIR), backups, &mut |_| {});
+        expect_ok("planning a repair with backups", plan)
+    };
+    let mut plan = new_plan()?;
     if !plan.is_needed() {
         return Ok(());
     }
@@ -79,20 +85,23 @@ pub(super) fn check(
         content_of(&expect_ok("opening a repaired store", db)?.snapshot())
     };
     let content = read(FILLED)?;
-    let plain = read(OUT)?;
     let allowed: Vec<Pairs> = (floor..=oracle.issued()).map(|it| oracle.content(it)).collect();
     counts.restored_keys += filled.restored;
     counts.uncertain_keys += listed.len() as u64;
     if allowed.contains(&content) {
-        counts.filled += u64::from(!allowed.contains(&plain));
+        counts.filled += u64::from(!allowed.contains(&read(OUT)?));
         return Ok(());
     }
+    // The plan takes intact SSTables from the backups, so it can save more than the plain repair.
+    let made = new_plan()?.apply(disk, Path::new(UNFILLED), &runtime);
+    expect_ok("a repair with the SSTables of backups", made)?;
+    let unfilled = read(UNFILLED)?;
     // If the store's time is lost, expired values may reappear.
     let is_time_lost = is_reported(&plan, &TIME_KEY, false);
     for key in content.keys().chain(oracle.keys()) {
         let is_due = allowed.iter().any(|allowed| allowed.get(key) == content.get(key));
         let is_still_lost = is_reported(&plan, key, false)
-            && (content.get(key) == plain.get(key) || !content.contains_key(key));
+            && (content.get(key) == unfilled.get(key) || !content.contains_key(key));
         // The store's own records are never listed, so a backup's older time counts as still lost.
         let was_stored = |count| oracle.content(count).get(key) == content.get(key);
         let depends_on_time =
