@@ -11,7 +11,8 @@ take a write and show it.
 usage: tests/kill_at_every_syscall.py [--beach target/release/beach] [--dir DIR] [--only TRACE]
 
 Needs strace. DIR is a place for scratch directories; one in memory (/dev/shm) makes it fast. Prints the
-counts of each trace; exits 1 if a promise was broken and keeps what the kill left.
+counts of each trace; exits 1 if a promise was broken and keeps what the kill left. It also exits 1 if it
+failed to kill a command at one kind of call.
 """
 
 import argparse
@@ -104,10 +105,9 @@ def recorded(lab, trace, saved):
             if not found:
                 continue
             thread, call, rest = found.groups()
-            if call == "openat" and not re.search(r"O_CREAT|O_TRUNC", rest):
-                continue
             if call == "munmap":
                 continue
+            # strace counts the opens for reading too, so they cannot be left out.
             for path in places(lab, call, rest):
                 counts[call, path, thread] += 1
     most = collections.Counter()
@@ -122,8 +122,9 @@ def places(lab, call, rest):
         return {None}
     # Behind the arguments strace prints the path that a new descriptor leads to.
     rest = rest.rsplit(" = ", 1)[0]
-    named = re.findall(r'"([^"]*)"', rest) if call not in ("write", "pwrite64") else []
-    named += re.findall(r"^\d+<(/[^>]*)>", rest)
+    # A name that is relative to an open directory can be selected only by that directory.
+    named = re.findall(r"^\d+<(/[^>]*)>", rest)
+    named += re.findall(r'"([^"]*)"', rest) if call not in ("write", "pwrite64") else []
     full = [os.path.normpath(os.path.join(lab.root, name)) for name in named if name]
     # Of a rename the first name: strace does not look at the second.
     return {path for path in full if path.startswith(lab.root + "/")} and set(full[:1])
@@ -229,7 +230,7 @@ def main():
         raise SystemExit("strace is not installed")
     root = os.path.realpath(tempfile.mkdtemp(prefix="beach-kill-", dir=args.dir))
     lab = Lab(os.path.abspath(args.beach), root)
-    kills, missed, broken = 0, 0, 0
+    kills, missed, broken, unkilled = 0, 0, 0, set()
     for trace in traces(lab):
         if args.only and trace.name != args.only:
             continue
@@ -262,14 +263,17 @@ def main():
                     print(f"BROKEN {trace.name}: {call} {visit} of {where}: {found}; kept: {kept}")
         kills += sum(by_call.values())
         missed += len(unreached)
+        unkilled |= {call for call, count in by_call.items() if count == 0}
         counts = ", ".join(f"{call} {count}" for call, count in sorted(by_call.items()))
         print(f"{trace.name}: {sum(by_call.values())} kills ({counts})", flush=True)
         if unreached:
             print(f"  not reached: {', '.join(unreached)}")
     print(f"{kills} kills at system calls, {missed} not reached, {broken} broken promises")
+    if unkilled:
+        print(f"a command was never killed at these calls: {', '.join(sorted(unkilled))}")
     if not broken:
         shutil.rmtree(root)
-    return 1 if broken or not kills else 0
+    return 1 if broken or unkilled or not kills else 0
 
 
 if __name__ == "__main__":
