@@ -172,6 +172,7 @@ RUNS = {
         "cargo test-full --test it hostile::", PASSED, ("tests", "failed"), {"BEACH_HOSTILE_CASES": "20000"}
     ),
     "orderings": script("cargo test-full --test it orderings::", PASSED, ("tests", "failed")),
+    "queue": script("cargo test-full --lib queue_tests", PASSED, ("tests", "failed")),
     "fuzz": {"command": "cargo +nightly fuzz run TARGET", "build": False, "run": fuzz},
     "asan": script(".ci/asan", PASSED, ("tests", "failed")),
     "wine": script(
@@ -258,7 +259,8 @@ SENTENCES = {
     "syscalls": "{kills} kills at system calls",
     "flips": "{flips} flipped bits, each located by `beach check`",
     "hostile": "20,000 mutated inputs for each fuzz target",
-    "orderings": "{tests} `loom` models",
+    "orderings": "{tests} `loom` models of the lock-free readers",
+    "queue": "{tests} `loom` tests of the real commit queue",
     "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../../fuzz/README.md#recorded-runs))",
     "asan": "{tests} tests of the unsafe code under AddressSanitizer",
     "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
