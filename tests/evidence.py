@@ -299,6 +299,7 @@ def losses_table(records):
 
     flips = answers(records, "bits", "log", ("flip",))
     answer = f"{count(flips['refused'])} rejected at open; {count(flips['as_tail'])} reported as a torn tail, in bytes that no data depends on"
+    answer += f"; {count(flips['harmless'])} not reported, and without effect on the store's data"
     row("A bit is flipped in a WAL", flips["damages"], answer, flips["earlier"])
     tables = answers(records, "bits", "table", ("flip",))
     answer = f"{count(tables['on_read'])} detected on read; {count(tables['harmless'])} in bytes that only the tools read"
