@@ -7,8 +7,8 @@ usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the
 
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
-failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs
-cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
+failed, and the exit status is 1. All of them take several hours on two cores; `fuzz` needs a
+nightly compiler and cargo-fuzz, `syscalls` strace, and `cluster` and `wine` root.
 
 CRASH_LAB_DIR is where stores are put; /dev/shm, if it is there, is fast.
 """
