@@ -36,7 +36,7 @@ jobs:
         if: runner.os == 'Linux'
         run: |
           sudo apt-get update -q
-          sudo apt-get install -y -q debootstrap debian-archive-keyring
+          sudo apt-get install -y -q debootstrap debian-archive-keyring strace
           sudo .ci/try-release
       - name: Run the tour and a crash test from the archive
         if: runner.os != 'Linux'

@@ -403,8 +403,7 @@ SECTIONS {
       .text*._RNvMsz_NtNtNt*5alloc11collections5btree3mapINt*8IntoIterNtNt*7beachdb5types6FileIdINtNt*4sync3ArcSNtNtNt*6format15range_tombstone14RangeTombstoneEE10dying_next* .text*._RNvMsz_NtNtNt*5alloc11collections5btree3mapINt*8IntoIterNtNtNtNt*7beachdb3vfs3sim4disk5InodeTyjEE10dying_next*
       .text*._RNvMsz_NtNtNt*5alloc11collections5btree3mapINt*8IntoIterRShyE10dying_next*7beachdb* .text*._RNvMsz_NtNtNt*5alloc11collections5btree3mapINt*8IntoIteryINtNt*4core6option6OptionNtNtNt*4task4wake5WakerEE10dying_next*7beachdb*
       .text*._RNvMsz_NtNtNt*5alloc11collections5btree3mapINt*8IntoIteryINtNt*4sync3ArcDNtNt*7beachdb3vfs4FileEL_EE10dying_next* .text*._RNvNtNt*4core5slice6memchr14memchr_aligned*
-      .text*._RNvNtNt*6rustix7backend13vdso_wrappers18init_clock_gettime* .text*._RNvNtNt*6rustix7backend13vdso_wrappers25clock_gettime_via_syscall*
-      .text*._RNvNtNt*6rustix7backend13vdso_wrappers4init* .text*._RNvNtNt*7beachdb3vfs2os10write_full*
+      .text*._RNvNtNt*7beachdb3vfs2os10write_full*
       .text*._RNvNtNt*7beachdb6engine4open4open* .text*._RNvNtNt*7beachdb6engine4open9open_once*
       .text*._RNvNtNt*7beachdb6format5frame13encode_header* .text*._RNvNtNt*7beachdb6format6coding9put_sized*
       .text*._RNvNtNt*7beachdb9operation5local11execute_all* .text*._RNvNtNt*7beachdb9operation5local6commit*

@@ -6,6 +6,8 @@
 //! chooses.
 
 pub(crate) mod cgroup;
+#[cfg(unix)]
+mod clock;
 pub(crate) mod cpu_cache;
 pub(crate) mod heap;
 #[cfg(target_family = "wasm")]

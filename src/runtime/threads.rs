@@ -16,9 +16,9 @@ use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
-#[cfg(unix)]
-use rustix::time::{ClockId, clock_gettime};
 
+#[cfg(unix)]
+use super::clock::clock_us;
 #[cfg(target_os = "linux")]
 use super::time_slice;
 #[cfg(windows)]
@@ -31,14 +31,8 @@ use crate::runtime::{Priority, Runtime, Step, StepFn, Worker};
 pub fn system_monotonic_us() -> u64 {
     cfg_select! {
         windows => windows::monotonic_us(),
-        _ => clock_us(ClockId::Monotonic),
+        _ => clock_us(libc::CLOCK_MONOTONIC),
     }
-}
-
-#[cfg(unix)]
-fn clock_us(clock: ClockId) -> u64 {
-    let now = clock_gettime(clock);
-    now.tv_sec.unsigned_abs() * 1_000_000 + now.tv_nsec.unsigned_abs() / 1000
 }
 
 /// System clocks, system randomness, threads.
@@ -63,8 +57,7 @@ impl Runtime for ThreadRuntime {
 
     #[cfg(target_os = "linux")]
     fn rough_ms(&self) -> u64 {
-        let now = clock_gettime(ClockId::RealtimeCoarse);
-        now.tv_sec.unsigned_abs() * 1000 + now.tv_nsec.unsigned_abs() / 1_000_000
+        clock_us(libc::CLOCK_REALTIME_COARSE) / 1000
     }
 
     fn monotonic_us(&self) -> u64 {
@@ -79,9 +72,9 @@ impl Runtime for ThreadRuntime {
         // Get the uptime. On each platform, this clock keeps running while the machine is
         // suspended.
         let up_ms = cfg_select! {
-            target_os = "linux" => clock_us(ClockId::Boottime) / 1000,
+            target_os = "linux" => clock_us(libc::CLOCK_BOOTTIME) / 1000,
             windows => windows::uptime_ms(),
-            _ => clock_us(ClockId::Monotonic) / 1000,
+            _ => clock_us(libc::CLOCK_MONOTONIC) / 1000,
         };
         self.now_ms().checked_sub(up_ms)
     }

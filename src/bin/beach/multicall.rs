@@ -1,5 +1,5 @@
 //! Lets one executable serve as all five programs, under five hard links. The programs share most
-//! of their code, so this saves more than half of a release's size.
+//! of their code, so one file saves more than half of a release's size.
 
 use std::env::{self, ArgsOs};
 use std::path::Path;

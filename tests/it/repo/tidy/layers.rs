@@ -84,6 +84,7 @@ const UNSAFE: &[&str] = &[
     "src/engine/memtable.rs",
     "src/engine/memtable/",
     "src/lab/power_loss/tests/real_file_systems.rs",
+    "src/runtime/clock.rs",
     "src/runtime/cpu_cache.rs",
     "src/runtime/heap.rs",
     "src/runtime/host.rs",
