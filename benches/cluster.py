@@ -127,7 +127,7 @@ def main():
 
 
 def compare(addresses, rounds):
-    print("| command, clients | one server, a second | p50, p99 ms | three, a second | p50, p99 ms | etcd, a second | p50, p99 ms |")
+    print("| Command, clients | One server | p50, p99 in ms | Three servers | p50, p99 in ms | etcd | p50, p99 in ms |")
     print("|---|---|---|---|---|---|---|")
     for clients, count in LOADS:
         seen = {}

@@ -5,7 +5,8 @@ usage: benches/peers.py SETTING [--rounds N] [--dir DIR]
 
 The script builds benches/peers itself. It links against the RocksDB in $ROCKSDB_PREFIX. Without that variable, it
 installs RocksDB from conda-forge with micromamba. The settings with a memory limit need root.
-Prints the tables of docs/reference/benchmarks.md: medians with least and most, and the median of the ratios within a round.
+It prints a table of docs/reference/benchmarks.md: medians, and the medians of the ratios within a round. The figures of
+each run go to standard error.
 """
 
 import argparse
@@ -15,6 +16,7 @@ import os
 import pathlib
 import statistics
 import subprocess
+import sys
 import tempfile
 
 PEERS = pathlib.Path(__file__).resolve().parent / "peers"
@@ -26,14 +28,40 @@ REALISTIC = {"fill": 2 * 10**6, "get": 10**6, "seek": 50_000, "cold-scan": 1, "c
 # `memory` limits a control group, which counts the page cache too. All sizes in MiB, but that of values.
 Setting = collections.namedtuple("Setting", "engines keys size memory cache memtable workloads")
 SETTINGS = {
-    "orders": Setting("beachdb beachdb-zstd rocksdb rocksdb-zstd fjall", 2 * 10**6, "orders", None, 192, 64, REALISTIC),
-    "text": Setting("beachdb beachdb-zstd rocksdb rocksdb-zstd fjall", 2 * 10**6, "text", None, 192, 64, REALISTIC),
-    "scans": Setting("beachdb lmdb", 10**6, 100, None, 256, 64, {"fill": 10**6, "ycsb-a": 500_000, "ycsb-e": 200_000, "ycsb-e-deleted": 200_000}),
+    "orders": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "orders", None, 192, 64, REALISTIC),
+    "text": Setting("beachdb beachdb-zstd rocksdb rocksdb-dictionary fjall", 2 * 10**6, "text", None, 192, 64, REALISTIC),
+    "scans": Setting("beachdb lmdb", 10**6, 100, None, 256, 64, {"fill": 10**6, "hot": 10**6, "ycsb-a": 500_000, "ycsb-e": 200_000, "ycsb-e-deleted": 200_000}),
     "durable": Setting("beachdb fjall rocksdb", 10**6, 100, None, 256, 64, {"durable": 4000}),
     "memory": Setting("beachdb lmdb rocksdb fjall", 2 * 10**6, 100, None, 256, 64, {"fill": 2 * 10**6, "hot": 2 * 10**6, "hot100": 2 * 10**6}),
     "beyond": Setting("beachdb rocksdb", 36 * 10**6, 100, 512, 64, 16,
                       {"fill": 36 * 10**6, "get": 100_000, "many": 100_000, "disk": 100_000, "seek": 20_000, "overwrite": 7_200_000}),
     "large": Setting("beachdb rocksdb", 600_000, 4096, 1024, 256, 64, {"fill": 600_000, "overwrite": 300_000, "get": 50_000}),
+}
+ENGINES = {
+    "beachdb": "BeachDB",
+    "beachdb-zstd": "BeachDB, zstd",
+    "rocksdb": "RocksDB",
+    "rocksdb-zstd": "RocksDB, zstd without a dictionary",
+    "rocksdb-dictionary": "RocksDB, zstd",
+    "fjall": "fjall",
+    "lmdb": "LMDB",
+    "before": "BeachDB before",
+}
+WORKLOADS = {
+    "fill": "Random puts",
+    "overwrite": "Overwrites",
+    "durable": "Durable puts",
+    "get": "Random gets",
+    "many": "Gets in groups of 100",
+    "hot": "Random gets with a warm cache",
+    "hot100": "Gets in groups of 100 with a warm cache",
+    "disk": "Raw reads of 4 KiB from 32 threads",
+    "seek": "Seeks that read 50 pairs",
+    "cold-scan": "Pairs in a full scan from the disk",
+    "cold-reverse": "Pairs in a reverse scan from the disk",
+    "ycsb-a": "YCSB A: half gets, half puts",
+    "ycsb-e": "YCSB E: short scans, 5% puts",
+    "ycsb-e-deleted": "YCSB E after 500,000 deletes",
 }
 
 
@@ -58,7 +86,7 @@ def build() -> pathlib.Path:
     prefix = os.environ.get("ROCKSDB_PREFIX", str(target / "rocksdb"))
     if "ROCKSDB_PREFIX" not in os.environ and not os.path.exists(prefix):
         subprocess.run(["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", "rocksdb=11.8.1"], check=True)
-    subprocess.run(["cargo", "build", "--release", "--target-dir", target], cwd=PEERS, env=os.environ | {"ROCKSDB_PREFIX": prefix}, check=True)
+    subprocess.run(["cargo", "build", "--release", "--locked", "--target-dir", target], cwd=PEERS, env=os.environ | {"ROCKSDB_PREFIX": prefix}, check=True)
     return target / "release/peers"
 
 
@@ -75,14 +103,34 @@ def run(program, engine, store, workload, setting):
     numbers = [setting.keys, setting.size, setting.workloads[workload], setting.cache, setting.memtable]
     words = [program, engine, store, workload, *map(str, numbers)]
     result = json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True, preexec_fn=enter).stdout)
-    figures = {f"{workload}, a second": result["rate"]}
+    figures = {WORKLOADS[workload]: result["rate"]}
     if workload in ("fill", "overwrite"):
-        figures[f"{workload}, seconds until settled"] = result["seconds"]
-        figures[f"{workload}, MiB written"] = result["written"] >> 20
-        figures[f"{workload}, MiB afterwards"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
+        what = "puts" if workload == "fill" else "overwrites"
+        figures[f"Seconds of flushing and compaction after the {what}"] = result["settling"]
+        figures[f"MiB that the {what} wrote to the disk"] = result["written"] >> 20
+        figures[f"MiB in the directory after the {what}"] = sum(path.stat().st_blocks for path in store.rglob("*")) >> 11
         tables = [path for path in store.rglob("*") if path.suffix == ".sst" or path.parent.name == "tables"]
-        figures[f"{workload}, MiB of SSTables"] = sum(path.stat().st_blocks for path in tables) >> 11
+        figures[f"MiB of SSTables after the {what}"] = sum(path.stat().st_blocks for path in tables) >> 11
+    if workload == "get":
+        figures["MiB of peak memory during the gets"] = result["peak_kib"] >> 10
+    print(engine, workload, result, file=sys.stderr)
     return figures, result["seen"]
+
+
+def rounded(figure: float) -> str:
+    """Keeps three significant digits of a large figure, and one decimal of a small one."""
+    return f"{float(f'{figure:.3g}'):,.0f}" if figure >= 20 else f"{figure:.1f}"
+
+
+def cell(row: str, name: str, figures: dict[str, list[float]]) -> str:
+    """Formats an engine's median. A peer also gets a ratio to BeachDB with the same compression, where above 1 favours BeachDB."""
+    median = statistics.median(figures[name])
+    text = f"{median:,.0f}" if row.startswith("MiB") else rounded(median)
+    if name.startswith("beachdb") or median == 0:
+        return text
+    ours = figures["beachdb-zstd" if name.startswith("rocksdb-") and "beachdb-zstd" in figures else "beachdb"]
+    pairs = zip(figures[name], ours) if row.startswith(("MiB", "Seconds")) else zip(ours, figures[name])
+    return f"{text} ({statistics.median(one / max(other, 1e-9) for one, other in pairs):.2f})"
 
 
 def main():
@@ -110,14 +158,9 @@ def main():
                     for row, figure in figures.items():
                         rows[row][name].append(figure)
                 assert len(answers) == 1, f"{workload}: the engines answer differently"
-    print("| | " + " | ".join(engines) + " |\n" + "|---" * (len(engines) + 1) + "|")
+    print("| Measurement | " + " | ".join(ENGINES[name] for name in engines) + " |\n" + "|---" * (len(engines) + 1) + "|")
     for row, figures in rows.items():
-        cells = []
-        for name in engines:
-            median, least, most = (f"{pick(figures[name]):,.0f}" for pick in (statistics.median, min, max))
-            ratio = statistics.median(ours / max(theirs, 1e-9) for ours, theirs in zip(figures["beachdb"], figures[name]))
-            cells.append(f"{median} ({least} to {most})" + (f", ratio {ratio:.2f}" if name != "beachdb" else ""))
-        print(f"| {row} | " + " | ".join(cells) + " |")
+        print(f"| {row} | " + " | ".join(cell(row, name, figures) for name in engines) + " |")
 
 
 if __name__ == "__main__":

@@ -13,7 +13,6 @@ with none, without any persistence. Prints the table of docs/reference/benchmark
 
 import argparse
 import json
-import math
 import os
 import pathlib
 import socket
@@ -109,10 +108,9 @@ def main():
 
 
 def compare(ports, wanted):
-    ratios = []
-    print("| command, bytes, clients, pipeline | BeachDB a second | Redis a second | ratio | p99 ms |")
-    print("|---|---|---|---|---|")
-    for size in (100, 4096):
+    ratios, columns = {100: [], 4096: []}, wanted.tests.upper().split(",")
+    print(f"| Bytes in a value, clients, pipeline depth | {' | '.join(columns)} |\n" + "|---" * (len(columns) + 1) + "|")
+    for size in ratios:
         for clients, pipeline, count in LOADS:
             count //= 1 if size == 100 else 4 if pipeline > 1 else 2
             seen = {}
@@ -123,15 +121,14 @@ def compare(ports, wanted):
                         requests = max(count // 5, 2 * clients * pipeline) if tests == "mset" else count
                         for test, figures in measure(ports[name], clients, pipeline, requests, size, ["-t", tests], wanted.keys).items():
                             seen.setdefault(test, {}).setdefault(name, []).append(figures)
-            for test, both in seen.items():
-                middle = lambda name, at: statistics.median(figures[at] for figures in both[name])
-                ours, theirs = middle("BeachDB", 0), middle("Redis", 0)
-                ratios.append(ours / theirs)
-                late = f"{middle('BeachDB', 1):.1f} / {middle('Redis', 1):.1f}"
-                what = f"{test}, {size}, {clients}, {pipeline}"
-                print(f"| {what} | {ours:,.0f} | {theirs:,.0f} | {ours / theirs:.2f} | {late} |", flush=True)
-    mean = math.exp(sum(map(math.log, ratios)) / len(ratios))
-    print(f"\ngeometric mean of the ratios {mean:.2f}, the least {min(ratios):.2f}")
+            cells = []
+            for test in columns:
+                ours, theirs = (statistics.median(rate for rate, _ in seen[test][name]) for name in ("BeachDB", "Redis"))
+                ratios[size].append(ours / theirs)
+                cells.append(f"{round(ours, -2):,.0f} ({ours / theirs:.2f})")
+            print(f"| {size}, {clients}, {pipeline} | {' | '.join(cells)} |", flush=True)
+    small, large = map(statistics.geometric_mean, ratios.values())
+    print(f"\nThe geometric mean of the ratios is {small:.2f} with the small values, and {large:.2f} with the large values.")
 
 
 def compare_after_writes(ports: dict[str, str], wanted: argparse.Namespace) -> None:

@@ -3,9 +3,10 @@
 
 usage: benches/shell.py [ROWS [ROUNDS]]     (500,000 rows and 5 rounds by default)
 
-Needs `cargo build --release` (or the program in BEACH) and `sqlite3`. SQLite has its default settings and a WITHOUT
-ROWID table. The two programs take turns, their outputs must be equal, and each figure is a median. A ratio above 1
-means that `beach` is faster.
+Needs `cargo build --release` (or the program in BEACH) and `sqlite3`. SQLite has a WITHOUT ROWID table and its default
+journal, because its WAL is slower for a single write. Its import sorts the rows first, and has as much memory as `beach`.
+The two programs take turns, their outputs must be equal, and each figure is a median. A ratio above 1 means that `beach`
+is faster.
 """
 
 import contextlib
@@ -46,6 +47,18 @@ def beach(*words: str) -> Command:
 
 def sqlite(*statements: str) -> Command:
     return [SQLITE, "-tabs", "store.db", *statements]
+
+
+def sqlite_import(name: str) -> Command:
+    """This import is more than twice as fast as a plain `.import` into the table."""
+    return sqlite(
+        "pragma cache_size = -262144",
+        "pragma temp_store = memory",
+        "create table if not exists kv (k text primary key, v text) without rowid",
+        "create temp table unsorted (k, v)",
+        f".import --csv --skip 1 {name} unsorted",
+        "replace into kv select * from unsorted order by k",
+    )
 
 
 def run(command: Command) -> tuple[float, bytes]:
@@ -109,8 +122,7 @@ def measure(rows: int, rounds: int) -> None:
     def fresh_import() -> tuple[Command, Command]:
         shutil.rmtree("store", ignore_errors=True)
         Path("store.db").unlink(missing_ok=True)
-        table = "create table kv (k text primary key, v text) without rowid"
-        return load("rows.csv"), sqlite(table, ".import --csv --skip 1 rows.csv kv")
+        return load("rows.csv"), sqlite_import("rows.csv")
 
     def get() -> tuple[Command, Command]:
         wanted = key(rng.randrange(rows))
@@ -132,7 +144,7 @@ def measure(rows: int, rounds: int) -> None:
                 run(command)
         return get()
 
-    print("| | `beach` | `sqlite3` | ratio |\n|---|---|---|---|")
+    print("| Command | `beach` | `sqlite3` | Ratio |\n|---|---|---|---|")
     compare("import", rounds, fresh_import)
     compare("get after the import", short, get)
     run(beach("flush"))
@@ -143,7 +155,7 @@ def measure(rows: int, rounds: int) -> None:
     compare("export with `scan`", rounds, lambda: (beach("scan"), sqlite("select k, v from kv order by k")))
     with server():
         run(load("more.csv"))
-        run(sqlite("create temp table more (k, v)", ".import --csv --skip 1 more.csv more", "replace into kv select * from more"))
+        run(sqlite_import("more.csv"))
         compare(f"get beside a server that took {SERVER_WRITES:,} writes", short, get)
         compare("scan of 20 keys beside that server", short, scan)
     compare("get after that server stopped cleanly", short, get)

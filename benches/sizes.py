@@ -80,7 +80,7 @@ def draw(rows):
 def main():
     if len(sys.argv) < 2 or len(sys.argv) == 3 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
-    print("| million keys |", " | ".join(name for name, _ in CURVES.values()), "| peak memory, MiB |")
+    print("| Keys, millions |", " | ".join(name.capitalize() for name, _ in CURVES.values()), "| Peak memory, MiB |")
     print("|---" * (len(CURVES) + 2) + "|")
     rows = {}
     for size in sorted(map(int, sys.argv[2:])) or [1, 2, 4, 10, 25, 50, 100]:

@@ -38,7 +38,8 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
             // SAFETY: nobody else has the files. Durable puts sync by themselves.
             let env = unsafe {
                 let mut options = heed::EnvOpenOptions::new();
-                options.map_size(64 << 30).flags(heed::EnvFlags::NO_SYNC).open(dir).unwrap()
+                let flags = heed::EnvFlags::NO_SYNC | heed::EnvFlags::WRITE_MAP;
+                options.map_size(64 << 30).flags(flags).open(dir).unwrap()
             };
             let mut writing = env.write_txn().unwrap();
             let db = env.create_database(&mut writing, None).unwrap();

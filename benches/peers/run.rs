@@ -64,9 +64,11 @@ fn disk(dir: &Path, operations: u64) {
     std::thread::scope(|scope| (0..32).for_each(|seed| drop(scope.spawn(move || read(seed)))));
 }
 
-fn io(name: &str) -> u64 {
-    let text = fs::read_to_string("/proc/self/io").unwrap();
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")?.parse().ok()).unwrap()
+/// Returns a field of a file in /proc/self, without its unit.
+fn process_figure(file: &str, name: &str) -> u64 {
+    let text = fs::read_to_string(format!("/proc/self/{file}")).unwrap();
+    let rest = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
+    rest.split_whitespace().next().unwrap().parse().unwrap()
 }
 
 fn main() {
@@ -119,14 +121,17 @@ fn main() {
         _ => panic!("no workload {workload}"),
     }
     let rate = operations as f64 / began.elapsed().as_secs_f64();
+    let ended = Instant::now();
     if workload == "fill" || workload == "overwrite" {
         store.settle();
     }
-    let seconds = began.elapsed().as_secs_f64();
+    let settling = ended.elapsed().as_secs_f64();
     drop(store);
-    let (read, written) = (io("read_bytes"), io("write_bytes").saturating_sub(io("cancelled_write_bytes")));
+    let io = |name| process_figure("io", name);
+    let (read, written) =
+        (io("read_bytes"), io("write_bytes").saturating_sub(io("cancelled_write_bytes")));
+    let (peak, seen) = (process_figure("status", "VmHWM"), seen.0);
     println!(
-        r#"{{"rate":{rate:.0},"seconds":{seconds:.2},"read":{read},"written":{written},"seen":{}}}"#,
-        seen.0
+        r#"{{"rate":{rate:.0},"settling":{settling:.2},"read":{read},"written":{written},"peak_kib":{peak},"seen":{seen}}}"#
     );
 }
