@@ -35,7 +35,7 @@ SETTINGS = {
     "memory": Setting("beachdb lmdb rocksdb fjall", 2 * 10**6, 100, None, 256, 64, {"fill": 2 * 10**6, "hot": 2 * 10**6, "hot100": 2 * 10**6}),
     "beyond": Setting("beachdb rocksdb", 36 * 10**6, 100, 512, 64, 16,
                       {"fill": 36 * 10**6, "get": 100_000, "many": 100_000, "disk": 100_000, "seek": 20_000, "overwrite": 7_200_000}),
-    "large": Setting("beachdb rocksdb", 600_000, 4096, 1024, 256, 64, {"fill": 600_000, "overwrite": 300_000, "get": 50_000}),
+    "large": Setting("beachdb rocksdb rocksdb-blobs", 600_000, 4096, 1024, 256, 64, {"fill": 600_000, "overwrite": 300_000, "get": 50_000}),
 }
 ENGINES = {
     "beachdb": "BeachDB",
@@ -43,6 +43,7 @@ ENGINES = {
     "rocksdb": "RocksDB",
     "rocksdb-zstd": "RocksDB, zstd without a dictionary",
     "rocksdb-dictionary": "RocksDB, zstd",
+    "rocksdb-blobs": "RocksDB, blob files",
     "fjall": "fjall",
     "lmdb": "LMDB",
     "before": "BeachDB before",
@@ -77,7 +78,7 @@ def warm_up(store: pathlib.Path) -> None:
     """Reads the store into the page cache, and waits for the writes of the engine before it."""
     os.sync()
     for path in filter(pathlib.Path.is_file, store.rglob("*")):
-        path.read_bytes()
+        subprocess.run(["cat", path], stdout=subprocess.DEVNULL, check=True)
 
 
 def build() -> pathlib.Path:
@@ -119,7 +120,7 @@ def run(program, engine, store, workload, setting):
 
 def rounded(figure: float) -> str:
     """Keeps three significant digits of a large figure, and one decimal of a small one."""
-    return f"{float(f'{figure:.3g}'):,.0f}" if figure >= 20 else f"{figure:.1f}"
+    return f"{float(f'{figure:.3g}'):,.0f}" if figure >= 100 else f"{figure:.1f}"
 
 
 def cell(row: str, name: str, figures: dict[str, list[float]]) -> str:
@@ -128,7 +129,7 @@ def cell(row: str, name: str, figures: dict[str, list[float]]) -> str:
     text = f"{median:,.0f}" if row.startswith("MiB") else rounded(median)
     if name.startswith("beachdb") or median == 0:
         return text
-    ours = figures["beachdb-zstd" if name.startswith("rocksdb-") and "beachdb-zstd" in figures else "beachdb"]
+    ours = figures["beachdb-zstd" if name in ("rocksdb-zstd", "rocksdb-dictionary") and "beachdb-zstd" in figures else "beachdb"]
     pairs = zip(figures[name], ours) if row.startswith(("MiB", "Seconds")) else zip(ours, figures[name])
     return f"{text} ({statistics.median(one / max(other, 1e-9) for one, other in pairs):.2f})"
 

@@ -12,6 +12,8 @@ use crate::{Engine, Key, Seen};
 const ROCKSDB_ZSTD: &str = "bottommost_compression=kZSTD;";
 const ROCKSDB_DICTIONARY: &str =
     "bottommost_compression_opts={enabled=true;max_dict_bytes=16384;zstd_max_train_bytes=1048576};";
+const ROCKSDB_BLOBS: &str =
+    "enable_blob_files=true;enable_blob_garbage_collection=true;blob_compression_type=kLZ4Compression;";
 
 pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine> {
     match name {
@@ -28,6 +30,7 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
             let options = format!("{ROCKSDB_ZSTD}{ROCKSDB_DICTIONARY}");
             Box::new(RocksDb::open(dir, cache, memtable, &options))
         }
+        "rocksdb-blobs" => Box::new(RocksDb::open(dir, cache, memtable, ROCKSDB_BLOBS)),
         "fjall" => {
             let db = fjall::Database::builder(dir).cache_size(cache).open().unwrap();
             let options = || fjall::KeyspaceCreateOptions::default().max_memtable_size(memtable);
@@ -39,7 +42,7 @@ pub fn open(name: &str, dir: &Path, cache: u64, memtable: u64) -> Box<dyn Engine
             let env = unsafe {
                 let mut options = heed::EnvOpenOptions::new();
                 let flags = heed::EnvFlags::NO_SYNC | heed::EnvFlags::WRITE_MAP;
-                options.map_size(64 << 30).flags(flags).open(dir).unwrap()
+                options.map_size(2 << 30).flags(flags).open(dir).unwrap()
             };
             let mut writing = env.write_txn().unwrap();
             let db = env.create_database(&mut writing, None).unwrap();
