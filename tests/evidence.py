@@ -262,7 +262,7 @@ SENTENCES = {
     "orderings": "{tests} `loom` models of the lock-free readers",
     "queue": "{tests} `loom` tests of the real commit queue",
     "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../../fuzz/README.md#recorded-runs))",
-    "asan": "{tests} tests of the unsafe code under AddressSanitizer",
+    "asan": "{tests} tests of the engine and its unsafe code under AddressSanitizer",
     "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
     "and the same dumps as on Linux for {stores} stores of other engines",
 }
