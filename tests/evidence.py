@@ -2,7 +2,7 @@
 """Runs the campaigns, keeps what each of them said, and writes docs/internals/evidence.md from that.
 
 usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the results
-       tests/evidence.py page              write the tables of docs/internals/evidence.md
+       tests/evidence.py page              write the tables of docs/internals/evidence.md and fuzz/README.md
        tests/evidence.py list              name what can be run, and whether its record is from the current code
 
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
@@ -26,6 +26,7 @@ import time
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "tests", "evidence.json")
 PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
+FUZZ_PAGE = os.path.join(ROOT, "fuzz", "README.md")
 # A record is current while these paths are the same as at its commit.
 SOURCES = ["src", "build.rs", "Cargo.toml", "Cargo.lock"]
 RELEASE = "target/release/beach-crash"
@@ -107,11 +108,18 @@ def script(command, pattern, names, env=None, build=False):
 PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
 
 
+def fuzz_limits(target: str) -> list[str]:
+    """Returns the limits on the size of an input and of an allocation. fuzz/README.md gives the reasons."""
+    length = 20000 if target in ("foreign_file", "foreign_store") else 4096
+    megabytes = 512 if target.startswith("foreign_") else 64
+    return [f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
+
+
 def fuzz(_):
     listed = output_of(["cargo", "+nightly", "fuzz", "list", *FUZZ_DIR])[1].split()
     rows, failed = [], 0
-    flags = [f"-max_total_time={FUZZ_SECONDS}", "-max_len=4096", "-timeout=20", "-malloc_limit_mb=64"]
     for name in listed:
+        flags = [f"-max_total_time={FUZZ_SECONDS}", "-timeout=20", *fuzz_limits(name)]
         with tempfile.TemporaryDirectory() as found:
             words = ["cargo", "+nightly", "fuzz", "run", *FUZZ_DIR, name, found, f"fuzz/corpus/{name}", "--"]
             done = subprocess.run(
@@ -151,7 +159,7 @@ RUNS = {
         {"SEEDS": "2000"},
     ),
     "sameness": script(
-        "cargo test-full --test it server::sameness -- --nocapture",
+        "cargo test-full --test it server::sameness::replies -- --nocapture",
         r"(?s)compared (\d+) commands.*?(\d+) failed",
         ("commands", "failed"),
         {"BEACH_COMPARED": "10000000", "BEACH_SEED": "35"},
@@ -261,7 +269,7 @@ SENTENCES = {
     "hostile": "20,000 mutated inputs for each fuzz target",
     "orderings": "{tests} `loom` models of the lock-free readers",
     "queue": "{tests} `loom` tests of the real commit queue",
-    "fuzz": "{runs} inputs for {targets} targets (see also the [longer runs](../../fuzz/README.md#recorded-runs))",
+    "fuzz": "{runs} inputs for [{targets} targets](../../fuzz/README.md#the-recorded-run), under AddressSanitizer",
     "asan": "{tests} tests of the engine and its unsafe code under AddressSanitizer",
     "wine": "{unit_tests} unit tests and {integration_tests} integration tests of the Windows build under Wine, "
     "and the same dumps as on Linux for {stores} stores of other engines",
@@ -318,16 +326,24 @@ def losses_table(records):
     return lines
 
 
+def fuzz_table(records: dict) -> list[str]:
+    lines = ["| Target | Seconds | Inputs | Edges covered |", "|---|---|---|---|"]
+    for row in records["fuzz"]["rows"]:
+        lines.append(f"| `{row['target']}` | {row['seconds']:,} | {row['runs']:,} | {row['edges']:,} |")
+    return lines
+
+
 def page():
     records = read_records()
-    with open(PAGE) as file:
-        text = file.read()
-    for name, table in (("runs", runs_table), ("losses", losses_table)):
+    tables = ((PAGE, "runs", runs_table), (PAGE, "losses", losses_table), (FUZZ_PAGE, "targets", fuzz_table))
+    for path, name, table in tables:
+        with open(path) as file:
+            text = file.read()
         pattern = rf"(<!-- {name}: [^\n]*-->\n)(.*?)(<!-- end of {name} -->)"
         body = "\n".join(table(records))
         text = re.sub(pattern, lambda found: found[1] + body + "\n" + found[3], text, flags=re.S)
-    with open(PAGE, "w") as file:
-        file.write(text)
+        with open(path, "w") as file:
+            file.write(text)
 
 
 def main():
