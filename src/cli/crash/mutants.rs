@@ -24,8 +24,12 @@ use crate::cli::{
 use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, insert_mutants};
 use crate::runtime::processes::ChildProcess;
 
-/// How long the campaigns may take to detect a mutant.
-const LIMIT: Duration = Duration::from_secs(60);
+/// With a mutant, a campaign may take this many times as long as it took without one. The limit is
+/// relative, so that a slow machine detects the same mutants as a fast one.
+const SLOWDOWN_MAX: u32 = 10;
+
+/// The shortest time limit for a campaign with a mutant.
+const TIME_LIMIT_MIN: Duration = Duration::from_secs(60);
 
 /// The name of the binary with the mutants, which is built next to `beach-crash`.
 const PROGRAM: &str = "beach-crash-mutants";
@@ -127,7 +131,9 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
         shutdown: ShutdownGuard::begin(),
     };
     let mut progress = out.count_bar("mutants", Some(chosen.len() as u64));
+    let mut limits = Vec::new();
     for campaign in campaigns {
+        let began = waiting::now();
         // No time limit: without a mutant, a campaign must run to its end.
         if let Some(failure) = runner.run(campaign, "", None)? {
             out.error(format_args!(
@@ -136,10 +142,11 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
             ));
             return Ok(Status::Violated);
         }
+        limits.push((campaign, time_limit(began.elapsed())));
     }
     let mut results = Vec::new();
     for mutant in chosen {
-        let result = runner.test_mutant(mutant, args.all)?;
+        let result = runner.test_mutant(mutant, &limits, args.all)?;
         if out.is_json() {
             report_one(&result, out)?;
             out.flush_stdout()?;
@@ -149,6 +156,11 @@ pub(super) fn mutants(args: &MutantsArgs, out: &mut Output) -> CliResult {
     }
     drop(progress);
     report(&results, args.markdown, out)
+}
+
+/// Returns how long a campaign may run with a mutant, given how long it ran without one.
+fn time_limit(without_mutant: Duration) -> Duration {
+    TIME_LIMIT_MIN.max(without_mutant * SLOWDOWN_MAX)
 }
 
 /// Returns the source directory, or an error that explains how to build with mutants.
@@ -252,7 +264,7 @@ fn build(root: &Path, campaigns: &[&Campaign]) -> CliResult<(PathBuf, PathBuf)> 
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(words).args(["--quiet", "--locked", "--message-format=json", "--manifest-path"]);
         cargo.arg(copy.join("Cargo.toml")).arg("--target-dir").arg(&target);
-        // Without optimisation, the campaigns would not catch the mutants within the time limit.
+        // Without optimisation, the campaigns would take many hours.
         match cfg!(debug_assertions) {
             true => cargo.arg("--config").arg(root.join("tests/optimized.toml")),
             false => cargo.arg("--release"),
@@ -330,17 +342,20 @@ struct MutantRunner {
 
 impl MutantRunner {
     /// Runs the campaigns in turn until one detects the mutant. With `all`, also runs the remaining
-    /// short campaigns. The total time until the first detection is limited to [`LIMIT`].
-    fn test_mutant(&self, mutant: &'static Mutant, all: bool) -> CliResult<MutantResult> {
+    /// short campaigns. Each campaign has its own time limit.
+    fn test_mutant(
+        &self,
+        mutant: &'static Mutant,
+        campaigns: &[(&'static Campaign, Duration)],
+        all: bool,
+    ) -> CliResult<MutantResult> {
         let began = waiting::now();
         let (mut caught, mut took) = (Vec::new(), None);
-        for campaign in CAMPAIGNS.iter().filter(|campaign| campaign.concerns(mutant)) {
+        for &(campaign, limit) in campaigns.iter().filter(|(it, _)| it.concerns(mutant)) {
             if !caught.is_empty() && (!all || campaign.is_long) {
                 break;
             }
-            let spent = if caught.is_empty() { began.elapsed() } else { Duration::ZERO };
-            let left = LIMIT.saturating_sub(spent);
-            if let Some(failure) = self.run(campaign, mutant.name, Some(left))? {
+            if let Some(failure) = self.run(campaign, mutant.name, Some(limit))? {
                 caught.push((campaign, failure));
                 took.get_or_insert(began.elapsed());
             }
