@@ -14,7 +14,18 @@ pub(super) fn thresholds(rng: &mut SeededRng) -> Thresholds {
     Thresholds::random(rng, &[20_000, LARGE, LARGE], &[12_000, 32 << 20, 32 << 20], &[4000, LARGE])
 }
 
-pub(super) fn step(rng: &mut SeededRng) -> HistoryStep {
+/// Draws the next step. An ingest comes with further steps, which make a read-only handle keep its
+/// memtable across the ingest, together with the runs of dead keys that it has recorded there.
+pub(super) fn steps(rng: &mut SeededRng) -> Vec<HistoryStep> {
+    use HistoryStep::{Flush, Ingest, Refresh};
+    match step(rng) {
+        // A refresh is incremental only if the handle has been opened and refreshed before.
+        ingest @ Ingest { .. } => vec![Flush, Refresh, Refresh, ingest, Refresh],
+        step => vec![step],
+    }
+}
+
+fn step(rng: &mut SeededRng) -> HistoryStep {
     let keyspace = rng.one_of(&["", "", "", "\u{100}"]);
     let key = |number: u64| format!("{keyspace}k{number:03}");
     let first = rng.below(KEYS).saturating_sub(KEYS / 4);
@@ -36,7 +47,8 @@ pub(super) fn step(rng: &mut SeededRng) -> HistoryStep {
         18 => vec![KeyChange::delete_range(key(first), key(first + 1 + rng.below(60)))],
         19..=23 => vec![KeyChange::time(1 + rng.below(3))],
         24 => {
-            let changes = stretch.step_by(7).map(|it| KeyChange::new(key(it), Some(size)));
+            // The gaps are long enough that a scan looks for a recorded run of dead keys in them.
+            let changes = stretch.step_by(11).map(|it| KeyChange::new(key(it), Some(size)));
             return HistoryStep::Ingest { changes: changes.collect(), meanwhile: Vec::new() };
         }
         25 => return HistoryStep::Compact { from: Some(key(first)), to: Some(key(stretch.end)) },

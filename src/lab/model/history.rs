@@ -356,7 +356,7 @@ impl TestCase {
         TestCase { seed, shape, steps: (0..length).map(|_| churning_step(&mut rng)).collect() }
     }
 
-    /// Generates a history of 30 to 89 steps that mixes all store operations with the inspection
+    /// Generates a history of about 30 to 90 steps that mixes all store operations with the inspection
     /// tools. With an odd seed, some steps run on several threads. With an even seed, the run is
     /// deterministic. A quarter of the histories have hundreds of keys instead of a few, and an
     /// eighth use FIFO compaction. Both of these kinds are always deterministic.
@@ -379,10 +379,10 @@ impl TestCase {
         }
         let length = 30 + rng.below(60);
         let step = |_| match kind {
-            0 | 1 => dense::step(&mut rng),
-            _ => mixed_step(&mut rng, seed % 2 == 1 && kind > 2),
+            0 | 1 => dense::steps(&mut rng),
+            _ => vec![mixed_step(&mut rng, seed % 2 == 1 && kind > 2)],
         };
-        let mut steps: Vec<_> = (0..length).map(step).collect();
+        let mut steps: Vec<_> = (0..length).flat_map(step).collect();
         steps.extend([HistoryStep::Inspect, HistoryStep::Settle { held: false }]);
         TestCase { seed, shape, steps }
     }

@@ -17,7 +17,8 @@ use crate::lab::model::oracle::Violation;
 use crate::lab::model::runner::{Happened, HistoryRunner};
 use crate::runtime::probe::Probe;
 
-/// The number of steps between full comparisons of the store with the model.
+/// The number of steps between full comparisons of the store with the model. A comparison also
+/// follows each refresh of the read-only handle.
 const CHECK_INTERVAL: usize = 6;
 
 /// How many times to rerun a multi-threaded history to reproduce its failure.
@@ -95,7 +96,8 @@ fn run_history(setup: &TestCase) -> Result<MixedCounts, Violation> {
             0 => runner.step(step).map(|()| 1).map_err(at)?,
             count => count,
         };
-        if (index..index + count).any(|it| it % CHECK_INTERVAL == 0) {
+        let is_refresh = matches!(step, HistoryStep::Refresh);
+        if is_refresh || (index..index + count).any(|it| it % CHECK_INTERVAL == 0) {
             runner.check(&mut |_, _| ()).map_err(at)?;
         }
         index += count;

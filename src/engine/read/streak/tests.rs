@@ -149,18 +149,30 @@ fn expired_jobs_are_skipped_only_by_readers_that_find_them_expired() -> Result<(
     Ok(())
 }
 
+/// An ingest gives the writer a new memtable. A read-only handle keeps its memtable and the recorded
+/// runs, if it is refreshed incrementally.
 #[test]
 fn an_ingest_into_a_recorded_run_is_found() -> Result<()> {
-    let db = open()?;
+    let disk = Arc::new(SimVfs::new());
+    let options = || Options::new().vfs(disk.clone()).runtime(Arc::new(InlineRuntime::new(1)));
+    let db = options().open("db")?;
     write(&db, 0..200, true)?;
     db.flush()?;
     write(&db, 0..200, false)?;
     db.flush()?;
-    assert!(steps_of_poll(&db, "job:")? < 50);
+    let read_only = options().open_read_only("db")?;
+    // Only the refreshes after the first are incremental.
+    read_only.refresh()?;
+    for handle in [&db, &read_only] {
+        assert!(steps_of_poll(handle, "job:")? < 50);
+    }
     let mut ingest = db.ingest_writer()?;
     ingest.put(key(100), "")?;
     ingest.commit()?;
-    assert_eq!(keys(db.iter())?, [key(100)]);
+    read_only.refresh()?;
+    for handle in [&db, &read_only] {
+        assert_eq!(keys(handle.iter())?, [key(100)]);
+    }
     Ok(())
 }
 
