@@ -77,6 +77,23 @@ fn a_connected_majority_elects_a_leader_in_a_partial_partition() {
     });
 }
 
+/// A higher term would depose the current leader as soon as the restarted server reaches it.
+#[test]
+fn a_restarted_leader_keeps_its_term_until_a_majority_would_vote_for_it() {
+    SimRuntime::with_seed(1).block_on(async {
+        let world = World::start(1, 3).await;
+        let leader = wait_for_leader(&world, |_| true).await;
+        let term = || world.node(leader).unwrap().shared.metrics().unwrap().current_term;
+        sleep(ms(1000)).await;
+        let before = term();
+        let disk = world.crash(leader);
+        world.numbers().filter(|it| *it != leader).for_each(|it| world.disconnect(leader, it));
+        world.boot(leader, disk).await.unwrap();
+        sleep(ms(3000)).await;
+        assert_eq!(term(), before);
+    });
+}
+
 #[test]
 fn an_unfit_leader_gives_way() {
     for impairment in Impairment::KNOWN {
