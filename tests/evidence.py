@@ -109,7 +109,7 @@ PASSED = r"test result: ok\. (\d+) passed; (\d+) failed"
 
 
 def fuzz_limits(target: str) -> list[str]:
-    """Returns the limits on the size of an input and of an allocation. fuzz/README.md gives the reasons."""
+    """Returns the limits on the size of an input and of an allocation, as fuzz/README.md states them."""
     length = 20000 if target in ("foreign_file", "foreign_store") else 4096
     megabytes = 512 if target.startswith("foreign_") else 64
     return [f"-max_len={length}", f"-malloc_limit_mb={megabytes}"]
