@@ -25,7 +25,7 @@ use crate::lab::mutants::{CAMPAIGNS, Campaign, MUTANTS, Mutant, SIMULATION, inse
 use crate::runtime::processes::ChildProcess;
 
 /// With a mutant, a campaign may take this many times as long as it took without one. The limit is
-/// relative, so that a slow machine detects the same mutants as a fast one.
+/// relative, because the same campaign takes longer on a slow machine.
 const SLOWDOWN_MAX: u32 = 10;
 
 /// The shortest time limit for a campaign with a mutant.
