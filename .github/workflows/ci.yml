@@ -30,7 +30,7 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           chmod 1777 /tmp
           rustup component add clippy rustfmt
-      - run: .ci/run
+      - run: .ci/run --all
 
   macos:
     name: Quick tier, on macOS
