@@ -215,8 +215,9 @@ fn memory_stays_within_its_budget() -> Result<()> {
         }
         let memory = db.stats().memory;
         let used = memory.memtable_bytes + memory.block_cache_bytes + memory.index_bytes;
-        // A batch as large as a memtable makes that memtable larger than planned.
-        let slack = 256 << 10;
+        // The second batch takes the active memtable to twice its planned size, plus its hash
+        // index. The block cache makes room for that only at the next write or flush.
+        let slack = (256 + 64) << 10;
         assert!(used + memory.filter_bytes <= memory.budget + slack, "{memory:?}");
         assert!(memory.block_cache_bytes <= memory.block_cache_capacity);
     }
