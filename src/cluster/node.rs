@@ -452,8 +452,9 @@ fn raft_config(cluster: &str, timing: Timing) -> io::Result<Arc<Config>> {
         backoff: Some("50ms".to_owned()),
         enable_pre_vote: Some(true),
         // A leader without a majority pauses its heartbeats. The followers that it still reaches
-        // would otherwise refuse to vote for another. This is the shortest pause that Raft allows.
-        quorum_loss_probe_interval: Some(4 * election_ms),
+        // would otherwise refuse to vote for another. Such a follower waits up to four election
+        // timeouts before it campaigns. The fifth leaves time for late heartbeats and for the votes.
+        quorum_loss_probe_interval: Some(5 * election_ms),
         // A former leader would campaign as soon as it restarts, before it knows whether it is fit.
         enable_leader_restore: Some(false),
         // Followers write entries in parallel with the leader.

@@ -192,6 +192,14 @@ fn a_leader_whose_disk_stalls_right_after_its_election_gives_way() {
     SimRuntime::with_seed(32).block_on(simulate(32, WORKLOAD_TIME));
 }
 
+/// With this seed, the leader gets no replies, but its heartbeats still reach the only follower that can
+/// win an election. That follower's random election timeout is nearly the longest possible.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_follower_with_a_long_election_timeout_replaces_a_leader_without_a_majority() {
+    SimRuntime::with_seed(774).block_on(simulate(774, WORKLOAD_TIME));
+}
+
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_seed_repeats_its_run_exactly() {
