@@ -94,7 +94,7 @@ def script(command, pattern, names, env=None, build=False):
             words += ["--beach", os.path.join(target_dir(), "release", "beach")]
             words += ["--dir", shm()] if shm() else []
         status, text = output_of(words, env)
-        sys.stdout.write(text[-2000:])
+        sys.stdout.write(text[-2000:] if status == 0 else text)
         matches = re.findall(pattern, text)
         if not matches:
             return status or 1, {"summary": {}}
