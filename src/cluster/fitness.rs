@@ -80,6 +80,7 @@ impl NodeShared {
         let Ok(raft) = self.raft() else { return };
         let timing = self.transport.timing;
         let mut progress = (None, Instant::now());
+        let mut last_index = None;
         let mut next_handover = Instant::now();
         while let Some(metrics) = self.metrics().filter(|it| it.running_state.is_ok()) {
             let waiting = self.log.oldest_waiting_write();
@@ -93,6 +94,11 @@ impl NodeShared {
             }
             self.set_impairment(Impairment::FullDisk, is_nearly_full(&self.db));
             self.set_impairment(Impairment::ClockSkew, self.compare_clocks(&metrics));
+            let is_log_idle = waiting.is_none() && last_index == metrics.last_log_index;
+            last_index = metrics.last_log_index;
+            if is_log_idle && metrics.state.is_leader() {
+                self.probe_disk_if_store_waits();
+            }
 
             let (gives_way, is_cut_off) = {
                 let observations = self.observations.lock();
@@ -117,6 +123,14 @@ impl NodeShared {
                 tokio::spawn(async move { node.step_aside().await });
             }
             sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// A leader proposes nothing while its store waits for the disk, so its Raft log has no write that
+    /// would reveal a stall. This gives the log such a write, unless the member is unfit already.
+    fn probe_disk_if_store_waits(&self) {
+        if self.db.is_write_locked() && self.observations.lock().impairments.is_empty() {
+            self.log.probe_disk();
         }
     }
 

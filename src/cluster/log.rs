@@ -34,6 +34,8 @@ const PURGED: &str = "purged";
 pub(crate) const NODE: &str = "node";
 const BIRTH: &str = "birth";
 const ORIGIN: &str = "origin";
+/// A key that is only ever deleted: see [`RaftLog::probe_disk`].
+const PROBE: &str = "probe";
 
 /// Bytes of recent entries that are kept in memory, for servers that are slightly behind.
 const CACHE_SIZE: usize = 16 << 20;
@@ -82,6 +84,8 @@ struct SharedLog {
     ends: Mutex<LogEnds>,
     /// Signalled after each write, failed or not.
     write_done: Notify,
+    /// Held while a write is numbered and queued, so that both happen in the same order.
+    submit_lock: Mutex<()>,
     /// How many writes were submitted.
     submitted: AtomicU64,
     /// How many writes have finished, failed or not.
@@ -242,6 +246,15 @@ impl RaftLog {
         (self.shared.submitted.load(Ordering::Relaxed) > finished).then_some(finished)
     }
 
+    /// Queues a durable write that changes nothing. It stays waiting if the disk has stalled.
+    pub(super) fn probe_disk(&self) {
+        let write = |tx: &mut Transaction| {
+            tx.delete(PROBE);
+        };
+        // After a failure, Raft's next write fails too, and stops the server.
+        let _ = self.submit(Durability::Sync, write, drop);
+    }
+
     /// Queues a write behind all earlier ones, and passes its result to `done`.
     fn submit(
         &self,
@@ -250,6 +263,7 @@ impl RaftLog {
         done: impl FnOnce(io::Result<()>) + Send + 'static,
     ) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
+        let _in_order = self.shared.submit_lock.lock();
         let before = shared.submitted.fetch_add(1, Ordering::Relaxed);
         let work = move |tx: &mut Transaction| -> Result<()> {
             let mut last = shared.last_write.lock();

@@ -110,6 +110,12 @@ impl Db {
         writer.throttle.is_slowing() || is_full()
     }
 
+    /// Whether a thread holds the write lock. A thread keeps it while it waits for an fsync of the
+    /// WAL, or for a flush.
+    pub(crate) fn is_write_locked(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.write_state.is_locked())
+    }
+
     /// Like [`Db::get`], but also returns a trace if `wants_trace` returns true for the read's
     /// duration in nanoseconds.
     pub(crate) fn get_traced_if(

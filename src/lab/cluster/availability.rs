@@ -2,6 +2,8 @@
 //! [`SERVICE_TIMEOUT`](super::clients::SERVICE_TIMEOUT), and an unfit server must say so and stop
 //! leading.
 
+use std::time::Duration;
+
 use strum::VariantArray;
 
 use super::clients::ClientWorkload;
@@ -14,7 +16,11 @@ use super::{ClusterTestError, InjectedFaults};
 use crate::cluster::Impairment;
 use crate::lab::SeededRng;
 use crate::runtime::processes::ProcessSignal;
+use crate::runtime::waiting;
 use crate::server::RespValue;
+
+/// How long the store stalls before the Raft log does. The clients fill a memtable in this time.
+const STORE_STALL_LEAD: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, VariantArray)]
 enum MinorityFault {
@@ -54,10 +60,7 @@ pub(super) fn fail_minority(
     let majority = (0..cluster.count()).filter(|it| *it != victim).collect();
     let mut trial = Trial { cluster, workload, victim, majority, faults };
     let checked = match fault {
-        MinorityFault::StalledDisk => {
-            trial.faults.stalled_disks += 1;
-            trial.impair(MachineFault::StalledDisk, Impairment::StalledDisk)
-        }
+        MinorityFault::StalledDisk => trial.stall_disk(),
         MinorityFault::NearlyFullDisk => {
             trial.faults.full_disks += 1;
             trial.impair(MachineFault::NearlyFullDisk, Impairment::FullDisk)
@@ -115,6 +118,17 @@ impl Trial<'_> {
         })?;
         self.expect_service()?;
         Ok(set_fault(dir, None)?)
+    }
+
+    /// Stalls the victim's disk. Every other time, the store's fsyncs stall first, so that a leader is
+    /// already waiting for its store, and has no write left in its Raft log.
+    fn stall_disk(&mut self) -> Result<(), ClusterTestError> {
+        if self.faults.stalled_disks.is_multiple_of(2) {
+            set_fault(self.cluster.dir(self.victim), Some(MachineFault::StalledStore))?;
+            waiting::pause(STORE_STALL_LEAD);
+        }
+        self.faults.stalled_disks += 1;
+        self.impair(MachineFault::StalledDisk, Impairment::StalledDisk)
     }
 
     /// The victim's clock jumps beyond the expiry of a lock, which must survive.

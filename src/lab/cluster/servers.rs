@@ -34,6 +34,8 @@ pub(super) enum MachineFault {
     SlowDisk,
     /// No fsync returns.
     StalledDisk,
+    /// No fsync of the store returns, but those of the Raft log still do.
+    StalledStore,
     /// The disk reports little free space, but writes succeed.
     NearlyFullDisk,
     /// Writes that need more space fail.
@@ -74,7 +76,10 @@ pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
 
 /// Injects a fault into a server from now on, or heals the server.
 pub(super) fn set_fault(dir: &Path, fault: Option<MachineFault>) -> io::Result<()> {
-    std::fs::write(fault_file(dir), fault.map_or("", <&str>::from))
+    // The file is replaced atomically, so that the server is not healed between two faults.
+    let next = dir.with_extension("next-fault");
+    std::fs::write(&next, fault.map_or("", <&str>::from))?;
+    std::fs::rename(next, fault_file(dir))
 }
 
 /// Overwrites some bytes in the first block of each SSTable of a store.
@@ -95,11 +100,16 @@ pub(super) fn corrupt_tables(dir: &Path) -> io::Result<()> {
 /// it fails a call.
 fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     let (file, same_file) = (fault_file(dir), fault_file(dir));
+    let log_dir = dir.join("raft");
     let disk = FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
             return Ok(());
         }
-        while call == OpKind::Sync && read_fault(&file) == Some(MachineFault::StalledDisk) {
+        let is_stalled = || match read_fault(&file) {
+            Some(MachineFault::StalledStore) => !path.starts_with(&log_dir),
+            fault => fault == Some(MachineFault::StalledDisk),
+        };
+        while call == OpKind::Sync && is_stalled() {
             waiting::pause(Duration::from_millis(20));
         }
         match (read_fault(&file), call) {

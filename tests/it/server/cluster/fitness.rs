@@ -1,4 +1,4 @@
-//! Members with corrupt stores, Raft logs that follow the data, and refused joins.
+//! Members with corrupt stores or stalled disks, Raft logs that follow the data, and refused joins.
 
 use super::*;
 
@@ -51,6 +51,58 @@ fn a_corrupt_leader_hands_over_and_can_be_replaced() {
     until("the new server has the data", || {
         (servers.beach(4, &["scan"]).1.matches(&value).count() == 3).then_some(())
     });
+}
+
+/// Starts three servers of the crash lab, each of which injects the fault named in a file.
+fn lab_cluster() -> TestCluster {
+    let mut servers = TestCluster::empty();
+    servers.peer_ports = (0..3).map(|_| free_port()).collect();
+    let peer = |number: usize| format!("127.0.0.1:{}", servers.peer_ports[number - 1]);
+    let start = |number: usize| {
+        let mut command = Command::new("beach-crash");
+        command.args(["member", "--listen", "127.0.0.1:0", "--node", &number.to_string()]);
+        command.args(["--peer-listen", &peer(number), "--dir"]).arg(servers.dir(number));
+        match number {
+            1 => command.arg("--bootstrap"),
+            _ => command.args(["--join", &peer(1)]),
+        };
+        // Such a server stops when its standard input ends.
+        command.stdin(std::process::Stdio::piped());
+        Some(ServerProcess::run(command, false))
+    };
+    servers.running = (1..=3).map(start).collect();
+    servers.wait_for_voters(3);
+    servers
+}
+
+/// The leader is applying a write when its disk stalls, so its Raft log has no waiting write.
+#[test]
+#[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
+fn a_leader_whose_store_waits_for_a_stalled_disk_hands_over() {
+    let servers = lab_cluster();
+    let leader = servers.leader();
+    let follower = leader % 3 + 1;
+    let set_fault = |fault: &str| {
+        let next = servers.home.path().join("next-fault");
+        fs::write(&next, fault).expect("a control file");
+        fs::rename(next, servers.dir(leader).with_extension("fault")).expect("a control file");
+    };
+    set_fault("StalledStore");
+    // This value does not fit into the store's WAL, and growing a WAL needs an fsync.
+    let write = crate::server::request(&["SET", "tide", &random_text(40_000)]);
+    let mut clients = Vec::new();
+    until("the write is committed", || {
+        let mut client = servers.connect(leader);
+        client.send(&write);
+        clients.push(client);
+        (servers.beach(follower, &["get", "tide"]).0 == 0).then_some(())
+    });
+
+    set_fault("StalledDisk");
+    until("another server leads", || {
+        servers.status(follower)["leader"].as_u64().filter(|it| *it != leader as u64)
+    });
+    assert_eq!(servers.call(follower, &["SET", "crab", "hides"]), "+OK\r\n");
 }
 
 /// The writes total 200 MB, but they all overwrite one key.
