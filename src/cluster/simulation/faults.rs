@@ -111,10 +111,18 @@ pub(super) async fn impair(
     *node.fault.lock() = Some(impairment);
     expect_service(world, |it| it != victim).await;
     sleep(ms(3500)).await;
-    let is_reported = node.shared.observations.lock().impairments.contains(&impairment);
+    let is_reported = || node.shared.observations.lock().impairments.contains(&impairment);
+    if impairment == Impairment::StalledDisk && !is_reported() {
+        // The stall counts from the victim's first write, and lost messages may have delayed that.
+        sleep(ms(1000)).await;
+    }
     // A corrupt server stops if it has to read its store for Raft.
     let has_stopped = !flipped.is_empty() && world.node(victim).is_none();
-    assert!(is_reported || has_stopped, "{impairment:?} went unnoticed, with {}", world.describe());
+    assert!(
+        is_reported() || has_stopped,
+        "{impairment:?} went unnoticed, with {}",
+        world.describe()
+    );
     expect_service(world, |it| it != victim).await;
     *node.fault.lock() = None;
     if !flipped.is_empty() {
