@@ -75,7 +75,7 @@ fn lab_cluster() -> TestCluster {
     servers
 }
 
-/// The leader is applying a write when its disk stalls, so its Raft log has no waiting write.
+/// The leader's store waits for an fsync when the disk stalls, so its Raft log has no waiting write.
 #[test]
 #[cfg_attr(not(feature = "full-tests"), ignore = "full tier")]
 fn a_leader_whose_store_waits_for_a_stalled_disk_hands_over() {
@@ -87,16 +87,12 @@ fn a_leader_whose_store_waits_for_a_stalled_disk_hands_over() {
         fs::write(&next, fault).expect("a control file");
         fs::rename(next, servers.dir(leader).with_extension("fault")).expect("a control file");
     };
+    // This value fills the memtable, so the next request has to wait for the fsync of a new WAL.
+    assert_eq!(servers.call(leader, &["SET", "tide", &random_text(50_000)]), "+OK\r\n");
     set_fault("StalledStore");
-    // This value does not fit into the store's WAL, and growing a WAL needs an fsync.
-    let write = crate::server::request(&["SET", "tide", &random_text(40_000)]);
-    let mut clients = Vec::new();
-    until("the write is committed", || {
-        let mut client = servers.connect(leader);
-        client.send(&write);
-        clients.push(client);
-        (servers.beach(follower, &["get", "tide"]).0 == 0).then_some(())
-    });
+    let mut client = servers.connect(leader);
+    client.send(&crate::server::request(&["SET", "tide", "low"]));
+    std::thread::sleep(Duration::from_millis(500));
 
     set_fault("StalledDisk");
     until("another server leads", || {
