@@ -98,7 +98,16 @@ fn a_leader_whose_store_waits_for_a_stalled_disk_hands_over() {
     until("another server leads", || {
         servers.status(follower)["leader"].as_u64().filter(|it| *it != leader as u64)
     });
+    // The stalled server cannot answer commands, but the others must report it.
+    let report = format!("server {leader} is unfit to lead: an fsync of its Raft log");
+    until(&report, || {
+        servers.beach(follower, &["cluster", "status"]).1.contains(&report).then_some(())
+    });
     assert_eq!(servers.call(follower, &["SET", "crab", "hides"]), "+OK\r\n");
+
+    set_fault("");
+    servers.wait_for_metric(leader, "beachdb_raft_unfit{reason=\"stalled_disk\"} 0");
+    assert_eq!(servers.call(leader, &["GET", "crab"]), "$5\r\nhides\r\n");
 }
 
 /// The writes total 200 MB, but they all overwrite one key.
