@@ -22,6 +22,7 @@ use crate::cluster::{
     ClusterEvent, ClusterNode, ELECTION_TIMEOUT, Impairment, NodeIdentity, RaftLog, StateMachine,
     io_error,
 };
+use crate::format::filename::CLUSTER_LOG;
 use crate::lab::SeededRng;
 use crate::lab::model::linearizability::ClientAction;
 use crate::vfs::fault::FaultVfs;
@@ -169,7 +170,7 @@ impl World {
             FaultVfs::over_sim(disk.clone()).nearly_full_while(has_fault(Impairment::FullDisk));
         let options = store.options().vfs(Arc::new(vfs)).clock(Clock::Written);
         let db = Arc::new(options.open(Path::new(DIR)).map_err(io_error)?);
-        let log = RaftLog::open(&Path::new(DIR).join("raft"), log_store.options());
+        let log = RaftLog::open(&Path::new(DIR).join(CLUSTER_LOG), log_store.options());
         let mut log = log.map_err(io_error)?;
         let world = Arc::clone(self);
         run_threads(&store, &db, move || world.below(8));

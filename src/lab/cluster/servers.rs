@@ -12,6 +12,7 @@ use super::ClusterTestError;
 use super::local::{LocalCluster, free_addresses};
 use super::network::ServerNetworks;
 use crate::cluster::NodeOptions;
+use crate::format::filename::CLUSTER_LOG;
 use crate::lab::model::oracle::owned;
 use crate::lab::tiny_options;
 use crate::runtime::threads::ThreadRuntime;
@@ -68,7 +69,7 @@ pub(super) fn http_address(dir: &Path) -> Option<SocketAddr> {
 /// if there is no such entry, or if the server changed the files while they were being read.
 pub(super) fn last_purged_index(dir: &Path) -> Option<u64> {
     let purged = waiting::retry_while_moved(|| {
-        let log = Db::open_read_only(dir.join("raft"))?;
+        let log = Db::open_read_only(dir.join(CLUSTER_LOG))?;
         Ok(log.get("purged")?.map(|it| it.to_vec()))
     });
     serde_json::from_slice::<serde_json::Value>(&purged.ok()??).ok()?["index"].as_u64()
@@ -100,7 +101,7 @@ pub(super) fn corrupt_tables(dir: &Path) -> io::Result<()> {
 /// it fails a call.
 fn faulty_disk(dir: &Path, was_full: Arc<AtomicBool>) -> Arc<dyn Vfs> {
     let (file, same_file) = (fault_file(dir), fault_file(dir));
-    let log_dir = dir.join("raft");
+    let log_dir = dir.join(CLUSTER_LOG);
     let disk = FaultVfs::watched(Arc::new(OsVfs), move |call, path, _| {
         if !matches!(call, OpKind::Create | OpKind::Allocate | OpKind::Sync) {
             return Ok(());
