@@ -18,7 +18,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).resolve().parent.parent
 PAGE = ROOT / "docs/reference/benchmarks.md"
 # A caption can name a commit only if these paths have no uncommitted changes.
-SOURCES = ["src", "benches", "build.rs", "Cargo.toml", "Cargo.lock", ".cargo"]
+SOURCES = ["src", "benches", "Cargo.toml", "Cargo.lock", ".cargo"]
 
 
 class Table(NamedTuple):

@@ -28,7 +28,7 @@ RECORDS = os.path.join(ROOT, "tests", "evidence.json")
 PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
 FUZZ_PAGE = os.path.join(ROOT, "fuzz", "README.md")
 # A record is current while these paths are the same as at its commit.
-SOURCES = ["src", "build.rs", "Cargo.toml", "Cargo.lock"]
+SOURCES = ["src", "Cargo.toml", "Cargo.lock"]
 RELEASE = "target/release/beach-crash"
 # Only development builds have failpoints and know where their sources are.
 DEVELOPMENT = "cargo run --bin beach-crash --"

@@ -1,11 +1,5 @@
 //! `beach`: the main command-line tool.
 
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[path = "beach/early_start.rs"]
-mod early_start;
-#[cfg(all(target_os = "linux", target_env = "gnu", not(target_feature = "crt-static")))]
-#[path = "beach/lazy_math.rs"]
-mod lazy_math;
 #[cfg(all(unix, any(feature = "multicall", debug_assertions)))]
 #[path = "beach/multicall.rs"]
 mod multicall;

@@ -2,16 +2,15 @@
 //! into a directory.
 #![allow(clippy::disallowed_methods, reason = "the files of a build, in no store")]
 
-#[path = "site/function_order.rs"]
-mod function_order;
-
 use std::ffi::OsString;
-use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 const TARGET: &str = "wasm32-unknown-unknown";
+
+/// The level of deflate that gives the smallest module.
+const COMPRESSION_LEVEL: u8 = 10;
 
 const USAGE: &str = "Usage: cargo site [DIR]
 
@@ -47,12 +46,9 @@ fn build(dir: Option<PathBuf>) -> Result<(), String> {
             dir.display()
         ));
     }
-    let mut module = Vec::new();
-    let once = zopfli::Options { iteration_count: NonZeroU64::MIN, ..zopfli::Options::default() };
-    let sorted = function_order::sort(&compile(built)?)
-        .map_err(|error| format!("could not sort the module's functions: {error}"))?;
-    zopfli::compress(once, zopfli::Format::Zlib, &sorted[..], &mut module)
-        .map_err(|error| format!("could not compress the module: {error}"))?;
+
+    let module = miniz_oxide::deflate::compress_to_vec_zlib(&compile(built)?, COMPRESSION_LEVEL);
+
     let could_not = |error| format!("could not write into {}: {error}", dir.display());
     fs::create_dir_all(&dir).map_err(could_not)?;
     for (name, content) in beachdb::page::site::files(&module) {

@@ -21,6 +21,7 @@ mod keyspaces;
 mod library;
 mod log_history;
 mod model;
+#[cfg(feature = "full-tests")]
 #[cfg(unix)] // Wine cannot unwind the stacks of loom's coroutines.
 mod orderings;
 mod range_deletes;
