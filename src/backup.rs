@@ -73,7 +73,8 @@ impl BackupDir {
     ///
     /// # Errors
     /// [`Error::Locked`] while another backup is being made there; [`Error::InvalidArgument`] if
-    /// the directory is a store, is inside `store`, or holds backups of another store.
+    /// the directory is a store, is inside `store`, or holds backups of another store. A directory
+    /// that was never used for backups is also refused if it has an entry named `unfinished`.
     pub fn open(dir: &Path, store: &Path) -> Result<BackupDir> {
         let refused = |why: &str| {
             let what = format!("cannot make a backup in {}: {why}", dir.display());
@@ -93,6 +94,12 @@ impl BackupDir {
         } else if record::read_current(&OsVfs, dir)?.is_some() {
             return refused("the directory is itself a store");
         }
+        if let Some(name) = users_unfinished_entry(dir)? {
+            return refused(&format!(
+                "it holds {name}, which a backup would remove; choose another directory"
+            ));
+        }
+
         // The lock file holds the process id, then the path of the backed-up store. Check that
         // path, because `keep` must not remove another store's backups.
         let (path, own) = (dir.join(filename::LOCK), store.display().to_string());
@@ -363,6 +370,15 @@ impl fmt::Display for BackupName {
 fn is_unfinished(name: &str) -> bool {
     let count = name.strip_prefix(UNFINISHED).map(|end| end.strip_prefix('-').unwrap_or(end));
     count.is_some_and(|count| count.is_empty() || count.parse::<u32>().is_ok())
+}
+
+/// Returns an entry that has the name of an unfinished backup, but must be the user's own, because
+/// no backup was ever started in the directory. Every backup creates the lock file first.
+fn users_unfinished_entry(dir: &Path) -> Result<Option<String>> {
+    if OsVfs.exists(&dir.join(filename::LOCK))? || !list_backups(dir)?.is_empty() {
+        return Ok(None);
+    }
+    Ok(OsVfs.list(dir)?.into_iter().find(|name| is_unfinished(name)))
 }
 
 /// All entries of a directory that are named like backups, oldest first.

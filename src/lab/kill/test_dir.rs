@@ -3,8 +3,8 @@
 //! Invariants:
 //! - Only workers open the store itself. So it stays as the kills left it, each recovery runs in a
 //!   worker that may also be killed, and after a violation the store is the evidence.
-//! - A directory is used only if it does not exist, is empty, or belongs to an earlier crash test.
-//!   It is never used if it holds the artifact of a violation.
+//! - A directory is used only if it does not exist, is empty, or has the marker of an earlier crash
+//!   test. It is never used if it holds the artifact of a violation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +20,9 @@ const COPY_MAX: u64 = 256 << 20;
 
 /// The file that marks a crash test's directory.
 const MARKER_FILE: &str = "beach-crash";
+
+/// The content of the marker file.
+const MARKER_TEXT: &[u8] = b"The next run of beach-crash deletes the stores in this directory.\n";
 
 /// The maximum number of checkpoints that a worker creates.
 pub(super) const CHECKPOINT_SLOTS: u64 = 4;
@@ -68,26 +71,52 @@ impl TestDir {
         self.dir.join("artifact.json")
     }
 
-    /// Claims the directory, and makes sure that it is empty.
+    /// Claims the directory, and removes the stores of an earlier test.
     pub(crate) fn begin(&self) -> Result<()> {
-        self.vfs.create_dir_all(&self.dir)?;
-        let names = self.vfs.list(&self.dir)?;
         let refused = |why: &str| {
             Err(Error::InvalidArgument(format!(
                 "{} {why}; choose another directory",
                 self.dir.display()
             )))
         };
+
+        self.vfs.create_dir_all(&self.dir)?;
+        if self.is_empty(&self.dir)? {
+            return self.write(&self.dir.join(MARKER_FILE), MARKER_TEXT);
+        }
+
         if self.vfs.exists(&self.artifact())? {
             return refused("holds the evidence of an earlier violation (artifact.json)");
         }
-        if !names.is_empty() && !names.iter().any(|name| name == MARKER_FILE) {
+        if !self.has_marker()? || self.has_linked_store() {
             return refused("holds files that do not belong to a crash test");
         }
-        if names.is_empty() {
-            self.vfs.create(&self.dir.join(MARKER_FILE))?;
-        }
         self.wipe_all()
+    }
+
+    /// Whether a crash test has marked the directory. The name alone is no proof, because the
+    /// program, a link to it or a user's directory may have that name too.
+    fn has_marker(&self) -> Result<bool> {
+        let marker = self.dir.join(MARKER_FILE);
+        if marker.is_symlink() || !marker.is_file() {
+            return Ok(false);
+        }
+        if self.vfs.open(&marker, Access::Read)?.size()? > MARKER_TEXT.len() as u64 {
+            return Ok(false);
+        }
+
+        // Older programs leave an empty marker, and so does a kill before the text is written.
+        let text = self.read(&marker)?;
+        Ok(text.is_empty() || text == MARKER_TEXT)
+    }
+
+    /// Whether a symbolic link has the name of one of the test's stores. Wiping such a store would
+    /// delete files outside the test's directory.
+    fn has_linked_store(&self) -> bool {
+        let mut checkpoints = (0..CHECKPOINT_SLOTS).map(|slot| self.checkpoint(slot));
+        self.store().is_symlink()
+            || self.copy().is_symlink()
+            || checkpoints.any(|checkpoint| checkpoint.is_symlink())
     }
 
     /// Removes the store, its copy, and the checkpoints.
@@ -200,6 +229,49 @@ mod tests {
         test_dir.begin().unwrap();
         std::fs::write(test_dir.artifact(), "{}").unwrap();
         assert!(matches!(test_dir.begin(), Err(Error::InvalidArgument(_))));
+    }
+
+    /// Puts a file into the test's `store`, lets `make_marker` create the entry with the marker's
+    /// name, and returns whether a test then claims the directory.
+    fn is_claimed_with(make_marker: impl FnOnce(&Path) -> io::Result<()>) -> bool {
+        let home = tempfile::tempdir().unwrap();
+        let test_dir = TestDir::new(home.path());
+        let data = test_dir.store().join("000001.wal");
+        std::fs::create_dir(test_dir.store()).unwrap();
+        std::fs::write(&data, "data").unwrap();
+        make_marker(&home.path().join(MARKER_FILE)).unwrap();
+
+        let is_claimed = match test_dir.begin() {
+            Ok(()) => true,
+            Err(Error::InvalidArgument(_)) => false,
+            Err(error) => panic!("{error}"),
+        };
+        assert_eq!(data.exists(), !is_claimed);
+        is_claimed
+    }
+
+    #[test]
+    fn only_a_regular_file_with_the_text_or_without_text_is_a_marker() {
+        assert!(is_claimed_with(|marker| std::fs::write(marker, MARKER_TEXT)));
+        assert!(is_claimed_with(|marker| std::fs::write(marker, "")));
+
+        assert!(!is_claimed_with(|marker| std::fs::write(marker, "#!/bin/sh\n")));
+        assert!(!is_claimed_with(|marker| std::fs::write(marker, [0x7f; 4096])));
+        assert!(!is_claimed_with(|marker| std::fs::create_dir(marker)));
+        #[cfg(unix)]
+        assert!(!is_claimed_with(|marker| {
+            std::fs::write(marker.with_file_name("empty"), "")?;
+            std::os::unix::fs::symlink("empty", marker)
+        }));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_link_to_another_store_is_not_wiped() {
+        assert!(!is_claimed_with(|marker| {
+            std::fs::write(marker, MARKER_TEXT)?;
+            std::os::unix::fs::symlink("store", marker.with_file_name("checkpoint-3"))
+        }));
     }
 
     /// Removing the store's directory succeeds whether or not it exists.

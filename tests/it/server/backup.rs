@@ -357,3 +357,20 @@ fn backup_and_restore_refuse_an_occupied_destination() {
     assert_eq!(beach(&dir, &["scan"]), before);
     assert!(!dir.join("within").exists());
 }
+
+/// A backup removes the directory `unfinished` that an interrupted backup has left. In a directory
+/// without backups, a store of that name belongs to the user.
+#[test]
+fn a_store_that_is_named_like_an_unfinished_backup_is_not_removed() {
+    let (home, dir) = store();
+    let own = home.path().join("stores/unfinished");
+    fs::create_dir(home.path().join("stores")).expect("a directory");
+    assert_eq!(beach(&own, &["put", "draft", "1"]).0, 0);
+
+    // The first refusal must not turn the directory into one for backups.
+    for _ in 0..2 {
+        let (code, _, error) = beach(&dir, &["backup", text(&home.path().join("stores"))]);
+        assert!(code == 2 && error.contains("it holds unfinished"), "{code} {error}");
+    }
+    assert_eq!(beach(&own, &["get", "draft"]).1, "1\n");
+}
