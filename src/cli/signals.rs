@@ -11,6 +11,7 @@
 
 use std::io;
 use std::process::ExitCode;
+use std::sync::Once;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -21,10 +22,35 @@ static CAUGHT: AtomicUsize = AtomicUsize::new(0);
 #[cfg(unix)]
 static TOO_LARGE: AtomicBool = AtomicBool::new(false);
 
-/// Installs the signal handlers; called once, when a binary starts.
+/// Installs the handlers that every command needs; called once, when a binary starts.
 #[cfg(unix)]
 pub(crate) fn install() -> io::Result<()> {
-    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
+    // Process 1 has no default action for the signals that end a command.
+    if is_process_one() {
+        handle_ending_signals();
+    }
+    // With a handler for SIGXFSZ, a write beyond the file size limit fails as on a full disk,
+    // instead of killing the process.
+    signal_hook::flag::register(signal_hook::consts::SIGXFSZ, &TOO_LARGE).map(drop)
+}
+
+/// Ends the process on Ctrl-C, with the exit status that a shell on Unix would report.
+#[cfg(not(unix))]
+pub(crate) fn install() -> io::Result<()> {
+    handle_ending_signals();
+    Ok(())
+}
+
+/// Installs the handlers for the signals that end a command, unless they are installed already.
+/// Most commands never need them, because the default action of these signals is right.
+fn handle_ending_signals() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| register_handlers().expect("these signals may have handlers"));
+}
+
+#[cfg(unix)]
+fn register_handlers() -> io::Result<()> {
+    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
     use signal_hook::flag;
 
     use crate::runtime::signals::is_ignored;
@@ -44,9 +70,7 @@ pub(crate) fn install() -> io::Result<()> {
             flag::register(signal, &EXIT_IMMEDIATELY)?;
         }
     }
-    // With a handler for SIGXFSZ, a write beyond the file size limit fails as on a full disk,
-    // instead of killing the process.
-    flag::register(SIGXFSZ, &TOO_LARGE).map(drop)
+    Ok(())
 }
 
 /// Whether this is the first process of its PID namespace, which cannot die from its own signal.
@@ -58,7 +82,7 @@ fn is_process_one() -> bool {
 
 /// Installs the handler for Ctrl-C, in the same order as on Unix.
 #[cfg(windows)]
-pub(crate) fn install() -> io::Result<()> {
+fn register_handlers() -> io::Result<()> {
     use signal_hook::consts::SIGINT;
     use signal_hook::flag;
 
@@ -68,7 +92,7 @@ pub(crate) fn install() -> io::Result<()> {
 }
 
 #[cfg(target_family = "wasm")]
-pub(crate) fn install() -> io::Result<()> {
+fn register_handlers() -> io::Result<()> {
     Ok(())
 }
 
@@ -90,6 +114,7 @@ pub(crate) struct ShutdownGuard(());
 impl ShutdownGuard {
     /// Defers the first signal. Call [`ShutdownGuard::check`] often from here on.
     pub(crate) fn begin() -> ShutdownGuard {
+        handle_ending_signals();
         EXIT_IMMEDIATELY.store(false, SeqCst);
         ShutdownGuard(())
     }

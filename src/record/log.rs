@@ -95,7 +95,8 @@ pub fn scan_log(
     };
     // The previous frame, if it is the first of a pair of close frames.
     let mut half_closed = None;
-    let mut scanner = Scanner::new(file, header.id, start, limit)?;
+    let end = scan.size.min(limit.unwrap_or(u64::MAX));
+    let mut scanner = Scanner::between(file, header.id, start, end);
     while let Some(item) = scanner.next()? {
         match item {
             ScanItem::Frame { offset, kind, synced_upto, payload, size } => {

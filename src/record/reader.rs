@@ -88,7 +88,12 @@ impl<'f> Scanner<'f> {
         limit: Option<u64>,
     ) -> Result<Scanner<'f>> {
         let end = file.size()?.min(limit.unwrap_or(u64::MAX));
-        Ok(Scanner { window: FileWindow::new(file, end), id, offset: start, is_after_end: false })
+        Ok(Scanner::between(file, id, start, end))
+    }
+
+    /// Reads from `start` to `end`, which must not be beyond the end of the file.
+    pub(super) fn between(file: &'f dyn File, id: FileId, start: u64, end: u64) -> Scanner<'f> {
+        Scanner { window: FileWindow::new(file, end), id, offset: start, is_after_end: false }
     }
 
     /// Where the next item begins.

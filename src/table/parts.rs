@@ -16,11 +16,15 @@ use crate::vfs::File;
 /// [`Error::NotOurs`] if the file does not end like an SSTable; [`Error::Corruption`] if it does
 /// but the footer is corrupt; [`Error::Unsupported`] for a later format version; [`Error::Io`].
 pub fn read_footer(file: &dyn File) -> Result<(Footer, u64)> {
+    read_footer_before(file, file.size()?)
+}
+
+/// Like [`read_footer`], for a file that is known to have `size` bytes.
+pub(super) fn read_footer_before(file: &dyn File, size: u64) -> Result<(Footer, u64)> {
     let not_ours = |detail| {
         let path = file.path().to_owned();
         Err(Error::NotOurs { path, expected: "table", detail })
     };
-    let size = file.size()?;
     let Some(offset) = size.checked_sub(FOOTER_SIZE as u64) else {
         return not_ours(format!("it has {size} bytes, too few for an SSTable footer"));
     };

@@ -19,7 +19,9 @@ use super::index::Index;
 use super::leaf::{Leaf, LeafSpan, TableRoot};
 use super::nonblocking::{TablePart, track_missing};
 use super::observer::{NoObserver, TableObserver};
-use super::parts::{damaged, read_block, read_footer, read_partition, read_properties};
+use super::parts::{
+    damaged, read_block, read_footer, read_footer_before, read_partition, read_properties,
+};
 use super::stats::{HeldPart, TableAccount, TableCounter, TableStats};
 use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
@@ -116,10 +118,11 @@ impl Table {
     /// As [`Table::open`].
     pub fn check_file(file: &dyn File, meta: &TableMeta) -> Result<()> {
         let path = file.path();
-        if let Some(detail) = identity::size_mismatch(file.size()?, meta) {
+        let size = file.size()?;
+        if let Some(detail) = identity::size_mismatch(size, meta) {
             return Err(Error::corruption(path, None, detail));
         }
-        let (footer, offset) = match read_footer(file) {
+        let (footer, offset) = match read_footer_before(file, size) {
             // The manifest lists this file as an SSTable, so any other content is corruption.
             Err(Error::NotOurs { path, detail, .. }) => {
                 return Err(Error::corruption(path, None, detail));

@@ -16,7 +16,6 @@ use super::superversion::SuperVersion;
 use super::table_cache::{ClosableFile, TableFile};
 use crate::engine::options::Options;
 use crate::engine::stats::{MemoryStats, ReadStats};
-use crate::runtime::limits;
 use crate::table::{BlockCache, TableCounter, TableStats};
 
 /// While the active memtable fills up, the loan to the block cache shrinks in this many steps.
@@ -53,10 +52,11 @@ pub(crate) struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    pub(crate) fn new(options: &Options, read_only: bool) -> MemoryBudget {
+    /// `open_files_max` is the process's limit on open files.
+    pub(crate) fn new(options: &Options, read_only: bool, open_files_max: u64) -> MemoryBudget {
         // Use only a fraction of the process's limit on open files. The application needs some too,
         // and so do the SSTables that read-only handles keep open.
-        let share = limits::open_files_max() / if read_only { 8 } else { 4 };
+        let share = open_files_max / if read_only { 8 } else { 4 };
         let files_max = usize::try_from(share).unwrap_or(usize::MAX);
         MemoryBudget {
             memory_size: options.memory_size,

@@ -41,6 +41,8 @@ pub(crate) struct TableCache {
     /// Whether the handle is read-only. If so, a missing SSTable means that the writing process
     /// removed it. Otherwise a missing SSTable is corruption.
     pub(crate) read_only: bool,
+    /// How many files all read-only handles of this process may keep open together.
+    pinned_files_max: u64,
     /// Whether to read the Bloom filters of SSTables.
     filters: bool,
     /// Obsolete SSTables that have no readers left, so their files can be removed.
@@ -51,11 +53,13 @@ pub(crate) struct TableCache {
 
 impl TableCache {
     pub(crate) fn new(options: &Options, files: &FileManager, read_only: bool) -> TableCache {
+        let open_files_max = limits::open_files_max();
         TableCache {
             vfs: Arc::clone(&files.vfs),
             dir: files.dir.clone(),
-            budget: MemoryBudget::new(options, read_only),
+            budget: MemoryBudget::new(options, read_only, open_files_max),
             read_only,
+            pinned_files_max: open_files_max / 4 * 3,
             filters: options.filters,
             garbage: Mutex::default(),
             collector: OnceLock::new(),
@@ -72,10 +76,10 @@ struct PinnedFile(Arc<dyn File>);
 
 impl PinnedFile {
     /// Opens a file and keeps it open. Returns `None` if too many files are already pinned.
-    fn open(open: impl FnOnce() -> Result<Arc<dyn File>>) -> Result<Option<PinnedFile>> {
-        let is_free =
-            PINNED_FILES.fetch_add(1, Ordering::Relaxed) < limits::open_files_max() / 4 * 3;
-        let file = if is_free { open().map(Some) } else { Ok(None) };
+    fn open(disk: &TableOnDisk) -> Result<Option<PinnedFile>> {
+        let pinned_count = PINNED_FILES.fetch_add(1, Ordering::Relaxed);
+        let is_free = pinned_count < disk.table_cache.pinned_files_max;
+        let file = if is_free { disk.open().map(Some) } else { Ok(None) };
         if !matches!(file, Ok(Some(_))) {
             PINNED_FILES.fetch_sub(1, Ordering::Relaxed);
         }
@@ -255,7 +259,7 @@ impl TableFile {
         let disk =
             TableOnDisk { meta: Arc::clone(&meta), table_cache, obsolete: AtomicBool::new(false) };
         let pinned = match disk.table_cache.read_only {
-            true => match PinnedFile::open(|| disk.open()) {
+            true => match PinnedFile::open(&disk) {
                 Err(error @ Error::Moved { .. }) => return Err(error),
                 // The open may have failed because too many files are open. The file is opened
                 // again when the SSTable is read.

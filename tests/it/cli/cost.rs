@@ -1,5 +1,7 @@
 //! The work that commands cause, counted in fsyncs, SSTables and bytes rather than in time.
 
+#[cfg(target_os = "linux")]
+use super::RunResult;
 use super::{BEACH, TestDir};
 use crate::support::by_tier;
 use crate::support::process::Command;
@@ -69,6 +71,32 @@ fn a_put_is_one_sync() {
         "fsync,fdatasync,pwrite64,rename,renameat2,unlink,mkdir,fallocate,ftruncate,flock";
     assert_eq!(traced(changes, &["get", "b"]), 0);
     assert_eq!(traced(changes, &["scan"]), 0);
+}
+
+/// A get asks for the size of each SSTable once, and for the limit on open files a fixed number of
+/// times. It needs no handler for the signals that end it.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_get_does_not_repeat_its_system_calls() {
+    if !has(Need::Strace, "strace -f -o /dev/null true") {
+        return;
+    }
+    let place = TestDir::new();
+    for [first, last] in [["a", "x"], ["b", "y"], ["c", "z"]] {
+        place.feed(&[], format!("put {first} 1\nput {last} 1\nflush\n")).expect(0);
+    }
+
+    let mut command = Command::new("strace");
+    command.args(["-y", BEACH, "--db"]).arg(place.db()).args(["get", "m"]);
+    let trace = RunResult::of(&mut command).expect(1).err;
+
+    let count = |call: &str, argument: &str| {
+        trace.lines().filter(|line| line.starts_with(call) && line.contains(argument)).count()
+    };
+    assert_eq!(count("statx(", ".sst>"), tables(&place), "{trace}");
+    assert_eq!(count("statx(", "/MANIFEST-"), 1, "{trace}");
+    assert!(count("prlimit64(", "RLIMIT_NOFILE, NULL") <= 2, "{trace}");
+    assert_eq!(count("rt_sigaction(", "SIGTERM"), 0, "{trace}");
 }
 
 fn large_rows(count: usize) -> String {
