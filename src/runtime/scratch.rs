@@ -27,6 +27,12 @@ impl ScratchDir {
             dir.set_file_name(format!("{name}-{attempt}"));
         }
     }
+
+    /// Leaves the directory in place for the user.
+    #[cfg(all(feature = "cli", not(target_family = "wasm")))]
+    pub(crate) fn keep(self) {
+        std::mem::forget(self);
+    }
 }
 
 impl Drop for ScratchDir {

@@ -39,6 +39,7 @@ mod rewind;
 mod scan;
 mod scripting;
 mod selection;
+mod self_test;
 mod signals;
 mod stores;
 mod suggestions;

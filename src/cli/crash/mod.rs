@@ -81,10 +81,11 @@ pub(crate) enum CrashVerb {
     /// The program is then restarted on the same store, with a different number in BEACH_SEED each
     /// time. To test power loss, use `power`.
     ///
-    /// With --dir instead of a program, BeachDB's built-in writers are tested.
+    /// Without a program, BeachDB itself is killed and verified, in --dir or in a temporary
+    /// directory. That test never uses BEACH_DB.
     #[command(
         override_usage = "beach-crash run [OPTIONS] <--db <DIR>|--dump <CMD>|--check <CMD>> -- <PROGRAM>...
-       beach-crash run [OPTIONS] --dir <DIR>"
+       beach-crash run [OPTIONS] [--dir <DIR>]"
     )]
     Run(RunArgs),
     /// Simulate power cuts to find missing fsyncs in your own program, or in BeachDB; exit 7 if a
@@ -209,6 +210,8 @@ pub(crate) enum CrashVerb {
 
 /// Runs `beach-crash` with these arguments, the program's name first.
 pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let words: Vec<OsString> = words.into_iter().collect();
+    let has_separator = words.iter().any(|word| word == "--");
     run_program::<CrashArgs>(
         words,
         |args| &args.common,
@@ -230,7 +233,7 @@ pub fn run(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             CrashVerb::Replay(options) => artifacts::replay(options, out),
             CrashVerb::Minimize(options) => artifacts::minimize(options, out),
             CrashVerb::List { paths } => artifacts::list(paths, out),
-            CrashVerb::Run(options) => run::run(options, out),
+            CrashVerb::Run(options) => run::run(options, has_separator, out),
             CrashVerb::Bank(options) => run::bank(options, out),
             #[cfg(all(feature = "server", unix))]
             CrashVerb::Server(options) => server::kill_servers(options, out),

@@ -9,10 +9,11 @@ use clap::ValueEnum;
 
 use super::program::{self, ProgramArgs};
 use super::{artifacts, campaign};
+use crate::cli::scratch::ScratchDir;
 use crate::cli::{
-    ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural,
+    ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, signals,
 };
-use crate::lab::{self, Config, FAILPOINTS, Report, StreamKind, WorkerConfig};
+use crate::lab::{self, Config, EarlyEnd, FAILPOINTS, Report, StreamKind, WorkerConfig};
 use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 
@@ -46,9 +47,9 @@ impl Profile {
 /// The arguments of `beach-crash run`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// The directory for testing the built-in writers. It must be absent, empty, or left over from
-    /// an earlier test
-    #[arg(long, required_unless_present = "program")]
+    /// The directory for testing BeachDB itself. It must be absent, empty, or left over from an
+    /// earlier test [default: a temporary directory, which is kept only after a violation]
+    #[arg(long)]
     pub dir: Option<PathBuf>,
     #[command(flatten)]
     pub kills: KillArgs,
@@ -100,11 +101,20 @@ pub(super) fn work(dir: &Path, bank: bool) -> CliResult {
     Ok(Status::Done)
 }
 
-/// `run`: runs the cycles and prints the result.
-pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
-    let Some(dir) = &args.dir else { return program::run(&args.own, &args.kills, out) };
-    if !args.own.program.is_empty() {
+/// `run`: tests the user's program if there is one, and otherwise BeachDB itself. `has_separator`
+/// says whether the command line contains `--`.
+pub(super) fn run(args: &RunArgs, has_separator: bool, out: &mut Output) -> CliResult {
+    let has_program = !args.own.program.is_empty();
+    if has_program && args.dir.is_some() {
         let what = "--dir is for the built-in writers; name your program's store with --db DIR";
+        return Err(CommandError::Usage(what.to_owned()));
+    }
+    if has_program {
+        return program::run(&args.own, &args.kills, out);
+    }
+    // With an empty variable, `run -- $PROGRAM` would test BeachDB instead, and pass.
+    if has_separator && args.dir.is_none() {
+        let what = "no program follows --; name your program, or leave out -- to test BeachDB";
         return Err(CommandError::Usage(what.to_owned()));
     }
     if args.failpoints && !cfg!(any(feature = "failpoints", debug_assertions)) {
@@ -113,42 +123,75 @@ pub(super) fn run(args: &RunArgs, out: &mut Output) -> CliResult {
             "this build has no failpoints; rebuild with: {how}"
         )));
     }
-    kill_and_verify(dir, &args.kills, StreamKind::Workload, args.failpoints, out)
+
+    // The guard comes first, so that a signal cannot leave the temporary directory behind.
+    let _shutdown = ShutdownGuard::begin();
+    let place = match &args.dir {
+        Some(dir) => TestPlace::Named(dir),
+        None => TestPlace::Temporary(ScratchDir::create("crash")?),
+    };
+    kill_and_verify(place, &args.kills, StreamKind::Workload, args.failpoints, out)
 }
 
 /// `bank`: like `run`, but the workers transfer money between accounts.
 pub(super) fn bank(args: &BankArgs, out: &mut Output) -> CliResult {
-    kill_and_verify(&args.dir, &args.kills, StreamKind::Bank, false, out)
+    let _shutdown = ShutdownGuard::begin();
+    kill_and_verify(TestPlace::Named(&args.dir), &args.kills, StreamKind::Bank, false, out)
 }
 
+/// The directory in which BeachDB is killed.
+enum TestPlace<'a> {
+    /// The directory of `--dir`, which is always kept.
+    Named(&'a Path),
+    /// A temporary directory, which is kept only after a violation.
+    Temporary(ScratchDir),
+}
+
+impl TestPlace<'_> {
+    fn path(&self) -> &Path {
+        match self {
+            TestPlace::Named(dir) => dir,
+            TestPlace::Temporary(scratch) => &scratch.0,
+        }
+    }
+
+    fn keep(self) {
+        if let TestPlace::Temporary(scratch) = self {
+            scratch.keep();
+        }
+    }
+}
+
+/// Runs the cycles and prints the result. The caller holds a [`ShutdownGuard`].
 fn kill_and_verify(
-    dir: &Path,
+    place: TestPlace<'_>,
     args: &KillArgs,
     kind: StreamKind,
     failpoints: bool,
     out: &mut Output,
 ) -> CliResult {
-    let runtime = ThreadRuntime::default();
     let seed = campaign::seed_or_random(args.seed);
     let kills = args.profile.pick(100, 2000);
     // Add spare cycles, because about one worker in fourteen finishes before it is killed.
     let by_profile = kills + kills / 8;
     let cycles = args.cycles.or(args.duration.is_none().then_some(by_profile));
     let config = Config {
-        dir: dir.to_owned(),
+        dir: place.path().to_owned(),
         kind,
         seed,
         cycles,
         duration_ms: args.duration.map(|seconds| seconds.saturating_mul(1000)),
         failpoints,
         remove_dir: |dir| std::fs::remove_dir(dir),
-        worker: worker_command(dir, kind)?,
+        worker: worker_command(place.path(), kind)?,
     };
-    let shutdown = ShutdownGuard::begin();
+
     let mut progress = out.count_bar("cycles", cycles);
-    let (mut printed, mut killed, mut slowest_us) = (Ok(()), 0, 0);
-    let stopping = || shutdown.check().is_err();
-    let (report, ended) = lab::run(&config, &runtime, &stopping, &mut |cycle| {
+    let mut printed = Ok(());
+    let mut killed = 0;
+    let mut slowest_us = 0;
+    let stopping = || signals::caught().is_some();
+    let (report, ended) = lab::run(&config, &ThreadRuntime::default(), &stopping, &mut |cycle| {
         killed += u64::from(cycle.killed);
         slowest_us = cycle.reopen_us.max(slowest_us);
         progress.set(cycle.cycle);
@@ -162,19 +205,33 @@ fn kill_and_verify(
         }
     });
     drop(progress);
+
+    // Keep the evidence first, because any of the output below can fail.
+    let is_temporary = matches!(place, TestPlace::Temporary(_));
+    if matches!(ended, Err(EarlyEnd::Violation(..))) {
+        place.keep();
+    } else if let Err(interruption) = signals::check() {
+        // The summary is all that remains of a test in a temporary directory.
+        if is_temporary && ended.is_ok() {
+            print_report(out, seed, &report, 0, &[])?;
+        }
+        return Err(interruption);
+    }
     printed?;
-    shutdown.check()?;
+
     let violation = artifacts::violation(ended, "run the worker")?;
-    let artifact = dir.join("artifact.json");
+    let artifact = config.dir.join("artifact.json");
     if let Some((cycle, broken)) = &violation {
         let artifact = ByteString::of(&artifact);
         out.report(fields!("violation", cycle, seed, ..broken, artifact))?;
     }
+
     let mut missing = Vec::new();
     if violation.is_none() && args.profile == Profile::Full {
         missing = uncovered(&report, kind, failpoints);
-        let is_short = cycles >= Some(by_profile) && report.kills < kills;
-        missing.extend(is_short.then(|| format!("{kills} kills")));
+        if cycles >= Some(by_profile) && report.kills < kills {
+            missing.push(format!("{kills} kills"));
+        }
     }
     print_report(out, seed, &report, u64::from(violation.is_some()), &missing)?;
     if !missing.is_empty() {
@@ -185,6 +242,7 @@ fn kill_and_verify(
         ));
         return Ok(Status::Undecided);
     }
+
     let left =
         "the store is kept in its state after the kill; to check it again: beach-crash replay";
     let artifact = artifact.display();
