@@ -123,6 +123,8 @@ pub use engine::{
 pub(crate) use engine::{Listing, ReadPlan};
 #[doc(inline)]
 pub use error::{Corruption, Error, Result};
+#[cfg(feature = "cli")]
+pub(crate) use format::BASE_VERSION;
 #[doc(inline)]
 pub use format::attributes::Attributes;
 #[doc(inline)]

@@ -86,10 +86,10 @@ pub(crate) struct Settings {
 /// A compaction strategy, as named on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum StrategyName {
-    /// Several sorted runs in each upper level, one in each lower level
+    /// Most data in the bottom level; the upper levels collect newer runs, which are merged down together
     #[default]
     Hybrid,
-    /// One sorted run per level
+    /// Levels of growing size, each of which is merged into the next
     Leveled,
     /// Several sorted runs of similar size, which are compacted together
     Tiered,

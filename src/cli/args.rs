@@ -14,7 +14,7 @@ pub(crate) mod help;
 mod hyphens;
 pub(crate) mod ignored;
 mod optional_kind;
-mod plain;
+mod short_commands;
 mod spellings;
 mod suggestions;
 mod verbs;
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, Args as _, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
+use clap::{ArgMatches, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 use strum::VariantNames as _;
 
 use crate::cli::output::Color;
@@ -36,7 +36,7 @@ use crate::inspect::foreign::merge::MergeKind;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{FORMAT_VERSION, Keyspace};
+use crate::{BASE_VERSION, FORMAT_VERSION, Keyspace};
 use dump_programs::DumpProgram;
 
 pub(crate) use compression::CompressionArgs;
@@ -50,7 +50,7 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(5);
 
 /// An LSM key-value store you can see inside.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "beach", arg_required_else_help = true)]
+#[command(name = "beach")]
 #[command(mut_subcommands = spellings::with_store_argument)]
 pub(crate) struct Args {
     #[command(flatten)]
@@ -173,13 +173,16 @@ pub(crate) struct StoreArgs {
     /// the command reads. The default is the operator in the store's OPTIONS file.
     #[arg(long, global = true, value_name = "NAME", hide_possible_values = true)]
     #[arg(value_parser = PossibleValuesParser::new(MergeKind::VARIANTS).try_map(|it| it.parse::<MergeKind>()))]
+    #[arg(help_heading = help::FOREIGN_HEADING)]
     pub merge_operator: Option<MergeKind>,
     /// Set the delimiter of RocksDB's stringappend merge operator
     #[arg(long, global = true, value_name = "TEXT")]
+    #[arg(help_heading = help::FOREIGN_HEADING)]
     pub merge_delimiter: Option<OsString>,
     /// Read a RocksDB TTL database as RocksDB does: remove the timestamp from each value, and give the
     /// key's expiry; this is the default on a terminal
     #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
+    #[arg(help_heading = help::FOREIGN_HEADING)]
     pub decode_ttl: Option<bool>,
 }
 
@@ -272,7 +275,9 @@ pub(crate) fn parse_beach(words: impl IntoIterator<Item = OsString>) -> ClapResu
     #[cfg(all(feature = "server", unix))]
     let words = config::with_config_file(words)?;
     let words = optional_kind::with_default_kind(definition::<Args>, words);
-    let args = match cfg!(not(target_family = "wasm")).then(|| parse_fast_path(&words)).flatten() {
+    // The browser build lacks the commands that write, which only the complete definition reflects.
+    let short = if cfg!(target_family = "wasm") { None } else { short_commands::parse(&words) };
+    let args = match short {
         Some(args) => args,
         None => parse_any_command(&words)?,
     };
@@ -303,36 +308,12 @@ fn parse_any_command(words: &[OsString]) -> ClapResult<Args> {
     })
 }
 
-/// Fast path that parses only the commands that scripts run in loops. Building the definitions and
-/// help of all other commands takes longer than a `put`.
-///
-/// Returns `None` for any other command line, including an invalid one, because the complete
-/// definition reports better errors.
-fn parse_fast_path(words: &[OsString]) -> Option<Args> {
-    if let Some(args) = plain::parse(words) {
-        return Some(args);
-    }
-    type Augment = fn(clap::Command) -> clap::Command;
-    const QUICK: [(&str, Augment); 4] = [
-        ("put", PutArgs::augment_args),
-        ("get", GetArgs::augment_args),
-        ("del", DelArgs::augment_args),
-        ("scan", ScanArgs::augment_args),
-    ];
-    let (name, augment) = QUICK.into_iter().find(|(name, _)| words.iter().any(|it| it == name))?;
-    let command = StoreArgs::augment_args(Common::augment_args(clap::Command::new("beach")));
-    let command =
-        command.disable_help_subcommand(true).subcommand(augment(clap::Command::new(name)));
-    let matches = command.try_get_matches_from(words).ok()?;
-    matches.subcommand()?;
-    Args::from_arg_matches(&matches).ok()
-}
-
 /// The version of the program and the format versions it supports.
 pub(crate) fn version() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| {
         let program = env!("CARGO_PKG_VERSION");
-        format!("{program} (store format: writes {FORMAT_VERSION}, reads 1 to {FORMAT_VERSION})")
+        let written = format!("{BASE_VERSION}, or {FORMAT_VERSION} with Zstandard");
+        format!("{program} (store format: writes {written}; reads 1 to {FORMAT_VERSION})")
     });
     &TEXT
 }
@@ -427,48 +408,6 @@ mod tests {
         assert!(parsed(&["put", "k", "v", "-q"]).warning.is_none());
     }
 
-    /// The fast path and the complete parser give the same result.
-    #[test]
-    fn fast_path_matches_the_complete_parser() {
-        // `BEACH_OLD_LOGS` would disable the plain parser.
-        if !child::run_again() {
-            return;
-        }
-        let options =
-            [&[][..], &["--db", "get"], &["-q", "--json"], &["--in", "users", "--decode", "json"]];
-        let verbs = [
-            &["put", "k", "v"][..],
-            &["put", "get", "-5", "--ttl", "90s"],
-            &["put", "k", "--json"],
-            &["put", "", ""],
-            &["get", "help", "put"],
-            &["get", "a", "b", "--raw"],
-            &["del", "--prefix", "-x"],
-            &["scan", "--limit", "3", "--match", "put"],
-            &["scan", "order:", "--to-key", "z"],
-            &["scan"],
-            &["scan", "--from", "a", "--to", "", "--limit", "+20", "--prefix", "put"],
-            &["get", "k", "--cf", "users"],
-            &["help", "get"],
-            &["sst", "get", "shop", "k"],
-            &["set", "k", "v"],
-            &["incr", "scan"],
-        ];
-        for (before, verb) in options.iter().flat_map(|it| verbs.iter().map(move |verb| (it, verb)))
-        {
-            for line in [[*before, verb].concat(), [*verb, before].concat()] {
-                let quick = parse_fast_path(&words(&line)).map(|args| format!("{args:?}"));
-                let whole = parse::<Args>(words(&line)).map(|it| format!("{:?}", it.args));
-                if let Some(quick) = quick {
-                    assert_eq!(quick, whole.unwrap(), "{line:?}");
-                }
-            }
-        }
-        assert!(parse_fast_path(&words(&["--db", "shop", "put", "k", "v"])).is_some());
-        assert!(plain::parse(&words(&["--db", "shop", "get", "k"])).is_some());
-        assert!(parse_fast_path(&words(&["put", "k", "--help"])).is_none());
-    }
-
     /// Checks the exit statuses that a script gets. The parser reads variables such as `BEACH_DB`,
     /// so the test runs in a child, which has none of them.
     #[test]
@@ -477,8 +416,7 @@ mod tests {
             return;
         }
         for line in [
-            &[][..],
-            &["nonsense"],
+            &["nonsense"][..],
             &["get"],
             &["get", "--jsno", "k"],
             &["put", "k"],
@@ -498,7 +436,7 @@ mod tests {
         for line in [&["--help"][..], &["-h"], &["--version"], &["put", "--help"]] {
             assert_eq!(error_code(line), 0, "{line:?}");
         }
-        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 4"));
+        assert!(parse_beach(words(&["--version"])).unwrap_err().to_string().contains("writes 3"));
     }
 
     /// The error names the argument and the position of the invalid byte.

@@ -102,6 +102,21 @@ pub(crate) struct GetArgs {
     pub default: Option<OsString>,
 }
 
+/// `exists`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ExistsArgs {
+    /// The keys
+    #[arg(required = true, value_name = "KEY")]
+    pub keys: Vec<OsString>,
+}
+
+/// `ttl`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct TtlArgs {
+    /// The key
+    pub key: OsString,
+}
+
 /// `del`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct DelArgs {

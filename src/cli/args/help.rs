@@ -9,8 +9,35 @@ use super::groups::{self, OTHER_PROGRAMS};
 use crate::cli::Status;
 use crate::cli::output::terminal::preferred_width;
 
-/// The options for other engines' stores, which the short help of a command leaves out.
-const FOREIGN_OPTIONS: [&str; 3] = ["merge-operator", "merge-delimiter", "decode-ttl"];
+/// The heading of the global options for other engines' stores. Few users need these options, so
+/// only the long help of a command that reads such stores describes them.
+pub(super) const FOREIGN_HEADING: &str = "Options for RocksDB and Pebble stores";
+
+/// The text that `beach` prints if it gets neither a command nor a store. It fits on a screen of 24
+/// lines, together with the shell's next prompt.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) const FIRST_SCREEN: &str = "\
+An LSM key-value store you can see inside.
+
+Everyday commands (BEACH_DB=DIR can replace --db DIR):
+  beach --db DIR put KEY VALUE   Store a value; the first put creates the store
+  beach --db DIR get KEY         Print a value
+  beach --db DIR del KEY         Delete a key
+  beach --db DIR scan [PREFIX]   List keys and values in key order
+  beach --db DIR                 Open a prompt, or read commands from a pipe
+
+Other programs:
+  beach-walDump DIR              Dump the write-ahead log (WAL)
+  beach-sstDump DIR              Dump the SSTables
+  beach-manifest DIR             Dump the history of flushes and compactions
+  beach-crash run                Kill BeachDB many times, and verify its data
+
+Learn:
+  beach tour                     Build a store, break it, and see what happens
+  beach play                     Watch a practice store in the browser
+
+For all commands and options, run: beach --help
+";
 
 /// The examples in each command's help, for all binaries, with one block per command name.
 ///
@@ -31,13 +58,25 @@ pub(super) fn with_layout(program: Command, is_long: bool) -> Command {
     map_commands(program.after_long_help(statuses), &|command, path| {
         let template = template(&command, path, is_long, width);
         let is_program = !path.contains(' ');
-        command.help_template(template).mut_args(|option| match option.get_id() == "help" {
-            true => option.hide_short_help(!is_program),
-            // A command's template names its global options, so clap must not list them.
-            false if option.is_global_set() && !is_program => option.hide(true),
-            false => hide_if_irrelevant(option, path),
+        command.help_template(template).mut_args(|option| {
+            if option.get_id() == "help" {
+                option.hide_short_help(!is_program)
+            } else if is_foreign(&option) && !is_program {
+                hide_if_irrelevant(option, path).hide_short_help(true)
+            } else if is_foreign(&option) {
+                option.hide(true)
+            } else if option.is_global_set() && !is_program {
+                // A command's template names its global options, so clap must not list them.
+                option.hide(true)
+            } else {
+                hide_if_irrelevant(option, path)
+            }
         })
     })
+}
+
+fn is_foreign(option: &Arg) -> bool {
+    option.get_help_heading() == Some(FOREIGN_HEADING)
 }
 
 /// Prepares a program and all its commands for manual pages. A page must be complete on its own, so
@@ -93,7 +132,7 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
     } else {
         for (title, names) in groups {
             let members = names.iter().filter_map(|name| command.find_subcommand(name));
-            let rows: Vec<_> = members.map(|it| (it.get_name(), description(it))).collect();
+            let rows: Vec<_> = members.map(|it| (it.get_name(), description(it, title))).collect();
             if !rows.is_empty() {
                 sections.push(list(command, title, &rows, width));
             }
@@ -110,8 +149,8 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
         let relevant = command.get_arguments().filter(|option| {
             option.is_global_set() && groups::is_relevant(option.get_id().as_str(), path)
         });
-        let is_listed = |name: &&str| is_long || !FOREIGN_OPTIONS.contains(name);
-        let names: Vec<_> = relevant.filter_map(Arg::get_long).filter(is_listed).collect();
+        let listed = relevant.filter(|option| !is_foreign(option));
+        let names: Vec<_> = listed.filter_map(Arg::get_long).collect();
         let text = format!("--{}; see `{program} --help`", names.join(", --"));
         sections.push(hang(&(heading(command, "Global options") + " "), 2, &text, width));
     }
@@ -125,12 +164,15 @@ fn template(command: &Command, path: &str, is_long: bool, width: usize) -> Strin
     sections.join("\n\n") + "{after-help}"
 }
 
-/// Returns a command's description with its aliases, for a list of commands.
-fn description(command: &Command) -> String {
+/// Returns a command's description with its aliases, for the list of commands under `title`.
+fn description(command: &Command, title: &str) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     let aliases: Vec<_> = command.get_visible_aliases().collect();
     match command.get_name() {
         "help" => "Print the help of a command".to_owned(),
+        "run" if title == groups::SELF_TESTS => {
+            "Without a program: kill BeachDB with SIGKILL, then verify its store; exit 7 if an acknowledged write is lost".to_owned()
+        }
         _ if aliases.is_empty() => about,
         _ => format!("{about} (also: {})", aliases.join(", ")),
     }

@@ -5,9 +5,10 @@ use std::env;
 use clap::ArgMatches;
 use strum::VariantArray as _;
 
-use super::{Args, Common, DEFAULT_WAIT, Verb, groups};
+use super::{Args, Common, DEFAULT_WAIT, ExplainArgs, Verb, groups};
 use crate::cli::table::{Access, Command, GlobalOption, Route};
 use crate::cli::{Decoder, ValueDecoder};
+use crate::inspect::Code;
 use crate::text::parse_size;
 
 /// An option that was given, but has no effect.
@@ -86,6 +87,12 @@ pub(super) fn of_command(args: &Args) -> Vec<IgnoredOption> {
     let name = row.name;
     let has_store = row.route != Route::NoStore;
     let context = |option: GlobalOption| match (option, verb) {
+        // `explain tide` fails, and its error suggests `explain get`, which does use the options.
+        (_, Verb::Explain(ExplainArgs { code: Some(code), .. }))
+            if code.parse::<Code>().is_err() =>
+        {
+            None
+        }
         (GlobalOption::Enc, Verb::Load(_) | Verb::Apply(_)) => {
             Some(format!("on the input of `{name}`, whose format defines how bytes are written"))
         }

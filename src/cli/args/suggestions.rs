@@ -8,7 +8,8 @@ use clap::error::{ContextKind, ContextValue};
 use crate::cli::table::{self, Access, Platform};
 
 /// Commands of other programs that `beach` spells differently, each with a tip.
-const POINTERS: [(&str, &str); 3] = [
+const POINTERS: [(&str, &str); 4] = [
+    ("crash", "the crash tests are a program of their own; try `beach-crash run`"),
     ("watch", "`beach changes --follow` prints each write, and `beach stats --watch` shows rates"),
     ("version", "`beach --version` prints the version"),
     ("use", "`--keyspace NAME` selects a keyspace; `use` works only at the prompt and in scripts"),

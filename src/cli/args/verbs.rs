@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::data::{
-    ApplyArgs, DelArgs, DumpArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs, RangeArgs,
-    RenameArgs, ScanArgs,
+    ApplyArgs, DelArgs, DumpArgs, ExistsArgs, ExpireArgs, GetArgs, IncrArgs, LoadArgs, PutArgs,
+    RangeArgs, RenameArgs, ScanArgs, TtlArgs,
 };
 use super::dump_programs::ForwardedArgs;
 use crate::text::{datetime, parse_duration};
@@ -26,16 +26,9 @@ pub(crate) enum Verb {
     /// Print the values of keys; exit with 1 if any is absent
     Get(GetArgs),
     /// Check whether all these keys exist; exit with 1 if any is absent
-    Exists {
-        /// The keys
-        #[arg(required = true, value_name = "KEY")]
-        keys: Vec<OsString>,
-    },
+    Exists(ExistsArgs),
     /// Print how long until a key expires; exit with 1 if it is absent
-    Ttl {
-        /// The key
-        key: OsString,
-    },
+    Ttl(TtlArgs),
     /// Set or remove the TTL of a key; exit with 1 if it is absent
     #[cfg_attr(target_family = "wasm", command(skip))]
     Expire(ExpireArgs),

@@ -96,8 +96,8 @@ fn warn_of_options_for_other_stores(args: &Args, row: &Row, kind: StoreKind, out
 fn dispatch(args: &Args, verb: &Verb, kind: StoreKind, out: &mut Output) -> CliResult {
     match verb {
         Verb::Get(options) => kv::get(args, options, kind, out),
-        Verb::Exists { keys } => kv::exists(args, keys, kind, out),
-        Verb::Ttl { key } => kv::ttl(args, key, out),
+        Verb::Exists(options) => kv::exists(args, &options.keys, kind, out),
+        Verb::Ttl(options) => kv::ttl(args, &options.key, out),
         Verb::Scan(options) => scan::scan(args, options, kind, out),
         Verb::Dump(options) => export::dump(args, options, kind, out),
         Verb::Keyspaces { drop: None, set_name: None } => keyspaces::list(args, kind, out),

@@ -23,7 +23,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use signal_hook::consts::SIGINT;
 
 use crate::Db;
-use crate::cli::args::definition;
+use crate::cli::args::{definition, help};
 use crate::cli::{Args, CliResult, CommandError, Output, ShutdownGuard, Status, encode};
 use crate::cli::{input, range, store};
 use crate::inspect::versions::KeyRange;
@@ -36,9 +36,13 @@ const KEYS_MAX: usize = 200;
 /// The longest command in a script, in bytes.
 const COMMAND_SIZE_MAX: usize = 64 << 20;
 
-/// Reads and runs commands until the input ends.
+/// Reads and runs commands until the input ends. Without a store, shows how to begin instead.
 pub(super) fn prompt(args: &Args, out: &mut Output) -> CliResult {
-    args.store.dir()?;
+    if args.store.dir_if_given().is_none() {
+        out.usage(help::FIRST_SCREEN);
+        return Ok(Status::Usage);
+    }
+
     match io::stdin().is_terminal() && out.is_terminal() {
         true => run_interactive(args, out),
         false => {

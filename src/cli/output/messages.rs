@@ -28,6 +28,13 @@ impl Output {
         self.write_message("31", "error: ", text);
     }
 
+    /// Writes a fixed text of several lines to standard error, even with `-q`.
+    #[cfg(not(target_family = "wasm"))]
+    pub(crate) fn usage(&mut self, text: &'static str) {
+        // Ignore a write error: if standard error is closed, it cannot be reported.
+        let _ = self.stderr.write_all(text.as_bytes());
+    }
+
     /// Writes a message with a single call, so that the messages of parallel jobs do not mix within a line.
     fn write_message(&mut self, style: &str, label: &str, text: impl fmt::Display) {
         let text = shortened(text.to_string());

@@ -1,6 +1,6 @@
 //! The layout of the help of all five programs, and the command `help`.
 
-use super::{RunResult, TestDir};
+use super::{RunResult, TestDir, bare};
 use crate::support::process::Command;
 
 /// Returns the output of a command line, which starts with the program's name, at this width.
@@ -57,8 +57,12 @@ fn commands_are_grouped_and_the_other_programs_are_named() {
     let programs =
         ["\n  beach-walDump", "\n  beach-sstDump", "\n  beach-manifest", "\n  beach-crash"];
     assert_in_order(&help("beach --help"), &[&groups[..], &["\nLearn:"], &programs].concat());
-    let crash =
-        ["\nTest your own program:\n  run ", "\n  power ", "\nTest BeachDB itself:\n  faults "];
+    let crash = [
+        "\nTest your own program:\n  run ",
+        "\n  power ",
+        "\nTest BeachDB itself:\n  run ",
+        "\n  faults ",
+    ];
     assert_in_order(&help("beach-crash --help"), &crash);
 }
 
@@ -86,4 +90,47 @@ fn a_dump_program_still_reads_a_store_named_help() {
     std::fs::rename(place.db(), place.path("help")).expect("renamed");
     let ran = RunResult::of(Command::new("beach-walDump").arg("help").current_dir(place.0.path()));
     assert!(ran.expect(0).text().contains("tide"));
+}
+
+/// An empty `BEACH_DB` names no store either, and options alone are no command.
+#[test]
+fn beach_without_a_command_or_a_store_prints_one_screen() {
+    let ran = RunResult::of(&mut bare()).expect(2).prints("");
+    let screen = &ran.err;
+    assert!(screen.lines().count() <= 23, "{screen}");
+    assert!(screen.lines().all(|line| line.len() <= 80), "{screen}");
+    let everyday = [" put ", " get ", " del ", " scan "];
+    let programs = ["beach-walDump", "beach-sstDump", "beach-manifest", "beach-crash"];
+    let rest = ["beach tour", "beach play", "beach --help"];
+    assert_in_order(screen, &[&everyday[..], &programs, &rest].concat());
+
+    assert_eq!(RunResult::of(bare().env("BEACH_DB", "")).expect(2).err, *screen);
+    assert_eq!(RunResult::of(bare().arg("-q")).expect(2).err, *screen);
+
+    let place = TestDir::with(&[("tide", "low")]);
+    let mut script = bare();
+    script.env("BEACH_DB", place.db()).write_stdin("get tide\n");
+    RunResult::of(&mut script).expect(0).prints("low\n");
+}
+
+#[test]
+fn only_the_long_help_of_a_reading_command_describes_the_options_for_rocksdb() {
+    for option in ["--merge-operator", "--merge-delimiter", "--decode-ttl"] {
+        assert_in_order(&help("beach scan --help"), &["for RocksDB and Pebble stores:", option]);
+        for line in ["beach --help", "beach -h", "beach scan -h", "beach put --help"] {
+            assert!(!help(line).contains(option), "{line}: {option}");
+        }
+    }
+}
+
+#[test]
+fn the_guesses_of_a_newcomer_lead_to_the_right_command() {
+    RunResult::of(bare().arg("crash")).expect(2).stderr_has("beach-crash run");
+
+    let place = TestDir::with(&[("tide", "low")]);
+    let ran = place.run(["explain", "tide"]).expect(2).stderr_has("explain get KEY");
+    assert!(!ran.err.contains("has no effect"), "{}", ran.err);
+
+    place.run(["flush"]).expect(0);
+    assert!(place.run(["lsm"]).expect(0).text().contains("\nof raw: file bytes per byte"));
 }

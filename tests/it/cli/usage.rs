@@ -14,7 +14,8 @@ fn the_version_lists_the_formats() {
     let ran = run(&["--version"]).expect(0).quietly();
     let program = env!("CARGO_PKG_VERSION");
     let format = beachdb::FORMAT_VERSION;
-    ran.prints(format!("beach {program} (store format: writes {format}, reads 1 to {format})\n"));
+    let formats = format!("writes 3, or {format} with Zstandard; reads 1 to {format}");
+    ran.prints(format!("beach {program} (store format: {formats})\n"));
 }
 
 /// The completions for each shell list the commands, and bash can parse its script.

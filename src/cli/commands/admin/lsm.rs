@@ -25,6 +25,10 @@ const BAR_MIN: usize = 4;
 /// A narrower terminal does not show the compression ratio and the sequence numbers of each SSTable.
 const DETAILS_WIDTH_MIN: usize = 100;
 
+/// Explains the column `of raw`, whose value is surprisingly large for an SSTable with few entries.
+const RAW_RATIO_LEGEND: &str =
+    "of raw: file bytes per byte of keys and values (a tiny file is mostly metadata)";
+
 /// The SSTables that overlap a key range, and the estimated size of the keys in that range.
 struct RangeTables {
     range: KeyRange,
@@ -95,6 +99,8 @@ fn foreign_lsm(store: &ForeignStore, range: &KeyRange, out: &mut Output) -> CliR
         print_level_rows(&levels, &tables, out)?;
         out.line("")?;
         print_tables(&shown, out)?;
+        out.line("")?;
+        out.line(RAW_RATIO_LEGEND)?;
     }
     let LevelStats { tables, bytes, raw_bytes, entries, tombstones, .. } = all;
     out.end(
@@ -118,6 +124,7 @@ pub(in crate::cli::commands) fn print_lsm(db: &Db, out: &mut Output) -> CliResul
     out.line("")?;
     print_tables(&tree.tables, out)?;
     out.line("")?;
+    out.line(RAW_RATIO_LEGEND)?;
     tree.print_amplification(out)
 }
 
@@ -163,6 +170,7 @@ impl TreeReport {
         if self.compression != BottomCompression::default() {
             out.line(format_args!("compression of the bottom level: {}", self.compression.name()))?;
         }
+        out.line(RAW_RATIO_LEGEND)?;
         self.print_amplification(out)?;
         self.print_work(out)
     }
