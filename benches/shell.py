@@ -3,14 +3,19 @@
 
 usage: benches/shell.py [ROWS [ROUNDS]]     (500,000 rows and 5 rounds by default)
 
-Needs `cargo build --release` (or the program in BEACH) and `sqlite3`. SQLite has a WITHOUT ROWID table and its default
-journal, because its WAL is slower for a single write. Its import sorts the rows first, and has as much memory as `beach`.
-The two programs take turns, their outputs must be equal, and each figure is a median. A ratio above 1 means that `beach`
-is faster.
+Needs `sqlite3`, and two builds of `beach`: the ordinary one of `cargo build --release`, and the static one of
+`.ci/release --programs`. BEACH and BEACH_STATIC can name other files. Each build has its own store.
+
+SQLite has a WITHOUT ROWID table and its default journal, because its WAL is slower for a single write. Its import sorts
+the rows first, and has as much memory as `beach`. The programs take turns, their outputs must be equal, and each figure
+is a median. A ratio above 1 means that `beach` is faster.
 """
 
 import contextlib
+import functools
+import itertools
 import os
+import platform
 import random
 import shutil
 import signal
@@ -21,15 +26,40 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
-BEACH = str(Path(os.environ.get("BEACH", Path(__file__).parent.parent / "target/release/beach")).resolve())
+TARGET = Path(__file__).parent.parent / "target"
+STATIC_TARGET = TARGET / f"{platform.machine()}-unknown-linux-gnu"
+# The program of each build, by the name of its store.
+BUILDS = {
+    "ordinary": str(Path(os.environ.get("BEACH", TARGET / "release/beach")).resolve()),
+    "static": str(Path(os.environ.get("BEACH_STATIC", STATIC_TARGET / "release/beach")).resolve()),
+}
 SQLITE = shutil.which("sqlite3") or sys.exit("sqlite3 is not installed")
 # How often a short command runs in each round.
 REPEATS = 60
 PUTS = 1000
 SERVER_WRITES = 200_000
 
+# Other ways to write a get. STORE and KEY are replaced.
+GET_SPELLINGS = [
+    "-q --db STORE get KEY",
+    "get KEY --db=STORE",
+    "--db STORE --keyspace default get KEY",
+    "--db STORE get KEY --json",
+]
+
 Command = list[str]
+
+
+class Task(NamedTuple):
+    """The same work for both programs."""
+
+    # The arguments of `beach`, in which STORE stands for the build's store.
+    beach_words: list[str]
+    sqlite_command: Command
+    # Whether both programs print the same text.
+    has_same_output: bool = True
 
 
 def key(number: int) -> str:
@@ -41,8 +71,12 @@ def value(rng: random.Random) -> str:
     return f"status={status};total={rng.randrange(10**5)};ref={rng.getrandbits(88):022x}"
 
 
-def beach(*words: str) -> Command:
-    return [BEACH, "--db", "store", *words]
+def on_store(*words: str) -> list[str]:
+    return ["--db", "STORE", *words]
+
+
+def beach(store: str, words: list[str]) -> Command:
+    return [BUILDS[store], *(word.replace("STORE", store) for word in words)]
 
 
 def sqlite(*statements: str) -> Command:
@@ -75,34 +109,65 @@ def run(command: Command) -> tuple[float, bytes]:
         return elapsed * 1000, output.read()
 
 
-def compare(name: str, count: int, prepare: Callable[[], tuple[Command, Command]]) -> None:
-    """Times `count` pairs of commands, and prints a row of the table."""
-    times: tuple[list[float], list[float]] = [], []
-    for index in range(count):
-        commands, outputs = prepare(), set()
-        for side in (index % 2, 1 - index % 2):
-            elapsed, output = run(commands[side])
-            times[side].append(elapsed)
+def commands_of(task: Task) -> dict[str, Command]:
+    commands = {store: beach(store, task.beach_words) for store in BUILDS}
+    commands["sqlite3"] = task.sqlite_command
+    return commands
+
+
+def run_untimed(task: Task) -> None:
+    for command in commands_of(task).values():
+        run(command)
+
+
+def compare(name: str, count: int, prepare: Callable[[], Task]) -> None:
+    """Times `count` tasks with each program, and prints a row of the table."""
+    programs = [*BUILDS, "sqlite3"]
+    times: dict[str, list[float]] = {program: [] for program in programs}
+    orders = itertools.cycle(itertools.permutations(programs))
+    for order in itertools.islice(orders, count):
+        task = prepare()
+        commands = commands_of(task)
+        outputs = set()
+        for program in order:
+            elapsed, output = run(commands[program])
+            times[program].append(elapsed)
             outputs.add(output)
-        if len(outputs) != 1:
+        if task.has_same_output and len(outputs) != 1:
             sys.exit(f"the outputs differ: {commands}")
-    ours, theirs = map(statistics.median, times)
-    digits = 2 if max(ours, theirs) < 100 else 0
-    print(f"| {name} | {ours:,.{digits}f} ms | {theirs:,.{digits}f} ms | {theirs / ours:.2f} |", flush=True)
+
+    theirs = statistics.median(times["sqlite3"])
+    digits = 2 if theirs < 100 else 0
+    cells = [name, f"{theirs:,.{digits}f} ms"]
+    for store in BUILDS:
+        ours = statistics.median(times[store])
+        cells.append(f"{ours:,.{digits}f} ms ({theirs / ours:.2f})")
+    print(f"| {' | '.join(cells)} |", flush=True)
 
 
 @contextlib.contextmanager
-def server() -> Iterator[None]:
-    """Serves the store, and stops the server cleanly afterwards."""
-    with subprocess.Popen(beach("serve", "--listen", "127.0.0.1:0"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+def server(store: str) -> Iterator[None]:
+    """Serves a store, and stops the server cleanly afterwards."""
+    command = beach(store, on_store("serve", "--listen", "127.0.0.1:0"))
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
-            while not any(path.is_socket() for path in Path("store").iterdir()):
+            while not any(path.is_socket() for path in Path(store).iterdir()):
                 if process.poll() is not None:
                     sys.exit("the server did not start")
                 time.sleep(0.05)
             yield
         finally:
             process.send_signal(signal.SIGTERM)
+
+
+def evict(program: str) -> None:
+    """Drops a program from the page cache, so that it is loaded as after a reboot.
+
+    A file that `cp` has just written may be cached in larger pieces. It then starts a fifth faster, but only for a while.
+    """
+    with open(program, "rb") as file:
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def write_rows(name: str, numbers: list[int], rng: random.Random) -> None:
@@ -116,46 +181,73 @@ def measure(rows: int, rounds: int) -> None:
     write_rows("rows.csv", rng.sample(range(rows), rows), rng)
     write_rows("more.csv", rng.sample(range(rows), min(rows, SERVER_WRITES)), rng)
 
-    def load(name: str) -> Command:
-        return beach("load", "--key", "k", "--value", "v", name)
+    def load(name: str) -> Task:
+        return Task(on_store("load", "--key", "k", "--value", "v", name), sqlite_import(name))
 
-    def fresh_import() -> tuple[Command, Command]:
-        shutil.rmtree("store", ignore_errors=True)
+    def fresh_import() -> Task:
+        for store in BUILDS:
+            shutil.rmtree(store, ignore_errors=True)
         Path("store.db").unlink(missing_ok=True)
-        return load("rows.csv"), sqlite_import("rows.csv")
+        return load("rows.csv")
 
-    def get() -> tuple[Command, Command]:
+    def get(spelling: str = "--db STORE get KEY") -> Task:
         wanted = key(rng.randrange(rows))
-        return beach("get", wanted), sqlite(f"select v from kv where k = '{wanted}'")
+        words = spelling.replace("KEY", wanted).split()
+        query = f"select v from kv where k = '{wanted}'"
+        return Task(words, sqlite(query), has_same_output="--json" not in words)
 
-    def scan() -> tuple[Command, Command]:
+    def exists() -> Task:
+        wanted = key(rng.randrange(rows))
+        query = f"select 1 from kv where k = '{wanted}'"
+        return Task(on_store("exists", wanted), sqlite(query), has_same_output=False)
+
+    def scan() -> Task:
         first = key(rng.randrange(rows))
         query = f"select k, v from kv where k >= '{first}' order by k limit 20"
-        return beach("scan", "--from", first, "--limit", "20"), sqlite(query)
+        return Task(on_store("scan", "--from", first, "--limit", "20"), sqlite(query))
 
-    def put() -> tuple[Command, Command]:
-        wanted, new = key(rng.randrange(rows)), value(rng)
-        return beach("put", wanted, new), sqlite(f"replace into kv values ('{wanted}', '{new}')")
+    def export() -> Task:
+        return Task(on_store("scan"), sqlite("select k, v from kv order by k"))
 
-    def get_between_puts() -> tuple[Command, Command]:
+    def put() -> Task:
+        wanted = key(rng.randrange(rows))
+        new = value(rng)
+        return Task(on_store("put", wanted, new), sqlite(f"replace into kv values ('{wanted}', '{new}')"))
+
+    def incr() -> Task:
+        statement = "insert into kv values ('count', 1) on conflict do update set v = v + 1 returning v"
+        return Task(on_store("incr", "count"), sqlite(statement))
+
+    def delete() -> Task:
+        """Deletes a key that was just written, so that the gets of later rows find all their keys."""
+        run_untimed(Task(on_store("put", "lock", "1"), sqlite("insert into kv values ('lock', '1')")))
+        return Task(on_store("del", "lock"), sqlite("delete from kv where k = 'lock'"))
+
+    def get_between_puts() -> Task:
         """Lets the WAL go through all its sizes, so that the figure does not depend on where the loop ended."""
         for _ in range(max(1, PUTS // short)):
-            for command in put():
-                run(command)
+            run_untimed(put())
         return get()
 
-    print("| Command | `beach` | `sqlite3` | Ratio |\n|---|---|---|---|")
+    print("| Command | `sqlite3` | `beach` from `cargo install` | `beach` from a release file |\n|---|---|---|---|")
     compare("import", rounds, fresh_import)
     compare("get after the import", short, get)
-    run(beach("flush"))
+    for store in BUILDS:
+        run(beach(store, on_store("flush")))
     compare("get after a flush", short, get)
+    for spelling in GET_SPELLINGS:
+        compare(f"`{spelling}`", short, functools.partial(get, spelling))
+    compare("`exists`", short, exists)
     compare("scan of 20 keys", short, scan)
+
     compare(f"durable put, in a loop of {PUTS:,}", PUTS, put)
-    compare("get after those puts", short, get_between_puts)
-    compare("export with `scan`", rounds, lambda: (beach("scan"), sqlite("select k, v from kv order by k")))
-    with server():
-        run(load("more.csv"))
-        run(sqlite_import("more.csv"))
+    compare("durable `incr`", short, incr)
+    compare("durable `del`", short, delete)
+    compare("get after those writes", short, get_between_puts)
+    compare("export with `scan`", rounds, export)
+
+    with server("ordinary"), server("static"):
+        run_untimed(load("more.csv"))
         compare(f"get beside a server that took {SERVER_WRITES:,} writes", short, get)
         compare("scan of 20 keys beside that server", short, scan)
     compare("get after that server stopped cleanly", short, get)
@@ -164,6 +256,8 @@ def measure(rows: int, rounds: int) -> None:
 def main() -> None:
     rows = int(sys.argv[1]) if len(sys.argv) > 1 else 500_000
     rounds = int(sys.argv[2]) if len(sys.argv) > 2 else 5
+    for program in [*BUILDS.values(), SQLITE]:
+        evict(program)
     with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
         measure(rows, rounds)
 

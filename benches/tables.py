@@ -78,9 +78,12 @@ def main() -> None:
     names = sys.argv[1:] or list(TABLES)
     if not TABLES.keys() >= set(names):
         sys.exit(f"{__doc__}\nThe names are {', '.join(TABLES)}.")
-    if "BEACH" in os.environ:
-        sys.exit("BEACH would replace the build of this commit with another program; unset it")
+    for variable in ("BEACH", "BEACH_STATIC"):
+        if variable in os.environ:
+            sys.exit(f"{variable} would replace the build of this commit with another program; unset it")
     output_of("cargo", "build", "--release", "--locked")
+    if "shell" in names:
+        output_of(".ci/release", "--programs")
     for name in names:
         table, commit = TABLES[name], current_commit()
         print(f"==> {table.command}", flush=True)
