@@ -147,9 +147,9 @@ pub(super) fn run_member(args: &MemberArgs) -> CliResult {
     let node = NodeOptions { number: Some(args.node), ..NodeOptions::new(args.peer_listen, start) };
     let member = TestMember::bind(&args.dir, args.listen, node)?;
     let server = &member.server;
+    let _shutdown = ShutdownGuard::begin();
     spawn_signal_handler(server.control()).map_err(CommandError::trying("wait for signals"))?;
     stop_on_stdin_eof(server.control()).map_err(CommandError::trying("start a thread"))?;
-    let _shutdown = ShutdownGuard::begin();
     println!("{}", server.address());
     Ok(if member.run()? { Status::Done } else { Status::Failure })
 }
