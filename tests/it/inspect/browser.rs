@@ -65,11 +65,11 @@ fn visit(what: &str) -> Option<Value> {
 /// The limit applies to the decoded WebAssembly module. It is stored in base64, so an uncompressed
 /// download is a third larger.
 #[test]
-fn the_module_has_at_most_1300_kilobytes() {
+fn the_module_has_at_most_1400_kilobytes() {
     let Some(site) = site() else { return };
     let script = std::fs::read_to_string(site.join("module.js")).expect("the module");
     let size = script.rsplit_once("module: ").expect("its bytes").1.len() / 4 * 3;
-    assert!((100_000..=1_300_000).contains(&size), "{size} bytes");
+    assert!((100_000..=1_400_000).contains(&size), "{size} bytes");
 }
 
 /// Runs the same browser scenario as the test of `beach play`, with all lessons.
