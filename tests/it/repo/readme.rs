@@ -4,7 +4,8 @@
 //! Each page with `console` blocks is one session in an empty directory, and the comment
 //! `<!-- new session -->` starts another one. A line that begins with `$ ` is a command, and the lines
 //! after it are its output. A session names each special requirement in a comment,
-//! `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails.
+//! `<!-- needs NEED: COMMAND -->`, and is skipped if one of these commands fails. In a session with
+//! the comment `<!-- numbers vary -->`, any number in the output may differ from the page.
 //!
 //! The quick tier checks only the README. `UPDATE_GOLDEN=1` rewrites the pages.
 #![allow(clippy::disallowed_methods, reason = "these tests read pages, not a store")]
@@ -36,6 +37,9 @@ const VARYING: &[&str] = &[
 
 /// Separates the sessions of a page.
 const NEW_SESSION: &str = "<!-- new session -->\n";
+
+/// Marks a session whose numbers depend on chance, as those of a crash test do.
+const NUMBERS_VARY: &str = "<!-- numbers vary -->";
 
 /// Marks the end of a command's output; no tool prints it.
 const END: char = '\x1e';
@@ -132,6 +136,19 @@ fn masked(text: &str, shape: &str) -> String {
     masked
 }
 
+/// Replaces each number with a single `#`.
+fn mask_numbers(text: &str) -> String {
+    let mut masked = String::new();
+    for character in text.chars() {
+        if !character.is_ascii_digit() {
+            masked.push(character);
+        } else if !masked.ends_with('#') {
+            masked.push('#');
+        }
+    }
+    masked
+}
+
 /// Removes the last column, a time in microseconds, from a line of a table.
 fn without_time(line: &str) -> &str {
     let line = line.trim_end_matches("µs").trim_end();
@@ -140,6 +157,7 @@ fn without_time(line: &str) -> &str {
 
 /// The commands whose output differs from what the page shows, and the corrected page.
 fn compare(name: &str, page: &str) -> (Vec<String>, String) {
+    let mask = if page.contains(NUMBERS_VARY) { mask_numbers } else { mask_varying };
     let exchanges = exchanges(page);
     let (after, exchanges) = exchanges.split_last().expect("the end of the page");
     let printed = printed(exchanges);
@@ -147,7 +165,7 @@ fn compare(name: &str, page: &str) -> (Vec<String>, String) {
     let mut wrong = Vec::new();
     let mut anew = String::new();
     for (Exchange { command, page, shown }, printed) in exchanges.iter().zip(&printed) {
-        let same = mask_varying(shown) == mask_varying(printed);
+        let same = mask(shown) == mask(printed);
         if !same {
             wrong.push(format!("{name}: $ {command}{printed}--- but the page shows\n{shown}"));
         }
@@ -196,6 +214,15 @@ fn a_page_with_wrong_output_is_detected() {
     assert!(wrong[1].starts_with("page: $ echo 2 >&2\n2\n"), "{wrong:?}");
     assert_eq!(anew, page.replace("\nB\n", "\nb\n").replace(">&2\n", ">&2\n2\n"));
     assert_eq!(compare("page", &anew).0, [""; 0]);
+}
+
+#[test]
+fn only_a_session_with_the_comment_may_print_other_numbers() {
+    let page = "```console\n$ echo 104 kills\n9 kills\n$ echo 1 lost\n1 kept\n```\n";
+    assert_eq!(compare("page", page).0.len(), 2);
+
+    let (wrong, _) = compare("page", &format!("{NUMBERS_VARY}\n{page}"));
+    assert!(wrong.len() == 1 && wrong[0].contains("1 lost"), "{wrong:?}");
 }
 
 /// The first column of the guide's tables must equal the public methods of all `impl Options`
