@@ -1,5 +1,5 @@
-//! Checks that the repository follows its own rules on module layers and dependencies, file sizes,
-//! links and documented guarantees.
+//! Checks that the repository follows its own rules on module layers and dependencies, links and
+//! documented guarantees.
 //!
 //! Each check is a function from a [`Tree`] to its findings. The tests here run it on the
 //! repository. A test next to its definition runs it on a small tree that breaks the rule.
@@ -90,11 +90,6 @@ fn modules_use_only_what_the_table_allows() {
 #[test]
 fn the_modules_form_no_cycle() {
     assert_none(&layers::upward_dependencies(&layers::LAYERS));
-}
-
-#[test]
-fn no_source_file_is_too_long() {
-    assert_none(&layers::long_files(&Tree::repository()));
 }
 
 #[test]

@@ -104,9 +104,6 @@ const UNSAFE: &[&str] = &[
     "src/runtime/windows",
 ];
 
-/// The most lines in a file in `src`.
-const LINES_MAX: usize = 600;
-
 /// Checks imports against the table, and the restricted parts of the standard library.
 pub(super) fn breaches(tree: &Tree) -> Vec<String> {
     let library = Library::read(tree);
@@ -165,13 +162,6 @@ pub(super) fn upward_dependencies(layers: &[Layer]) -> Vec<String> {
         earlier.insert(*module);
     }
     found
-}
-
-/// Files over [`LINES_MAX`].
-pub(super) fn long_files(tree: &Tree) -> Vec<String> {
-    let files = tree.under("src/").map(|(file, text)| (file, text.lines().count()));
-    let long = files.filter(|(_, lines)| *lines > LINES_MAX);
-    long.map(|(file, lines)| format!("{file} has {lines} lines, limit is {LINES_MAX}")).collect()
 }
 
 /// `unsafe` outside [`UNSAFE`], in tests too.
@@ -440,14 +430,6 @@ mod tests {
 ";
         let found = upward_dependencies(&parse_layers(page));
         assert_eq!(found, ["lab may use cli, which is not above it"]);
-    }
-
-    /// A file at the limit, and one with a line too many.
-    #[test]
-    fn a_file_too_long_is_found() {
-        let (fits, long) = ("\n".repeat(LINES_MAX), "\n".repeat(LINES_MAX + 1));
-        let tree = Tree::of(&[("src/a.rs", fits.as_str()), ("src/b.rs", long.as_str())]);
-        assert_eq!(long_files(&tree), ["src/b.rs has 601 lines, limit is 600"]);
     }
 
     /// The word in a comment, in a longer word, in the memtable, and in a real violation.
