@@ -10,7 +10,7 @@ use super::source::{self, Source};
 const ROOT_NAMES: &str = "the root names";
 
 /// The only import that may break the table: a file, and the path of a hidden alias in it.
-const OLD_PATH: (&str, &str) = ("src/lab/mod.rs", "crate::cli::crash");
+const OLD_PATH: (&str, &str) = ("src/lab.rs", "crate::cli::crash");
 
 /// Each module of the crate, and the modules that it may use. `bin` is every file in `src/bin`.
 pub(super) static LAYERS: LazyLock<Vec<Layer>> =
@@ -80,8 +80,7 @@ const IMPURE: &[&str] =
 /// Where `unsafe` is allowed.
 const UNSAFE: &[&str] = &[
     "src/bin/beach/",
-    "src/browser/mod.rs",
-    "src/engine/memtable.rs",
+    "src/browser.rs",
     "src/engine/memtable/",
     "src/lab/power_loss/tests/real_file_systems.rs",
     "src/runtime/clock.rs",
@@ -206,7 +205,7 @@ fn has_mod_line(text: &str) -> bool {
 /// Why `file` may not use this path of the standard library or of the operating system.
 fn edge_breach(file: &str, spelled: &str) -> Option<String> {
     let names = |edge: &&str| covers(edge, spelled);
-    if file.starts_with("src/format/") && IMPURE.iter().any(names) {
+    if begins(file, &["src/format/"]) && IMPURE.iter().any(names) {
         return Some(format!("format is pure, it may not use {spelled}"));
     }
     let edge = EDGES.iter().find(|(edge, may)| names(edge) && !begins(file, may))?;
@@ -221,8 +220,11 @@ fn covers(edge: &str, spelled: &str) -> bool {
     inside || around
 }
 
+/// Whether the file's path begins with one of these texts. A folder such as `src/cli/` also stands
+/// for its module's own file, `src/cli.rs`.
 fn begins(file: &str, starts: &[&str]) -> bool {
-    starts.iter().any(|start| file.starts_with(start))
+    let as_folder = file.replace(".rs", "/");
+    starts.iter().any(|start| file.starts_with(start) || as_folder == *start)
 }
 
 /// The crate's modules and the names `lib.rs` re-exports.
@@ -355,21 +357,21 @@ mod tests {
     #[test]
     fn a_breach_is_found_however_it_is_spelled() {
         for (file, text) in [
-            ("src/engine/mod.rs", "use crate::inspect::check;"),
-            ("src/engine/mod.rs", "use crate::{types::SeqNo, cli};\n use crate::cli::args;"),
+            ("src/engine.rs", "use crate::inspect::check;"),
+            ("src/engine.rs", "use crate::{types::SeqNo, cli};\n use crate::cli::args;"),
             ("src/engine/flush.rs", "use super::super::lab::oracle;"),
             ("src/engine/flush.rs", "mod inner { use super::super::super::lab::oracle; }"),
             ("src/engine/flush.rs", "fn f() { crate::inspect::check() }"),
             ("src/format/key.rs", "use crate::Error;"),
             ("src/format/key.rs", "use crate::error::Error;"),
             ("src/vfs/os.rs", "use crate::{Result, format::names};"),
-            ("src/inspect/mod.rs", "use crate::engine::flush;"),
-            ("src/cli/mod.rs", "use crate::engine::Db;"),
-            ("src/cli/mod.rs", "use crate::format::key;"),
+            ("src/inspect.rs", "use crate::engine::flush;"),
+            ("src/cli.rs", "use crate::engine::Db;"),
+            ("src/cli.rs", "use crate::format::key;"),
             ("src/bin/beach.rs", "use beachdb::{cli, engine};\nuse beachdb::engine::Db;"),
             ("src/bin/beach.rs", "use beachdb::format::key;"),
             ("src/types.rs", "use crate::*;"),
-            ("src/lab/mod.rs", "use crate::cli::args;"),
+            ("src/lab.rs", "use crate::cli::args;"),
             ("src/newcomer.rs", "use crate::types::SeqNo;"),
         ] {
             assert!(!found(file, text).is_empty(), "{file}: {text}");
@@ -380,12 +382,12 @@ mod tests {
     #[test]
     fn what_the_table_allows_is_no_breach() {
         for (file, text) in [
-            ("src/engine/mod.rs", "use crate::{Error, format::key, engine::flush, types::SeqNo};"),
+            ("src/engine.rs", "use crate::{Error, format::key, engine::flush, types::SeqNo};"),
             ("src/engine/flush.rs", "use super::Db; mod inner { use super::super::Db; }"),
-            ("src/engine/mod.rs", "#[cfg(test)] mod tests { use crate::cli::args; }"),
+            ("src/engine.rs", "#[cfg(test)] mod tests { use crate::cli::args; }"),
             ("src/engine/tests.rs", "use crate::cli::args; use std::fs;"),
-            ("src/inspect/mod.rs", "use crate::Db;"),
-            ("src/cli/mod.rs", "use crate::{Db, inspect};"),
+            ("src/inspect.rs", "use crate::Db;"),
+            ("src/cli.rs", "use crate::{Db, inspect};"),
             ("src/bin/beach.rs", "use beachdb::{Db, cli}; mod own; use crate::own::Thing;"),
         ] {
             assert_eq!(found(file, text), [""; 0], "{file}: {text}");
@@ -396,22 +398,22 @@ mod tests {
     #[test]
     fn the_edges_of_the_standard_library_are_kept() {
         for (file, text, breach) in [
-            ("src/engine/mod.rs", "use std::{fs, io};", true),
-            ("src/engine/mod.rs", "use std::io;", false),
-            ("src/engine/mod.rs", "let f = std::fs::read(p);", true),
-            ("src/engine/mod.rs", "use std::os::unix::fs::FileExt;", true),
+            ("src/engine.rs", "use std::{fs, io};", true),
+            ("src/engine.rs", "use std::io;", false),
+            ("src/engine.rs", "let f = std::fs::read(p);", true),
+            ("src/engine.rs", "use std::os::unix::fs::FileExt;", true),
             ("src/vfs/sim.rs", "use std::fs;", true),
             ("src/vfs/os.rs", "use std::fs::File;", false),
             ("src/cli/bulk.rs", "use std::fs::File;", false),
-            ("src/engine/mod.rs", "use std::time::{Duration, Instant};", true),
-            ("src/engine/mod.rs", "use std::time::Duration;", false),
-            ("src/engine/mod.rs", "use std::time::*;", true),
-            ("src/engine/mod.rs", "std::thread::spawn(f);", true),
+            ("src/engine.rs", "use std::time::{Duration, Instant};", true),
+            ("src/engine.rs", "use std::time::Duration;", false),
+            ("src/engine.rs", "use std::time::*;", true),
+            ("src/engine.rs", "std::thread::spawn(f);", true),
             ("src/runtime/threads.rs", "use std::thread; use std::time::Instant;", false),
-            ("src/cli/mod.rs", "std::thread::sleep(d);", false),
-            ("src/engine/mod.rs", "use std::net::TcpStream;", true),
-            ("src/server/mod.rs", "use std::net::TcpStream;", false),
-            ("src/engine/mod.rs", "use rustix::thread;", true),
+            ("src/cli.rs", "std::thread::sleep(d);", false),
+            ("src/engine.rs", "use std::net::TcpStream;", true),
+            ("src/server.rs", "use std::net::TcpStream;", false),
+            ("src/engine.rs", "use rustix::thread;", true),
             ("src/vfs/sim.rs", "use rustix::io::Errno;", false),
             ("src/vfs/sim.rs", "use rustix::{fs, io};", true),
             ("src/format/key.rs", "use std::io;", true),

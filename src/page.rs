@@ -12,31 +12,33 @@
 #[cfg(any(all(feature = "server", unix), feature = "browser", feature = "site"))]
 pub(crate) const PRACTICE_ENTRIES: u64 = 4;
 
-const PAGE: &str = include_str!("page.html");
-const STYLE: &str = include_str!("page.css");
+const PAGE: &str = include_str!("page/page.html");
+const STYLE: &str = include_str!("page/page.css");
 
 /// The cluster page, which shares texts and styles with the store page.
 #[cfg(all(feature = "server", unix))]
-const CLUSTER: &str = include_str!("cluster.html");
+const CLUSTER: &str = include_str!("page/cluster.html");
 #[cfg(all(feature = "server", unix))]
-const CLUSTER_STYLE: &str = include_str!("cluster.css");
+const CLUSTER_STYLE: &str = include_str!("page/cluster.css");
 
 macro_rules! modules {
-    ($($name:literal)*) => { &[$(($name, include_str!(concat!($name, ".js")))),*] };
+    ($folder:literal: $($name:literal)*) => {
+        &[$(($name, include_str!(concat!($folder, "/", $name, ".js")))),*]
+    };
 }
 
 #[cfg(feature = "site")]
 pub mod site;
 
 /// The JavaScript modules, each listed after the modules that it imports.
-const MODULES: &[(&str, &str)] = modules!(
+const MODULES: &[(&str, &str)] = modules!("page":
     "words" "axis" "labels" "values" "state" "scene" "draw" "gauges" "panels" "timeline" "player" "film" "store" "parts"
     "practice" "plug" "keyboard" "keys" "main"
 );
 
 /// The additional modules of the cluster page.
 #[cfg(all(feature = "server", unix))]
-const CLUSTER_MODULES: &[(&str, &str)] = modules!("news" "cluster");
+const CLUSTER_MODULES: &[(&str, &str)] = modules!("page": "news" "cluster");
 
 /// The content security policy for pages from a server: they may access only that server.
 #[cfg(all(feature = "server", unix))]

@@ -34,7 +34,7 @@ use crate::text::{fields, parse_duration};
 use response::{HttpError, HttpResponse, object, text};
 
 /// The OpenAPI description of the API.
-const OPENAPI: &str = include_str!("../../../docs/openapi.json");
+const OPENAPI: &str = include_str!("../../docs/openapi.json");
 
 /// The server reads and discards the body of a failed request. If the client sends nothing for this
 /// long, the server assumes that the client is waiting for the response.

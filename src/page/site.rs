@@ -8,11 +8,11 @@ use super::{MODULES, PAGE, PRACTICE_ENTRIES, STYLE, bundled, film};
 
 /// The JavaScript modules that run the practice store in the browser. They are bundled before the
 /// store page's modules.
-const NEARBY: &[(&str, &str)] = modules!("engine" "nearby");
+const NEARBY: &[(&str, &str)] = modules!("site": "engine" "nearby");
 
 /// The JavaScript modules of `examine.html`. They are bundled after the `words` module.
 const EXAMINE: &[(&str, &str)] =
-    modules!("engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
+    modules!("site": "engine" "given" "views" "bytes" "saving" "stores" "value" "examine");
 
 /// The content security policy. It forbids scripts to open connections, so the browser itself
 /// ensures that no data leaves the computer.
@@ -45,12 +45,12 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
     // Rust's string escapes are also valid in JavaScript.
     let empty_film = format!("const EMPTY_FILM = {:?};\n", film("[]"));
     let packed = BASE64_STANDARD.encode(module);
-    let worker = include_str!("worker.js");
+    let worker = include_str!("site/worker.js");
     let mut files = vec![
         ("index.html", guarded(&practice)),
-        ("examine.html", guarded(include_str!("examine.html"))),
+        ("examine.html", guarded(include_str!("site/examine.html"))),
         ("page.css", STYLE.to_owned()),
-        ("examine.css", include_str!("examine.css").to_owned()),
+        ("examine.css", include_str!("site/examine.css").to_owned()),
         ("practice.js", script(&empty_film, [NEARBY, MODULES])),
         ("examine.js", script("", [&MODULES[..1], EXAMINE])),
         (
@@ -61,7 +61,7 @@ pub fn files(module: &[u8]) -> Vec<(&'static str, String)> {
     let names: Vec<_> = files.iter().map(|(name, _)| *name).collect();
     files.push((
         "offline.js",
-        format!("const FILES = {names:?};\n\n{}", include_str!("offline.js")),
+        format!("const FILES = {names:?};\n\n{}", include_str!("site/offline.js")),
     ));
     files
 }

@@ -1,4 +1,4 @@
-#![doc = include_str!("../../../docs/formats/sstable.md")]
+#![doc = include_str!("../../docs/formats/sstable.md")]
 
 mod expiry;
 mod fields;
