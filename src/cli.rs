@@ -7,6 +7,7 @@
 pub(crate) mod args;
 mod atomic_file;
 pub(crate) mod bulk;
+mod command_table;
 pub(crate) mod commands;
 #[cfg(not(target_family = "wasm"))]
 pub mod crash;
@@ -30,7 +31,6 @@ mod records;
 pub(crate) mod scratch;
 pub(crate) mod signals;
 mod store;
-mod table;
 mod text_table;
 pub(crate) mod view;
 pub(crate) mod waiting;

@@ -1,7 +1,7 @@
 //! The error type. The variants are grouped by what the caller can do next. Messages say what
 //! failed, where and why.
 
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};

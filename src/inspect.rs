@@ -48,7 +48,7 @@ pub mod wal;
 use crate::error::{Error, Result};
 use crate::format::foreign::HEAD_SIZE;
 use crate::record::identify::lookalike;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::{self, File};
 
 pub use crate::format::batch::Op;

@@ -98,7 +98,7 @@ pub mod record;
 pub mod runtime;
 #[cfg(all(feature = "server", unix))]
 pub mod server;
-mod shell;
+mod shell_command;
 #[cfg(test)]
 #[path = "../tests/support/mod.rs"]
 mod support;

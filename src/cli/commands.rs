@@ -38,8 +38,8 @@ pub(crate) mod user;
 
 use crate::cli::args::Verb;
 use crate::cli::args::ignored::{self, IgnoredOption};
+use crate::cli::command_table::{Command, GlobalOption, Route, Row};
 use crate::cli::store::kind::StoreKind;
-use crate::cli::table::{Command, GlobalOption, Route, Row};
 use crate::cli::{Args, CliResult, CommandError, Output, store};
 
 /// Runs one command.

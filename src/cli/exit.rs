@@ -11,10 +11,10 @@
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::cli::table;
+use crate::cli::command_table;
 use crate::inspect::check;
 use crate::inspect::finding::Code;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{Corruption, Error};
@@ -239,7 +239,7 @@ impl fmt::Display for CommandError {
             CommandError::Served(error) => write!(
                 f,
                 "{error}, a server; stop it first (only {} can write through it)",
-                table::names(|it| it.writes_through_server())
+                command_table::names(|it| it.writes_through_server())
             )?,
             CommandError::ServedAt(error, address) => write!(
                 f,

@@ -9,7 +9,7 @@ use crate::cli::output::{RED, YELLOW};
 use crate::cli::{CliResult, Output, Status, fields, plural};
 use crate::inspect::foreign::unverified;
 use crate::inspect::{Code, Finding, Severity};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// The smallest torn tail for which `--unverified` is suggested. Smaller ones are common after a
 /// crash, and hold little data.

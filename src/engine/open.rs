@@ -351,7 +351,7 @@ pub(super) fn new_reader(
         lifetime: Mutex::new(state.counters),
         lock: writer.map(|(lock, _)| lock),
         superversion: ArcSwap::from_pointee(superversion),
-        tree: Mutex::new(()),
+        superversion_lock: Mutex::new(()),
         tree_changed: Condvar::new(),
         visible,
         clock,

@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 
 use crate::format::filename::{self, CLUSTER_LOG, CURRENT, FileName};
 use crate::format::table::Handle;
-use crate::shell::{ShellCommand, with_suffix};
+use crate::shell_command::{ShellCommand, with_suffix};
 use crate::types::Level;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;

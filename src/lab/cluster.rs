@@ -31,7 +31,7 @@ use super::error::{Interrupt, TestError, TestResult};
 use super::model::linearizability::{ClientAction, is_linearizable};
 use crate::runtime::processes::ProcessSignal;
 use crate::runtime::waiting;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use clients::{ClientWorkload, RoundKey};
 use local::LocalCluster;
 use network::ServerNetworks;

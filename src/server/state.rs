@@ -347,7 +347,7 @@ impl ServerState {
     /// space by deleting the retained WAL.
     pub(crate) fn check_disk_space(&self) {
         let is_full = || is_nearly_full(&self.db);
-        let is_full = is_full() && (!self.db.remove_old_logs() || is_full());
+        let is_full = is_full() && (!self.db.remove_retained_wals() || is_full());
         match (self.is_disk_full.swap(is_full, Ordering::AcqRel), is_full) {
             (false, true) => {
                 tracing::error!("the disk is nearly full: keys can only be read and deleted");

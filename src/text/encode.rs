@@ -10,7 +10,7 @@ use std::str;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::shell::is_printable;
+use crate::shell_command::is_printable;
 
 /// How byte strings are written on the command line and in text output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]

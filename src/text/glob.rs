@@ -1,7 +1,7 @@
 //! Glob patterns for keys: `*`, `?`, `[a-z]`, `[^a]`, `\*`.
 
 use super::decoded::Decoder;
-use crate::shell;
+use crate::shell_command;
 
 /// Whether all of `text` matches `pattern`.
 ///

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::Encoding;
-use crate::shell::is_printable;
+use crate::shell_command::is_printable;
 use crate::types;
 
 /// Builds an anonymous struct that serializes as a JSON object. A leading string literal becomes

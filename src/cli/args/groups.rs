@@ -2,7 +2,7 @@
 
 use strum::VariantArray as _;
 
-use crate::cli::table::{self, GlobalOption};
+use crate::cli::command_table::{self, GlobalOption};
 
 /// A heading and the names of its commands.
 pub(super) type Group = (&'static str, Vec<&'static str>);
@@ -27,14 +27,14 @@ pub(super) const OTHER_PROGRAMS: [(&str, &str); 4] = [
 
 /// Returns the groups of a program's commands. A short list of commands has no groups.
 pub(super) fn of(path: &str) -> Vec<Group> {
-    let of_beach = |group: &table::Group| {
-        let rows = table::rows().filter(|row| row.group == *group);
+    let of_beach = |group: &command_table::Group| {
+        let rows = command_table::rows().filter(|row| row.group == *group);
         let mut names: Vec<_> = rows.map(|row| row.verb()).collect();
         names.dedup();
         ((*group).into(), names)
     };
     match path {
-        "beach" => table::Group::VARIANTS.iter().map(of_beach).collect(),
+        "beach" => command_table::Group::VARIANTS.iter().map(of_beach).collect(),
         "beach-crash" => {
             CRASH.iter().map(|(title, it)| (*title, it.split(' ').collect())).collect()
         }
@@ -54,8 +54,9 @@ pub(super) fn is_relevant(id: &str, path: &str) -> bool {
         ("beach-manifest", GlobalOption::Decode) => false,
         _ if command.is_empty() => true,
         ("beach", _) => {
-            let is_command = |row: &table::Row| row.path() == command || row.verb() == command;
-            table::rows().filter(is_command).any(|row| row.uses(option))
+            let is_command =
+                |row: &command_table::Row| row.path() == command || row.verb() == command;
+            command_table::rows().filter(is_command).any(|row| row.uses(option))
         }
         (_, GlobalOption::Db) => !matches!(command, "at" | "get"),
         (_, GlobalOption::Decode) => command == "get",

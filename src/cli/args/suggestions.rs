@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
-use crate::cli::table::{self, Access, Platform};
+use crate::cli::command_table::{self, Access, Platform};
 
 /// Commands of other programs that `beach` spells differently, each with a tip.
 const POINTERS: [(&str, &str); 4] = [
@@ -20,12 +20,12 @@ const UNIX_CAMPAIGNS: [&str; 2] = ["server", "mutants"];
 
 fn is_unix_only(name: &str) -> bool {
     UNIX_CAMPAIGNS.contains(&name)
-        || table::rows().any(|row| row.verb() == name && row.platform == Platform::UnixOnly)
+        || command_table::rows().any(|row| row.verb() == name && row.platform == Platform::UnixOnly)
 }
 
 /// Whether the command or subcommand with this name deletes or overwrites data.
 fn is_destructive(name: &str) -> bool {
-    table::rows()
+    command_table::rows()
         .any(|row| row.access == Access::Destroys && row.name.rsplit(' ').next() == Some(name))
 }
 

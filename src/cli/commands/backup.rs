@@ -11,7 +11,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, fields, plural, size, waiting,
 };
 use crate::inspect::utc;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Makes a backup through a read-only handle, as `checkpoint` does.

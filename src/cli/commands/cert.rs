@@ -6,7 +6,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::user::write_secret;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// `cert`.
 #[derive(Clone, Debug, clap::Args)]

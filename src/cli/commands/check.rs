@@ -14,7 +14,7 @@ use crate::inspect::Code;
 use crate::inspect::check::{CheckOptions, CheckReport, check as inspect};
 use crate::inspect::coverage::{self, coverage};
 use crate::runtime::limits::processors;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// The maximum number of SSTables read in parallel. The number of processors limits it further.

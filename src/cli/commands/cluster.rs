@@ -13,7 +13,7 @@ use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, field
 use crate::cluster::{DetailedStatus, leave};
 use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespClient, RespValue};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::{Clock, Options};
 
 /// `cluster`.

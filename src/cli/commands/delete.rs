@@ -14,7 +14,7 @@ use crate::cli::{
 };
 use crate::inspect::versions::KeyRange;
 use crate::operation::Operation;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::text::glob;
 
 /// The longest undo command that is printed, in bytes. [`Output`] shortens longer messages, and a

@@ -12,7 +12,7 @@ use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural,
 };
 use crate::inspect::Code;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::{Level, Trace, TraceOutcome, TracePlace, TraceStep, ValueKind};
 
 pub(super) fn explain(args: &Args, options: &ExplainArgs, out: &mut Output) -> CliResult {

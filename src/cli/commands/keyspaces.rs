@@ -10,7 +10,7 @@ use crate::cli::store::kind::StoreKind;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
 use crate::inspect::versions::KeyRange;
 use crate::operation::Operation;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// Lists the keyspaces that have keys, or all column families of another engine.
 pub(super) fn list(args: &Args, kind: StoreKind, out: &mut Output) -> CliResult {
@@ -33,7 +33,7 @@ pub(super) fn hint_nameless(dir: &Path, found: &[(String, Keyspace)], out: &mut 
         let command = ShellCommand::beach(dir).words("keyspaces --set-name").arg(number);
         out.hint(format_args!(
             "the name of a keyspace is lost; use --in {} to access its keys, or name it with: {command} NAME",
-            crate::shell::quote(number)
+            crate::shell_command::quote(number)
         ));
     }
 }

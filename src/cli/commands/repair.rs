@@ -16,7 +16,7 @@ use crate::inspect::rewind::CopyRelation;
 use crate::inspect::versions::KeyVersion;
 use crate::inspect::view::StoreView;
 use crate::runtime::threads::ThreadRuntime;
-use crate::shell::{ShellCommand, with_suffix};
+use crate::shell_command::{ShellCommand, with_suffix};
 use crate::vfs::os::OsVfs;
 use crate::{Db, SeqNo, backup};
 use view::RepairView;

@@ -21,7 +21,7 @@ use crate::cli::{
 };
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::text::{parse_duration, parse_size};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};

@@ -20,7 +20,7 @@ use crate::cli::scratch::{self, ScratchDir};
 use crate::cli::store;
 use crate::cli::{CliResult, CommandError, Encoding, Output, ShutdownGuard, Status, fields, size};
 use crate::runtime::streams::{is_ready, unbuffered_stdin};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::{Db, Durability, Error, WriteBatch};
 
 /// The Unicode character database, keyed by code point. It is embedded in the program, so the tour

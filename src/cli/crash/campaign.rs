@@ -17,7 +17,7 @@ use crate::lab::sim::artifact::{Artifact, FaultScenario};
 use crate::runtime::Runtime;
 use crate::runtime::limits::processors;
 use crate::runtime::threads::ThreadRuntime;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// A campaign that runs at least this many histories fails if any kind of event that it should test
 /// never occurred.

@@ -10,7 +10,7 @@ use crate::inspect::foreign::records::{ForeignPart, ForeignRecord};
 use crate::inspect::frames::Hole;
 use crate::inspect::wal::LogTotals;
 use crate::inspect::{FileKind, Finding};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 
 /// Fails if the path is another engine's WAL, manifest or directory. `what` names the feature that

@@ -14,7 +14,7 @@ mod summary;
 
 use crate::cli::args::parse_keyspace;
 use crate::cli::dump::parse_offset;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use crate::cli::args::Verb;
+use crate::cli::command_table::{self, Foreign, Route};
 use crate::cli::range;
 use crate::cli::store::Catalog;
 use crate::cli::store::kind::StoreKind;
-use crate::cli::table::{self, Foreign, Route};
 use crate::cli::{
     Args, ByteString, CliResult, Encoding, Output, Status, fields, finding, plural, waiting,
 };
@@ -21,7 +21,7 @@ use crate::inspect::foreign::settings::{ReadSettings, ValueCounts};
 use crate::inspect::foreign::{ForeignStore, ForeignSurvey};
 use crate::inspect::versions::{DeadReason, KeyRange, VersionQuery, Versions};
 use crate::inspect::{Code, Finding};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 use crate::{Attributes, Error, Keyspace};
 
@@ -41,7 +41,7 @@ pub(crate) type ForeignValue = (Vec<u8>, Attributes);
 /// Returns the error for a command that does not support foreign stores.
 pub(super) fn unsupported_command_error(dir: &Path, engine: &str) -> Error {
     let commands =
-        table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
+        command_table::names(|it| it.foreign == Foreign::AnyEngine && it.route != Route::Program);
     let detail = format!(
         "it looks like a {engine} database, which BeachDB can only read, with {commands}; to migrate it: {} dump | beach --db NEW load -",
         ShellCommand::beach(dir)

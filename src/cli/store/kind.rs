@@ -1,7 +1,7 @@
 //! Decides once for each command whether it can use its store.
 
 use super::foreign;
-use crate::cli::table::{Foreign, Route, Row};
+use crate::cli::command_table::{Foreign, Route, Row};
 use crate::cli::{Args, CliResult};
 use crate::inspect::foreign::dialect_of;
 use crate::vfs::os::OsVfs;

@@ -8,7 +8,7 @@ use super::script::kept;
 use super::writing::{is_served, report_dropped};
 use crate::cli::{Args, CliResult, Output, size, waiting};
 use crate::inspect::view::StoreView;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::os::OsVfs;
 use crate::{Db, Options, ReadPlan, Result, Snapshot};
 

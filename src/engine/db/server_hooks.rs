@@ -127,8 +127,8 @@ impl Db {
     }
 
     /// Deletes the retained WALs to free space, and returns whether there were any.
-    pub(crate) fn remove_old_logs(&self) -> bool {
-        self.writer().is_ok_and(|writer| writer.old_logs.remove_all(&writer.files))
+    pub(crate) fn remove_retained_wals(&self) -> bool {
+        self.writer().is_ok_and(|writer| writer.retained_wals.remove_all(&writer.files))
     }
 
     /// Starts the compactions that an earlier process left pending. Otherwise they wait for the

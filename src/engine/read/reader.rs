@@ -50,7 +50,7 @@ pub(crate) struct StoreReader {
     pub(crate) superversion: ArcSwap<SuperVersion>,
     /// Held while the superversion is replaced. This is also the mutex for the `tree_changed`
     /// condition variable.
-    pub(crate) tree: Mutex<()>,
+    pub(crate) superversion_lock: Mutex<()>,
     pub(crate) tree_changed: Condvar,
 
     /// The last sequence number that reads see. All writes up to it are in the memtable, and are
@@ -217,7 +217,7 @@ impl StoreReader {
 
     /// Replaces the superversion by the result of `change`.
     pub(crate) fn replace_superversion(&self, change: impl FnOnce(&SuperVersion) -> SuperVersion) {
-        let _tree = self.tree.lock();
+        let _tree = self.superversion_lock.lock();
         let next = change(&self.superversion.load());
         self.tables.budget.reserve_for_memtables(&next, 0);
         self.superversion.store(Arc::new(next));

@@ -194,7 +194,7 @@ impl<'a> IngestWriter<'a> {
         let size = (key.len() + value.len()) as u64;
         self.store.throttle.delay(&*self.store.files.runtime, &self.pending_delay, size);
         self.append(key, kind, value).inspect_err(|error| {
-            self.store.old_logs.free_on_full_disk(&self.store.files, error);
+            self.store.retained_wals.free_on_full_disk(&self.store.files, error);
             self.failed = Some(error.clone());
         })
     }
@@ -276,7 +276,7 @@ impl<'a> IngestWriter<'a> {
         let us = store.files.runtime.monotonic_us().saturating_sub(self.started_us);
         store.report(&Event::Ingested { job: self.job, tables, bytes, seqno: self.seqno, us });
         store.notifier.notify_all();
-        store.old_logs.trim_ingested(&store.files, tables as usize, FileNumber(0));
+        store.retained_wals.trim_ingested(&store.files, tables as usize, FileNumber(0));
         store.compactions.tree_changed();
         store.update_pressure();
         store.wake_compactor();
@@ -307,7 +307,7 @@ impl<'a> IngestWriter<'a> {
             Ok(edit) => edit,
             Err(failure) => return Err(self.resolve_append(&mut manifest, failure)),
         };
-        store.old_logs.keep_ingested(&store.files, &std::mem::take(&mut self.finished));
+        store.retained_wals.keep_ingested(&store.files, &std::mem::take(&mut self.finished));
         let version = store.version_after(&edit)?;
         store.check_version(&manifest, &version)?;
         let (memtable, memtable_writer) = Memtable::new();

@@ -1,7 +1,7 @@
 //! The state that the writers and the workers of an open store share.
 //!
 //! Lock order, for code that takes more than one lock: `queue` (inside [`super::queue`]),
-//! `write_state` (the write lock), the lock of the retained WALs in `old_logs`, `installing`,
+//! `write_state` (the write lock), the lock of the retained WALs in `retained_wals`, `installing`,
 //! `manifest`, `tree`, the state of `compactions`, the list of `snapshots`. The locks of the synced
 //! offsets, which sync marks record, are taken last, one at a time. Readers take none of these
 //! locks: they load `superversion`, then `visible`.
@@ -50,7 +50,7 @@ pub(crate) struct StoreWriter {
     pub(super) has_pending_mark: AtomicBool,
     pub(crate) warm_up: WarmUpQueue,
     pub(crate) flusher: OnceLock<Arc<dyn Worker>>,
-    pub(crate) old_logs: RetainedWals,
+    pub(crate) retained_wals: RetainedWals,
     pub(crate) compactor: OnceLock<Arc<dyn Worker>>,
     pub(crate) compactions: Compactions,
     pub(crate) throttle: Throttle,
@@ -163,7 +163,7 @@ impl StoreWriter {
             has_pending_mark: AtomicBool::new(false),
             warm_up: WarmUpQueue::default(),
             flusher: OnceLock::new(),
-            old_logs: RetainedWals::new(
+            retained_wals: RetainedWals::new(
                 options.old_logs_size.unwrap_or(options.default_old_logs_size),
             ),
             compactor: OnceLock::new(),
@@ -186,7 +186,7 @@ impl StoreWriter {
             if worker.help() {
                 continue;
             }
-            let mut tree = self.tree.lock();
+            let mut tree = self.superversion_lock.lock();
             if !done() {
                 // The timeout only guards against a dead worker, which must not hang its waiters.
                 self.tree_changed.wait_for(&mut tree, std::time::Duration::from_millis(100));
@@ -196,7 +196,7 @@ impl StoreWriter {
 
     /// Wakes the threads that wait for a worker.
     pub(super) fn notify_waiting(&self) {
-        let _tree = self.tree.lock();
+        let _tree = self.superversion_lock.lock();
         self.tree_changed.notify_all();
     }
 
@@ -295,7 +295,7 @@ impl StoreWriter {
         loop {
             match step() {
                 Err(WriteFailure::Refused(error))
-                    if self.old_logs.free_on_full_disk(&self.files, &error) => {}
+                    if self.retained_wals.free_on_full_disk(&self.files, &error) => {}
                 result => return self.handle_failure(result),
             }
         }

@@ -10,7 +10,7 @@ use super::files::ForeignName;
 use super::{ForeignStore, finding};
 use crate::format::filename;
 use crate::inspect::finding::Code;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::{Access, Vfs};
 
 /// The maximum number of trailing components of a recorded path that are tried near the store.

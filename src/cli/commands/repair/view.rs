@@ -14,7 +14,7 @@ use crate::cli::output::{BOLD, DIM, PLAIN, RED, YELLOW};
 use crate::cli::view::{print_labelled, print_wrapped};
 use crate::cli::{CliResult, Output, finding, plural, size};
 use crate::inspect::repair::{Filled, Loss, RepairAction, RepairPlan, Repaired};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::text::encode::printable;
 
 /// The most keys in a list. A longer list would push the summary off the screen.

@@ -12,7 +12,7 @@ use crate::lab::program::kill::judge::{HOW_TO_PRINT, ProgramFailure, Violation};
 use crate::lab::program::kill::kill_point::{KillSite, KillTrigger};
 use crate::lab::program::kill::{Judge, KillOptions, KillTest, ProgramCounts};
 use crate::lab::program::transcript::WrongKey;
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// The maximum number of wrong keys in the text output.
 const LISTED_MAX: usize = 10;

@@ -15,7 +15,7 @@ use crate::inspect::foreign::parts::{
 use crate::inspect::foreign::{ForeignStore, dialect_of};
 use crate::inspect::table::{GetTotals, Histogram, TableTotals};
 use crate::inspect::{Finding, live_files};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Level, SeqNo};
 

@@ -10,7 +10,7 @@ use crate::cli::view::store_of;
 use crate::cli::{ByteString, CliResult, CommandError, Dump, Status, fields, plural};
 use crate::inspect::live_files::{self, LiveFiles};
 use crate::inspect::table::{self, EntryReport, FilterAnswer, GetItem, GetTotals};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::vfs::{Access, File, Vfs};
 use crate::{Error, Keyspace};
 

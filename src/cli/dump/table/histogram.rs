@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::foreign;
 use crate::cli::{CliResult, Dump, KeyFields, TextTable, fields, plural};
 use crate::inspect::table::{Histogram, Sizes};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 
 /// The width of the longest bar, in terminal columns.
 const BAR_WIDTH: u64 = 40;

@@ -16,7 +16,7 @@ use crate::cli::view::{
 };
 use crate::cli::{CliResult, Dump, Output, finding, plural, size};
 use crate::inspect::{Finding, live_files};
-use crate::shell::ShellCommand;
+use crate::shell_command::ShellCommand;
 use crate::text::encode::printable;
 
 /// The width of the labels in a file's summary.

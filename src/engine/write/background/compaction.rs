@@ -380,7 +380,7 @@ impl StoreWriter {
         if is_full {
             // The retained WALs still hold the deleted data that a full compaction must remove from
             // the disk.
-            self.old_logs.remove_all(&self.files);
+            self.retained_wals.remove_all(&self.files);
         }
         let upto = self.visible_seqno();
         let (now_ms, done) = (self.horizon_ms(), AtomicBool::new(false));

@@ -50,7 +50,7 @@ impl StoreWriter {
         let superversion = self.superversion.load();
         // Rule 12: the oldest memtable is flushed first.
         let Some(oldest) = superversion.immutables.last().cloned() else {
-            return self.pending_mark_step().unwrap_or_else(|| self.old_logs.shrink());
+            return self.pending_mark_step().unwrap_or_else(|| self.retained_wals.shrink());
         };
         drop(superversion);
         let panic_guard = PoisonOnPanic(self);
@@ -74,7 +74,7 @@ impl StoreWriter {
             self.record_failed_job(&error);
             // Deleting the retained WALs may free enough space for the retry, and then no write has
             // to fail.
-            if self.poison.is_set() || !self.old_logs.free_on_full_disk(&self.files, &error) {
+            if self.poison.is_set() || !self.retained_wals.free_on_full_disk(&self.files, &error) {
                 *self.background_error.lock() = Some(error);
             }
         }
@@ -112,11 +112,11 @@ impl StoreWriter {
         };
         let count = |counters: &mut Counters| count_flush(counters, counted.as_ref());
         self.compactions.state.lock().idle_from_us = Some(started + IDLE_AFTER_US);
-        let keeping = self.old_logs.rename_lock.lock();
+        let keeping = self.retained_wals.rename_lock.lock();
         // Rule 8: the edit is durable before the files that it makes obsolete are removed.
         self.install(edit, count, Some(immutable))?;
         self.clock.flushed(&immutable.memtable);
-        self.old_logs.keep(&self.files, &immutable.logs, self.queue.is_closed());
+        self.retained_wals.keep(&self.files, &immutable.logs, self.queue.is_closed());
         drop(keeping);
         self.notifier.notify_all();
         self.report(&Event::FlushEnded {
@@ -255,7 +255,7 @@ impl StoreWriter {
     /// Takes the memory for a write of `size` bytes from the block cache, if that is necessary.
     #[cold]
     pub(crate) fn reserve_for_write(&self, size: u64) {
-        let _tree = self.tree.lock();
+        let _tree = self.superversion_lock.lock();
         self.tables.budget.reserve_for_memtables(&self.superversion.load(), size);
     }
 
