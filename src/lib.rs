@@ -61,55 +61,92 @@
 #[doc = include_str!("../docs/library.md")]
 struct LibraryGuide;
 
-#[doc(alias("BackupEngine", "incremental backup"))]
-pub mod backup;
-#[cfg(all(feature = "cli", not(target_family = "wasm")))]
-mod bench;
-#[cfg(all(feature = "browser", target_family = "wasm"))]
-mod browser;
-#[cfg(feature = "cli")]
+// The modules are listed in layer order: each uses only the modules above it.
+
+// The small types that all layers share, such as sequence numbers.
 #[doc(hidden)]
-pub mod cli;
-#[cfg(all(feature = "server", unix))]
-#[doc(hidden)]
-pub mod cluster;
-#[doc(hidden)]
-pub mod engine;
+pub mod types;
+
+// The quoting of the shell commands that messages suggest.
+mod shell_command;
+
+// The error type.
 #[doc(hidden)]
 pub mod error;
+
+// The encoding of every byte on disk, without any I/O.
 #[doc(hidden)]
 pub mod format;
-#[doc(hidden)]
-pub mod inspect;
-mod keyspace;
-#[cfg(all(feature = "lab", not(target_family = "wasm")))]
-#[doc(hidden)]
-pub mod lab;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod live;
-#[cfg(feature = "cli")]
-mod operation;
-#[cfg(any(feature = "cli", feature = "site"))]
-#[doc(hidden)]
-pub mod page;
+
+// The file system: real, simulated or faulty.
+pub mod vfs;
+
+// The clock, randomness and threads, which tests can control.
+pub mod runtime;
+
+// The reader and the writer of the frames in WALs and manifests.
 #[doc(hidden)]
 pub mod record;
-pub mod runtime;
-#[cfg(all(feature = "server", unix))]
-pub mod server;
-mod shell_command;
-#[cfg(test)]
-#[path = "../tests/support/mod.rs"]
-mod support;
+
+// The SSTable writer and reader, and the block cache.
 #[doc(hidden)]
 pub mod table;
+
+// The LSM tree: writes, reads, flushes, compactions and recovery.
+#[doc(hidden)]
+pub mod engine;
+
+// The handles for keyspaces, with byte keys or typed keys.
+mod keyspace;
+
+// Reports on files and stores, their check and their repair, and readers for other engines' stores.
+#[doc(hidden)]
+pub mod inspect;
+
+// Directories of incremental backups.
+#[doc(alias("BackupEngine", "incremental backup"))]
+pub mod backup;
+
+// The formatting of reports as text and JSON.
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod text;
+
+// The operations of the data commands, which the command line and the server share.
+#[cfg(feature = "cli")]
+mod operation;
+
+// The web UI. Its part `browser` runs the command line, and so belongs below `cli`.
+#[cfg(any(feature = "cli", feature = "site"))]
+mod web_ui;
+
+// Replication with Raft.
+#[cfg(all(feature = "server", unix))]
 #[doc(hidden)]
-pub mod types;
-pub mod vfs;
+pub mod cluster;
+
+// The server for Redis and HTTP clients.
+#[cfg(all(feature = "server", unix))]
+pub mod server;
+
+// The crash tests.
+#[cfg(all(feature = "lab", not(target_family = "wasm")))]
+#[doc(hidden)]
+pub mod lab;
+
+// The workloads of `beach bench`.
+#[cfg(all(feature = "cli", not(target_family = "wasm")))]
+mod bench;
+
+// The code of the five programs.
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli;
+
+// The helpers that the unit tests share with the integration tests.
+#[cfg(test)]
+#[path = "../tests/support/mod.rs"]
+mod support;
 
 #[doc(inline)]
 pub use engine::{
@@ -143,10 +180,18 @@ pub use keyspace::{
     CodecError, EncodeKey, HandleKey, KeyPrefix, KeyRange, KeyspaceHandle, KeyspaceIter, NoBound,
     TypedKey, TypedKeyspace, TypedValue, UserKey, Writable,
 };
-#[cfg(all(feature = "lab", not(target_family = "wasm")))]
-#[doc(hidden)]
-pub use lab as crash;
 #[doc(inline)]
 pub use table::{Compression, TableMeta};
 #[doc(inline)]
 pub use types::{FileId, FileNumber, Level, SeqNo, StoreId, ValueKind};
+
+// These earlier paths of modules keep existing programs compiling.
+#[cfg(all(feature = "lab", not(target_family = "wasm")))]
+#[doc(hidden)]
+pub use lab as crash;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use web_ui::live;
+#[cfg(any(feature = "cli", feature = "site"))]
+#[doc(hidden)]
+pub use web_ui::page;

@@ -58,8 +58,8 @@ use mio::Waker;
 use crate::cluster::{ELECTION_TIMEOUT, Replica};
 #[doc(inline)]
 pub use crate::cluster::{NodeOptions, NodeStart, PeerTls};
-use crate::live::EventFeed;
 use crate::runtime::sockets::raise_backlog;
+use crate::web_ui::live::EventFeed;
 use crate::{Db, Error, Options, Result};
 use auth::UserFile;
 pub use auth::{Role, User};

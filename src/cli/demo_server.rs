@@ -20,9 +20,9 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::cli::commands::serve::{address_in_use_error, parse_address};
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
-use crate::page::{self, PageMode};
 use crate::server::check_origin;
 use crate::text::json;
+use crate::web_ui::page::{self, PageMode};
 
 pub(crate) type Body = BoxBody<Bytes, io::Error>;
 

@@ -1,5 +1,5 @@
 //! Replaces `threads`, `streams` and `limits` in the WebAssembly build. There is a single thread,
-//! and `page/site/worker.js` provides the host functions.
+//! and `web_ui/page/site/worker.js` provides the host functions.
 #![expect(unsafe_code, reason = "calls of the script around the module")]
 
 use std::io::{self, ErrorKind, Write};

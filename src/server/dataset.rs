@@ -15,7 +15,7 @@ use super::prefetch::PrefetchedKeys;
 use super::state::{self, DATABASES, ServerState};
 use crate::cluster::Replica;
 use crate::format::keyspace::Key;
-use crate::live::trace_line;
+use crate::web_ui::live::trace_line;
 use crate::{
     Attributes, Db, Error, KEY_SIZE_MAX, Keyspace, Result, Snapshot, StoredKey, Transaction,
     VALUE_SIZE_MAX, Value,

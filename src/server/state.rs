@@ -19,10 +19,10 @@ use super::scripts::Scripts;
 use super::service_manager::ServiceManager;
 use super::watches::Watches;
 use crate::cluster::{Replica, is_nearly_full};
-use crate::live::EventFeed;
 use crate::runtime::threads::ThreadRuntime;
 use crate::runtime::{Runtime, limits};
 use crate::text::changes::SERVER_KEYSPACE as OWN_KEYSPACE;
+use crate::web_ui::live::EventFeed;
 use crate::{Db, Durability, Key, KeyRef, Result, Transaction, Value};
 
 /// The number of databases for `SELECT`.

@@ -1,5 +1,5 @@
 //! The browser's replacement for `os`: the files that the user has given to the page. They are
-//! read-only, and `page/site/worker.js` reads them in slices.
+//! read-only, and `web_ui/page/site/worker.js` reads them in slices.
 #![expect(unsafe_code, reason = "calls of the script around the module")]
 
 use std::io::{self, ErrorKind};

@@ -11,7 +11,7 @@ use crate::cli::demo_server;
 use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, Output};
-use crate::page::PageMode;
+use crate::web_ui::page::PageMode;
 use proxy::Practice;
 
 /// `play`.
@@ -31,7 +31,7 @@ pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {
     }
     demo_server::run_until_signal(&options.stage, "a practice store", out, |listener| {
         let practice = Practice::begin(ScratchDir::create("play")?)?;
-        let mode = PageMode::Practice(crate::live::practice::ENTRIES);
+        let mode = PageMode::Practice(crate::web_ui::live::practice::ENTRIES);
         demo_server::open(listener, mode, move |request| {
             Arc::clone(&practice).handle_request(request)
         })

@@ -16,11 +16,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::response::{HttpError, HttpResponse, streamed};
 use super::{HttpClient, LoopSession, check_reply, query_of};
 use crate::Result;
-use crate::live::{FeedItem, ObserverState, ShownFiles};
 use crate::runtime::Runtime;
 use crate::server::client_socket::ClientHandle;
 use crate::server::reopening::StateSlot;
 use crate::server::state::ServerState;
+use crate::web_ui::live::{FeedItem, ObserverState, ShownFiles};
 
 /// How often gauges are sent.
 const TICK: Duration = Duration::from_millis(250);

@@ -9,8 +9,8 @@ use tokio::task::block_in_place;
 use super::response::{HttpError, HttpResponse, text};
 use super::{HttpClient, RespValue, find, keyspace_in, query_of};
 use crate::Error;
-use crate::live::ShownFiles;
-use crate::page::{self, PageMode};
+use crate::web_ui::live::ShownFiles;
+use crate::web_ui::page::{self, PageMode};
 
 /// The reply at `/` for clients that do not ask for HTML.
 const FRONT: &str = "BeachDB

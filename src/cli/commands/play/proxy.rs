@@ -24,7 +24,7 @@ use crate::cli::demo_server::{
 };
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, fields};
-use crate::live::practice::{InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
+use crate::web_ui::live::practice::{InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, Verdict};
 
 /// How long to wait before reconnecting to the store's process.
 const RETRY: Duration = Duration::from_millis(20);
@@ -206,7 +206,7 @@ impl Practice {
 }
 
 fn store_dir(home: &ScratchDir, store: u64) -> PathBuf {
-    home.0.join(crate::live::practice::name(store))
+    home.0.join(crate::web_ui::live::practice::name(store))
 }
 
 async fn start_process(dir: PathBuf, beginning: InitialContent) -> io::Result<StoreProcess> {

@@ -11,9 +11,9 @@ use crate::Options;
 use crate::cli::commands::serve::stop_on_stdin_eof;
 use crate::cli::scratch::is_non_empty;
 use crate::cli::{CliResult, CommandError, Output, Status, fields};
-use crate::live::practice::{ENTRIES, InitialContent, practice_options};
 use crate::runtime::processes::ChildProcess;
 use crate::server::{Server, ServerOptions};
+use crate::web_ui::live::practice::{ENTRIES, InitialContent, practice_options};
 
 /// Serves the store until it is killed or the process that started it exits.
 #[allow(clippy::disallowed_methods, reason = "measures how long opening took")]

@@ -8,14 +8,15 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::{gap_text, read_history};
+use crate::Level;
 use crate::cli::{CliResult, CommandError, Dump, fields, plural};
 use crate::inspect::manifest::history::{AppliedEdit, HistoryEvent, MissingEdits};
 use crate::inspect::{Edit, State, TableMeta};
-use crate::live::KeyAxis;
 use crate::text::json;
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
-use crate::{Level, page};
+use crate::web_ui::live::KeyAxis;
+use crate::web_ui::page;
 
 /// The first bytes of every generated page.
 const DOCTYPE: &str = "<!doctype html>";

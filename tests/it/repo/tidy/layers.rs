@@ -80,7 +80,7 @@ const IMPURE: &[&str] =
 /// Where `unsafe` is allowed.
 const UNSAFE: &[&str] = &[
     "src/bin/beach/",
-    "src/browser.rs",
+    "src/web_ui/browser.rs",
     "src/engine/memtable/",
     "src/lab/power_loss/tests/real_file_systems.rs",
     "src/runtime/clock.rs",
@@ -263,10 +263,11 @@ impl Library {
     /// Why this file may not use this path.
     fn breach(&self, file: &str, path: &source::Path) -> Option<String> {
         let home = module_path(file);
-        let user = home.first()?;
+        let user = &layer_of(&home)?;
         let full = absolute(&home, path)?;
         let first = full.first()?;
-        if first == user {
+        let used = &layer_of(&full)?;
+        if used == user {
             return None;
         }
         let Some((_, may)) = LAYERS.iter().find(|(module, _)| module == user) else {
@@ -274,14 +275,22 @@ impl Library {
         };
         let may_use = |used: &str| may.contains(&used);
         if self.modules.contains(first) {
-            let breach = || format!("{user} may not use {first}");
-            return (!may_use(first)).then(breach);
+            let breach = || format!("{user} may not use {used}");
+            return (!may_use(used)).then(breach);
         }
         match self.face.get(first) {
             Some(origin) if origin == user || may_use(origin) || may_use(ROOT_NAMES) => None,
             Some(origin) => Some(format!("{user} may not use {origin} (as crate::{first})")),
             None => Some(format!("lib.rs has no {first}")),
         }
+    }
+}
+
+/// Returns the row of the table that a module belongs to.
+fn layer_of(module_path: &[String]) -> Option<String> {
+    match module_path {
+        [module, part, ..] if module == "web_ui" => Some(format!("{module}::{part}")),
+        _ => module_path.first().cloned(),
     }
 }
 

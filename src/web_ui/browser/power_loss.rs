@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::live::EventFeed;
 use crate::text::json::{Nullable, fields, object};
 use crate::vfs::sim::{CrashPlan, DataPlan, DirPlan, SimVfs};
+use crate::web_ui::live::EventFeed;
 use crate::{Error, Recovery, Result};
 
 /// How many of a file's unsynced bytes are shown.

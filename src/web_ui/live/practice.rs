@@ -11,7 +11,7 @@ pub(crate) use ledger::{Ledger, Verdict};
 use crate::{Compression, Options, Result, Strategy};
 
 /// The number of entries at which a memtable is flushed.
-pub(crate) const ENTRIES: u64 = crate::page::PRACTICE_ENTRIES;
+pub(crate) const ENTRIES: u64 = crate::web_ui::page::PRACTICE_ENTRIES;
 
 /// The largest value that the page may put.
 pub(crate) const VALUE_SIZE_MAX: usize = 1 << 20;

@@ -9,14 +9,14 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::broadcast::Receiver;
 
 use super::power_loss::{PowerLoss, SyncPoint, SyncPoints};
-use crate::live::practice::{
-    self, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, practice_options,
-};
-use crate::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::runtime::Runtime;
 use crate::runtime::host::{HostRuntime, HostStream};
 use crate::text::json::{ByteString, fields, line, object};
 use crate::vfs::sim::SimVfs;
+use crate::web_ui::live::practice::{
+    self, ENTRIES, InitialContent, Ledger, SHOP, VALUE_SIZE_MAX, practice_options,
+};
+use crate::web_ui::live::{EventFeed, FeedItem, ObserverState, ShownFiles, trace_line};
 use crate::{Db, Error, Key, Keyspace, Options, Result};
 
 const KEYS: &str = "/v1/keys/";

@@ -1,4 +1,4 @@
-//! The WebAssembly module for browsers. `page/site/worker.js` calls one of two functions.
+//! The WebAssembly module for browsers. `web_ui/page/site/worker.js` calls one of two functions.
 //! [`command`] runs the command line on the files that the user gave to the page. [`request`]
 //! answers requests to a practice store, as the server of `beach play` would.
 #![allow(non_camel_case_types, reason = "`json::fields` names the type of each field after it")]
