@@ -92,7 +92,7 @@ pub(crate) fn ambiguity(pattern: &[u8]) -> Option<String> {
 fn ambiguity_in_class(pattern: &[u8], start: usize, size: usize) -> Option<String> {
     let respelt = |at: usize, old_size: usize, new: &str| {
         let new = [&pattern[..at], new.as_bytes(), &pattern[at + old_size..]].concat();
-        shell::quote(&*String::from_utf8_lossy(&new))
+        shell_command::quote(&*String::from_utf8_lossy(&new))
     };
     if pattern[start..].starts_with(b"!") {
         let (negated, literal) = (respelt(start, 1, "^"), respelt(start, 0, r"\"));

@@ -46,7 +46,7 @@ pub(crate) struct StoreReader {
     /// newer values.
     pub(crate) lifetime: Mutex<edit::Counters>,
 
-    // Replaced as a whole, while the `tree` lock is held.
+    // Replaced as a whole, while `superversion_lock` is held.
     pub(crate) superversion: ArcSwap<SuperVersion>,
     /// Held while the superversion is replaced. This is also the mutex for the `tree_changed`
     /// condition variable.

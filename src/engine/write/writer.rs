@@ -2,7 +2,7 @@
 //!
 //! Lock order, for code that takes more than one lock: `queue` (inside [`super::queue`]),
 //! `write_state` (the write lock), the lock of the retained WALs in `retained_wals`, `installing`,
-//! `manifest`, `tree`, the state of `compactions`, the list of `snapshots`. The locks of the synced
+//! `manifest`, `superversion_lock`, the state of `compactions`, the list of `snapshots`. The locks of the synced
 //! offsets, which sync marks record, are taken last, one at a time. Readers take none of these
 //! locks: they load `superversion`, then `visible`.
 

@@ -60,8 +60,10 @@ impl ScriptFinder<'_> {
                 break;
             }
             let script = self.next_word(OsStr::new(word), &mut role);
-            result +=
-                &script.as_deref().and_then(Path::to_str).map_or(word.to_owned(), shell::quote);
+            result += &script
+                .as_deref()
+                .and_then(Path::to_str)
+                .map_or(word.to_owned(), shell_command::quote);
             result += separator;
             if !matches!(separator, " " | "\t") {
                 role = Role::Command;
