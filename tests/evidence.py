@@ -3,7 +3,7 @@
 
 usage: tests/evidence.py run [NAME...]     run these (default: all) and keep the results
        tests/evidence.py page              write the tables of docs/internals/evidence.md and fuzz/README.md
-       tests/evidence.py list              name what can be run, and whether its record is from the current code
+       tests/evidence.py list              name what can be run, with the date and the commit of its record
 
 `run` builds what it needs, replaces the record of each name in tests/evidence.json (date, commit, command,
 seconds, status, and what was printed in the end) and writes the page. A run that fails is recorded as
@@ -27,7 +27,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 RECORDS = os.path.join(ROOT, "tests", "evidence.json")
 PAGE = os.path.join(ROOT, "docs", "internals", "evidence.md")
 FUZZ_PAGE = os.path.join(ROOT, "fuzz", "README.md")
-# A record is current while these paths are the same as at its commit.
+# A record can name a commit only if these paths have no uncommitted changes.
 SOURCES = ["src", "Cargo.toml", "Cargo.lock"]
 RELEASE = "target/release/beach-crash"
 # Only development builds have failpoints and know where their sources are.
@@ -358,8 +358,8 @@ def main():
     elif words == ["list"]:
         for name, what in RUNS.items():
             record = read_records().get(name)
-            state = "missing" if not record else "current" if is_current(record["commit"]) else "outdated"
-            print(f"{name:12}{state:10}{what['command']}")
+            state = f"{record['date']} {record['commit']}" if record else "missing"
+            print(f"{name:12}{state:20}{what['command']}")
     else:
         sys.exit(__doc__.strip())
 
