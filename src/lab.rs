@@ -15,15 +15,20 @@
 //! simulated disk, for one history (a generated list of steps) at a time.
 //!
 //! `server_kill` and `cluster` kill real servers. `program` tests the user's own program, and
-//! `power_loss` is its model of a disk.
+//! `power_loss` is its model of a disk. `tracer` follows that program's system calls. It is the only
+//! part that does not need the feature `lab`, because `runtime::processes` re-exports its types.
 
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod error;
+#[cfg(feature = "lab")]
 pub mod fuzz;
+#[cfg(feature = "lab")]
 pub mod kill;
+#[cfg(feature = "lab")]
 pub mod model;
+#[cfg(feature = "lab")]
 pub mod mutants;
 #[cfg(feature = "cli")]
 pub(crate) mod name_mask;
@@ -33,47 +38,34 @@ pub(crate) mod power_loss;
 pub(crate) mod program;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod server_kill;
+#[cfg(feature = "lab")]
 pub mod sim;
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` records calls"))]
+pub(crate) mod tracer;
 
-pub use kill::controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept};
-pub use kill::failpoints::{FAILPOINTS, with_failpoint};
-pub use kill::test_dir::tiny_options;
-pub use kill::worker::{WorkerConfig, work};
-pub use kill::workload::StreamKind;
-pub use model::rng::SeededRng;
+#[cfg(feature = "lab")]
+pub use self::{
+    kill::controller::{Config, Cycle, EarlyEnd, Report, run, verify_kept},
+    kill::failpoints::{FAILPOINTS, with_failpoint},
+    kill::test_dir::tiny_options,
+    kill::worker::{WorkerConfig, work},
+    kill::workload::StreamKind,
+    model::rng::SeededRng,
+};
 
 // These earlier names keep existing programs compiling.
+#[cfg(feature = "lab")]
 #[doc(hidden)]
-pub use self::{SeededRng as SeededDice, WorkerConfig as Duty, with_failpoint as armed};
+pub use self::{
+    SeededRng as SeededDice, WorkerConfig as Duty, fuzz as hostile,
+    kill::concurrent_faults as crowd,
+    model::{history, oracle, runner as player},
+    sim::{artifact, damage, faults, metamorphic, minimize, mixed, power, repair},
+    with_failpoint as armed,
+};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use crate::cli::crash as cli;
-#[doc(hidden)]
-pub use fuzz as hostile;
-#[doc(hidden)]
-pub use kill::concurrent_faults as crowd;
-#[doc(hidden)]
-pub use model::history;
 #[cfg(all(feature = "server", unix))]
 #[doc(hidden)]
 pub use model::linearizability as linear;
-#[doc(hidden)]
-pub use model::oracle;
-#[doc(hidden)]
-pub use model::runner as player;
-#[doc(hidden)]
-pub use sim::artifact;
-#[doc(hidden)]
-pub use sim::damage;
-#[doc(hidden)]
-pub use sim::faults;
-#[doc(hidden)]
-pub use sim::metamorphic;
-#[doc(hidden)]
-pub use sim::minimize;
-#[doc(hidden)]
-pub use sim::mixed;
-#[doc(hidden)]
-pub use sim::power;
-#[doc(hidden)]
-pub use sim::repair;

@@ -129,8 +129,8 @@ pub mod cluster;
 #[cfg(all(feature = "server", unix))]
 pub mod server;
 
-// The crash tests.
-#[cfg(all(feature = "lab", not(target_family = "wasm")))]
+// The crash tests. Without the feature `lab`, this module holds only the tracer.
+#[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod lab;
 

@@ -42,9 +42,6 @@ pub mod streams;
 pub mod threads;
 #[cfg(target_os = "linux")]
 mod time_slice;
-#[cfg(target_os = "linux")]
-#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `beach-crash` records calls"))]
-pub(crate) mod trace;
 #[cfg(not(target_family = "wasm"))]
 #[doc(hidden)]
 pub mod usage;

@@ -7,18 +7,18 @@ use std::process::{Child, Command, ExitStatus};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// A process and those of its descendants that stay in its group.
-pub(super) struct ProcessGroup(Pid);
+pub(crate) struct ProcessGroup(Pid);
 
 impl ProcessGroup {
     /// Spawns the command as the first member of a new group.
-    pub(super) fn spawn(command: &mut Command) -> io::Result<(Child, ProcessGroup)> {
+    pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, ProcessGroup)> {
         let child = command.process_group(0).spawn()?;
         let group = ProcessGroup(Pid::from_child(&child));
         Ok((child, group))
     }
 
     /// Kills all members, and returns whether there were any.
-    pub(super) fn kill(&self) -> bool {
+    pub(crate) fn kill(&self) -> bool {
         kill_process_group(self.0, Signal::KILL).is_ok()
     }
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use super::pipes::{CommandPipes, append_to_tail};
 use super::server::{ServerCommands, TestServer};
 use crate::lab::error::{Interrupt, TestError, TestResult};
-use crate::runtime::processes::{Supervisor, shell_command};
+use crate::lab::tracer::Supervisor;
+use crate::runtime::processes::shell_command;
 use crate::runtime::waiting;
 
 /// The pause after a wait that brought no output. It prevents a busy loop on a closed pipe.

@@ -20,11 +20,11 @@ use windows_sys::Win32::System::Threading::{
 use super::KILLED;
 
 /// A process and all its descendants.
-pub(in crate::runtime) struct ProcessGroup(OwnedHandle);
+pub(crate) struct ProcessGroup(OwnedHandle);
 
 impl ProcessGroup {
     /// Spawns the command as the first member of a new group.
-    pub(in crate::runtime) fn spawn(command: &mut Command) -> io::Result<(Child, ProcessGroup)> {
+    pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, ProcessGroup)> {
         // SAFETY: both arguments may be null, and nothing else owns the new handle.
         let job = owned(unsafe {
             HandleOrNull::from_raw_handle(CreateJobObjectW(ptr::null(), ptr::null()))
@@ -42,7 +42,7 @@ impl ProcessGroup {
     }
 
     /// Kills all members, and returns whether there were any.
-    pub(in crate::runtime) fn kill(&self) -> bool {
+    pub(crate) fn kill(&self) -> bool {
         let mut found = JOBOBJECT_BASIC_ACCOUNTING_INFORMATION::default();
         let (job, size) = (self.0.as_raw_handle(), size_of_val(&found) as u32);
         let class = JobObjectBasicAccountingInformation;

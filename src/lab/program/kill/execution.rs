@@ -14,7 +14,8 @@ use crate::lab::error::{TestError, TestResult};
 use crate::lab::program::commands::CommandRunner;
 use crate::lab::program::pipes::CommandPipes;
 use crate::lab::program::transcript::Transcript;
-use crate::runtime::processes::{TracedCall, was_killed};
+use crate::lab::tracer::TracedCall;
+use crate::runtime::processes::was_killed;
 use crate::runtime::waiting;
 
 /// An execution counts as long if it runs for this time after its first `ok`. This is also the

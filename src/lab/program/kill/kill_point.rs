@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::runtime::processes::SystemCall;
+use crate::lab::tracer::SystemCall;
 
 /// When to kill the program: at the `trigger`, after the program has printed `ok` a total of `oks`
 /// times. With `--check`, every printed line counts as an `ok`.

@@ -6,7 +6,7 @@ use super::builder::RecordBuilder;
 use super::handle::PAGE_SIZE;
 use crate::lab::error::TestResult;
 use crate::lab::power_loss::{NodeId, SyncScope};
-use crate::runtime::trace::tracee::Tracee;
+use crate::lab::tracer::tracee::Tracee;
 
 /// If the mapped files hold more data than this, they are compared only at syncs and printed lines.
 const FREQUENT_SIZE_MAX: u64 = 64 << 20;

@@ -16,10 +16,10 @@ use super::plan::{Decision, Plan, Planner, Target};
 use super::space::{Allocation, Space};
 use crate::lab::error::{TestError, TestResult};
 use crate::lab::power_loss::{Call, Effect, Record, SyncScope};
+use crate::lab::tracer::calls::{Operation, RawCall};
+use crate::lab::tracer::tracee::Tracee;
+use crate::lab::tracer::{Action, Observer};
 use crate::runtime::limits;
-use crate::runtime::trace::calls::{Operation, RawCall};
-use crate::runtime::trace::tracee::Tracee;
-use crate::runtime::trace::{Action, Observer};
 
 const IO_URING_NOTICE: &str = "the program asked for io_uring, which cannot be recorded, so the \
     request failed with ENOSYS; most programs then use ordinary system calls";

@@ -13,8 +13,8 @@ use super::mappings::Mappings;
 use super::names::NameCall;
 use super::tree::Place;
 use crate::lab::power_loss::{NodeId, ROOT, SyncScope};
-use crate::runtime::trace::calls::{Operation, PathArgument, WriteRequest, WriteSource};
-use crate::runtime::trace::tracee::Tracee;
+use crate::lab::tracer::calls::{Operation, PathArgument, WriteRequest, WriteSource};
+use crate::lab::tracer::tracee::Tracee;
 
 /// The most symbolic links that Linux follows in one path.
 const SYMLINK_COUNT_MAX: usize = 40;

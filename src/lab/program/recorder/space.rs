@@ -14,8 +14,8 @@ use super::names::NameCall;
 use super::plan::{Plan, Target};
 use crate::lab::name_mask::mask_name;
 use crate::lab::power_loss::NodeId;
-use crate::runtime::trace::calls::{Operation, WriteSource};
-use crate::runtime::trace::tracee::Tracee;
+use crate::lab::tracer::calls::{Operation, WriteSource};
+use crate::lab::tracer::tracee::Tracee;
 
 /// The most bytes that Linux transfers in one call.
 const TRANSFER_SIZE_MAX: u64 = 0x7fff_f000;

@@ -9,8 +9,12 @@ use super::source::{self, Source};
 /// In a row of the table, this stands for the names that `lib.rs` re-exports, whatever their module.
 const ROOT_NAMES: &str = "the root names";
 
-/// The only import that may break the table: a file, and the path of a hidden alias in it.
-const OLD_PATH: (&str, &str) = ("src/lab.rs", "crate::cli::crash");
+/// The only imports that may break the table: a file, and the path of a hidden alias in it.
+const OLD_PATHS: &[(&str, &str)] = &[
+    ("src/lab.rs", "crate::cli::crash"),
+    ("src/runtime/processes.rs", "crate::lab::tracer::Supervisor"),
+    ("src/runtime/processes.rs", "crate::lab::tracer::SystemCall"),
+];
 
 /// Each module of the crate, and the modules that it may use. `bin` is every file in `src/bin`.
 pub(super) static LAYERS: LazyLock<Vec<Layer>> =
@@ -28,10 +32,9 @@ const FILE_USERS: &[&str] = &[
     "src/bin/site.rs",
     "src/lab/cluster",
     "src/lab/program/",
+    "src/lab/tracer/",
     "src/runtime/cgroup.rs",
     "src/runtime/scratch.rs",
-    "src/runtime/trace.rs",
-    "src/runtime/trace/",
     "src/runtime/streams.rs",
     "src/runtime/usage.rs",
     "src/runtime/windows/streams.rs",
@@ -45,7 +48,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("std::fs", FILE_USERS),
     ("std::os::unix::fs", FILE_USERS),
     ("rustix::fs", &["src/vfs/os.rs", "src/vfs/os/", "src/runtime/inodes.rs"]),
-    ("rustix", &["src/vfs/", "src/runtime/"]),
+    ("rustix", &["src/vfs/", "src/runtime/", "src/lab/tracer/"]),
     (
         "std::net",
         &[
@@ -67,6 +70,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "src/lab/cluster",
             "src/lab/program/",
             "src/lab/server_kill.rs",
+            "src/lab/tracer.rs",
         ],
     ),
     ("std::time::Instant", CLOCK_USERS),
@@ -83,13 +87,13 @@ const UNSAFE: &[&str] = &[
     "src/web_ui/browser.rs",
     "src/engine/memtable/",
     "src/lab/power_loss/tests/real_file_systems.rs",
+    "src/lab/tracer/ptrace.rs",
     "src/runtime/clock.rs",
     "src/runtime/cpu_cache.rs",
     "src/runtime/heap.rs",
     "src/runtime/host.rs",
     "src/runtime/pages.rs",
     "src/runtime/signals.rs",
-    "src/runtime/trace/ptrace.rs",
     "src/runtime/time_slice.rs",
     "src/server/lua/native.rs",
     "src/server/scripts/host.rs",
@@ -116,7 +120,7 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
             let at = format!("{file}:{}: ", path.line);
             let spelled = path.segments.join("::");
             found.extend(edge_breach(file, &spelled).map(|why| at.clone() + &why));
-            if file != "src/lib.rs" && (file, spelled.as_str()) != OLD_PATH {
+            if file != "src/lib.rs" && !OLD_PATHS.contains(&(file, spelled.as_str())) {
                 found.extend(library.breach(file, &path).map(|why| at + &why));
             }
         }

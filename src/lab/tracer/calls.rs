@@ -241,7 +241,7 @@ pub(crate) enum WriteSource {
 pub(super) const VECTOR_SIZE: u64 = 16;
 
 /// The names of the calls that can be kill points.
-pub(in crate::runtime) fn names() -> impl Iterator<Item = &'static str> {
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
     CHANGING_CALLS.iter().chain(ARCHITECTURE_CALLS).map(|(_, name)| *name)
 }
 

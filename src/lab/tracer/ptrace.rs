@@ -27,7 +27,7 @@ pub(super) enum CallStop {
 
 /// Makes the command's process stop before its first instruction, traced by the thread that spawns
 /// it.
-pub(in crate::runtime) fn prepare(command: &mut Command) {
+pub(super) fn prepare(command: &mut Command) {
     // SAFETY: between fork and exec the closure makes one system call, which takes no pointer, and
     // allocates nothing.
     unsafe { command.pre_exec(|| request(libc::PTRACE_TRACEME as c_long, Tracee(0), 0, 0)) };

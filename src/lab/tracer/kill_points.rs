@@ -5,12 +5,11 @@ use std::path::PathBuf;
 
 use super::calls::{Operation, RawCall, WriteRequest};
 use super::tracee::Tracee;
-use super::{Action, Observer};
-use crate::runtime::processes::{SystemCall, TracedCall};
+use super::{Action, Observer, SystemCall, TracedCall};
 
 /// An observer that calls `should_continue` before each call with a visible effect, and with `None`
 /// after every system call. Returning false kills the program.
-pub(in crate::runtime) struct KillPoints<F> {
+pub(super) struct KillPoints<F> {
     should_continue: F,
     /// The file that the root process started with as its standard output. It is empty if that
     /// descriptor was closed.
@@ -18,7 +17,7 @@ pub(in crate::runtime) struct KillPoints<F> {
 }
 
 impl<F> KillPoints<F> {
-    pub(in crate::runtime) fn new(should_continue: F) -> KillPoints<F> {
+    pub(super) fn new(should_continue: F) -> KillPoints<F> {
         KillPoints { should_continue, standard_output: None }
     }
 

@@ -6,13 +6,6 @@
 //! Invariants: the thread that starts the process also traces it, and has no other children. Only
 //! processes that have not been reaped are signalled, so their ids cannot have been reused. If the
 //! tracing thread exits for any reason, the kernel kills all traced processes.
-#![allow(clippy::disallowed_methods, reason = "these files are the system's answers, on no disk")]
-
-pub(crate) mod calls;
-pub(super) mod kill_points;
-pub(super) mod ptrace;
-mod short_write;
-pub(crate) mod tracee;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::unix::process::ExitStatusExt;
@@ -22,10 +15,10 @@ use std::{fs, io};
 use rustix::io::retry_on_intr;
 use rustix::process::{self, Pid, Signal, WaitOptions, WaitStatus};
 
-use calls::RawCall;
-use ptrace::CallStop;
-use short_write::ShortWrite;
-use tracee::Tracee;
+use super::calls::RawCall;
+use super::ptrace::{self, CallStop};
+use super::short_write::ShortWrite;
+use super::tracee::Tracee;
 
 /// What happens to a thread that has stopped at the entry to a system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,204 @@
+//! Runs another program, traces its system calls, and kills all its descendants at the end.
+//!
+//! The [`Supervisor`] works on every system. Tracing needs Linux's `ptrace`, so all submodules exist
+//! only there. `event_loop` follows the threads, `calls` decodes their system calls, and `tracee`
+//! reads their memory and descriptors.
+#![allow(clippy::disallowed_methods, reason = "the files in /proc are on no disk")]
+
+#[cfg(target_os = "linux")]
+pub(crate) mod calls;
+#[cfg(target_os = "linux")]
+mod event_loop;
+#[cfg(target_os = "linux")]
+mod kill_points;
+#[cfg(target_os = "linux")]
+mod ptrace;
+#[cfg(target_os = "linux")]
+mod short_write;
+#[cfg(target_os = "linux")]
+pub(crate) mod tracee;
+
+use std::io;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+
+#[cfg(target_os = "linux")]
+use rustix::process::Pid;
+
+use crate::runtime::Runtime;
+use crate::runtime::processes::{ChildProcess, ProcessGroup};
+use crate::runtime::threads::ThreadRuntime;
+#[cfg(target_os = "linux")]
+pub(crate) use event_loop::{Action, Observer};
+
+/// A system call with a visible effect: it changes a file or a directory, or sends output.
+#[derive(Clone, Debug)]
+pub struct SystemCall {
+    /// The kernel's name for the call.
+    pub name: &'static str,
+    /// The file that the call acts on, if known. A pipe or socket appears as `pipe:[7]` or similar.
+    pub file: Option<PathBuf>,
+}
+
+impl SystemCall {
+    /// The names of the system calls that can be traced on this system.
+    #[must_use]
+    pub fn names() -> Vec<&'static str> {
+        cfg_select! {
+            target_os = "linux" => calls::names().collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// A [`SystemCall`] with the details that only this crate uses.
+#[derive(Clone, Debug)]
+pub(crate) struct TracedCall {
+    pub(crate) call: SystemCall,
+    /// The id of the calling thread.
+    pub(crate) thread: i32,
+    /// Whether the call writes to the file that the root process started with as its descriptor 1.
+    pub(crate) is_standard_output: bool,
+}
+
+/// Runs a program and ensures that none of its descendants outlives the run. This process must not
+/// start any other children during a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Supervisor {
+    /// Whether the supervisor traces the system calls of the programs that it runs.
+    pub is_tracing: bool,
+    /// Whether orphaned descendants become children of this process (it is a subreaper).
+    adopts: bool,
+}
+
+impl Supervisor {
+    /// Creates a supervisor. `probe` must be a command that writes something. Tracing is enabled
+    /// only if a trial run can trace that command.
+    #[must_use]
+    pub fn new(probe: Option<Command>) -> Supervisor {
+        let adopts = cfg_select! {
+            target_os = "linux" => event_loop::adopt_orphans(),
+            _ => false,
+        };
+        let mut has_seen = false;
+        if let Some(probe) = probe.filter(|_| cfg!(target_os = "linux")) {
+            let at_call = |call: Option<SystemCall>| {
+                has_seen |= call.is_some();
+                !has_seen
+            };
+            let pause = || {
+                ThreadRuntime::default().sleep_us(1000);
+                true
+            };
+            // Any failure means that tracing is unavailable.
+            let _ = Supervisor { is_tracing: true, adopts }.run(probe, at_call, pause);
+        }
+        Supervisor { is_tracing: has_seen, adopts }
+    }
+
+    /// Returns this supervisor with tracing turned off. If this process is not a subreaper (it does
+    /// not adopt orphans), tracing stays on, because there is then no other way to find all
+    /// descendants.
+    #[must_use]
+    pub fn untraced(self) -> Supervisor {
+        Supervisor { is_tracing: self.is_tracing && !self.adopts, ..self }
+    }
+
+    /// Runs a command until its process exits or either callback returns false. Then sends SIGKILL
+    /// to every process that the command started, and waits for them to exit. Finding those
+    /// processes requires tracing or being a subreaper (Linux only). Without either, only the
+    /// command's process group is killed.
+    ///
+    /// `at_call` is called before each [`SystemCall`], and returning false prevents the call. It is
+    /// also called with `None` after every system call of any kind. The traced thread is stopped
+    /// while `at_call` runs.
+    ///
+    /// `meanwhile` is called repeatedly on the calling thread, and should wait briefly. When the
+    /// command has ended, the supervisor drops `command` and unparks the calling thread. The run
+    /// therefore ends without delay if `meanwhile` waits with [`std::thread::park_timeout`], or
+    /// polls a pipe whose writing end only `command` and its processes hold.
+    ///
+    /// # Errors
+    /// The operating system's error, if the command cannot be started.
+    pub fn run(
+        self,
+        command: Command,
+        mut at_call: impl FnMut(Option<SystemCall>) -> bool + Send,
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        let at_call = move |traced: Option<TracedCall>| at_call(traced.map(|traced| traced.call));
+        self.run_detailed(command, at_call, meanwhile)
+    }
+
+    /// Like [`Supervisor::run`], but `at_call` also learns which thread makes each call, and
+    /// whether the call prints.
+    pub(crate) fn run_detailed(
+        self,
+        command: Command,
+        at_call: impl FnMut(Option<TracedCall>) -> bool + Send,
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        #[cfg(target_os = "linux")]
+        if self.is_tracing {
+            let mut observer = kill_points::KillPoints::new(at_call);
+            return self.run_observed(command, &mut observer, meanwhile);
+        }
+        drop(at_call);
+        self.supervise(command, |child| ChildProcess::from(child).wait(), meanwhile)
+    }
+
+    /// Like [`Supervisor::run`], but always traces, and reports every event to `observer`.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn run_observed(
+        self,
+        mut command: Command,
+        observer: &mut (impl Observer + Send),
+        meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        ptrace::prepare(&mut command);
+        let follow = move |child: Child| event_loop::follow(Pid::from_child(&child), observer);
+        self.supervise(command, follow, meanwhile)
+    }
+
+    /// Spawns the command on a new thread, on which `wait` then waits for the child to exit.
+    fn supervise(
+        self,
+        mut command: Command,
+        wait: impl FnOnce(Child) -> io::Result<ExitStatus> + Send,
+        mut meanwhile: impl FnMut() -> bool,
+    ) -> io::Result<ExitStatus> {
+        let (group_sender, started) = mpsc::channel();
+        let (has_ended, caller) = (&AtomicBool::new(false), std::thread::current());
+        let follow = move || -> io::Result<ExitStatus> {
+            let ended = ProcessGroup::spawn(&mut command).and_then(|(child, group)| {
+                group_sender.send(group).map_err(io::Error::other)?;
+                wait(child)
+            });
+            // The flag is set before `meanwhile` is woken, so that it is not called once more.
+            has_ended.store(true, Ordering::SeqCst);
+            drop(command);
+            caller.unpark();
+            ended
+        };
+        let (group, ended) = std::thread::scope(|scope| {
+            let follower = scope.spawn(follow);
+            let group = started.recv().ok();
+            // A follower that panics finishes without setting the flag.
+            while !has_ended.load(Ordering::SeqCst) && !follower.is_finished() && meanwhile() {}
+            group.as_ref().map(ProcessGroup::kill);
+            (group, follower.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        #[cfg(target_os = "linux")]
+        if self.adopts {
+            event_loop::end_orphans();
+        }
+        // The process group is usually empty by now. Otherwise wait about a second at most: a zombie
+        // stays in the group until it is reaped, which may never happen.
+        for _ in (0..1000).take_while(|_| group.as_ref().is_some_and(ProcessGroup::kill)) {
+            ThreadRuntime::default().sleep_us(1000);
+        }
+        ended
+    }
+}
