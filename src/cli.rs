@@ -44,9 +44,7 @@ use crate::runtime::limits;
 // Re-exports that nearly every command uses.
 pub(crate) use crate::text::json::{KeyFields, Nullable};
 pub(crate) use crate::text::units::{counted, plural, size};
-pub(crate) use crate::text::{
-    ByteString, Decoder, Encoding, ValueDecoder, encode, fields, parse_duration,
-};
+pub(crate) use crate::text::{ByteString, Decoder, Encoding, ValueDecoder, encode, fields};
 pub(crate) use args::{Args, Common};
 pub(crate) use dump::Dump;
 pub(crate) use exit::{CliResult, CommandError, Status};

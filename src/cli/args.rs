@@ -1,23 +1,39 @@
-//! The command line of `beach`, and the options that all binaries share.
+//! The command lines of all programs, and the options that they share.
 //!
 //! Global options work before and after the subcommand. Arguments are bytes: keys and values need
 //! not be UTF-8, and are taken literally unless `--enc` is given. Each help text ends with
 //! examples, and a test runs every example.
 
+#[cfg(all(feature = "server", unix))]
+mod address;
+mod appearance;
+mod bulk;
+#[cfg(all(feature = "server", unix))]
+mod cluster;
 mod compression;
 #[cfg(all(feature = "server", unix))]
 pub(crate) mod config;
+#[cfg(not(target_family = "wasm"))]
+pub(crate) mod crash;
 mod data;
+#[cfg(all(feature = "server", unix))]
+mod demo;
+mod dump_options;
 mod dump_programs;
 mod groups;
 pub(crate) mod help;
 mod hyphens;
 pub(crate) mod ignored;
+mod manifest_dump;
 mod optional_kind;
+#[cfg(all(feature = "server", unix))]
+mod server;
 mod short_commands;
 mod spellings;
 mod suggestions;
+mod table_dump;
 mod verbs;
+mod wal_dump;
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -29,7 +45,6 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches as _, Parser, ValueEnum as _};
 use strum::VariantNames as _;
 
-use crate::cli::output::Color;
 use crate::cli::output::terminal::preferred_width;
 use crate::cli::{CliResult, CommandError, Decoder, Encoding};
 use crate::inspect::foreign::merge::MergeKind;
@@ -37,11 +52,25 @@ use crate::text::{parse_duration, parse_size};
 use crate::vfs::Vfs as _;
 use crate::vfs::os::OsVfs;
 use crate::{BASE_VERSION, FORMAT_VERSION, Keyspace};
-use dump_programs::DumpProgram;
 
+#[cfg(all(feature = "server", unix))]
+pub(crate) use address::{parse_address, split_address};
+pub(crate) use appearance::{Color, ViewArgs};
+pub(crate) use bulk::{Format, SheetArgs};
+#[cfg(all(feature = "server", unix))]
+pub(crate) use cluster::{ClusterArgs, ClusterVerb};
 pub(crate) use compression::CompressionArgs;
 pub(crate) use data::*;
+#[cfg(all(feature = "server", unix))]
+pub(crate) use demo::{DemoServerArgs, PlayArgs};
+pub(crate) use dump_options::{SelectArgs, StoreOption};
+pub(crate) use dump_programs::DumpProgram;
+pub(crate) use manifest_dump::{ManifestArgs, ManifestVerb};
+#[cfg(all(feature = "server", unix))]
+pub(crate) use server::{CertArgs, LogFormat, ServeArgs, ServeDurability, ServePage, UserArgs};
+pub(crate) use table_dump::{TableArgs, TableVerb};
 pub(crate) use verbs::*;
+pub(crate) use wal_dump::{LogWindow, OpKind, WalArgs, WalVerb};
 
 type ClapResult<A> = Result<A, clap::Error>;
 
@@ -339,10 +368,10 @@ mod tests {
     #[test]
     fn clap_definitions_are_valid() {
         definition::<Args>().debug_assert();
-        definition::<crate::cli::dump::WalArgs>().debug_assert();
-        definition::<crate::cli::dump::TableArgs>().debug_assert();
-        definition::<crate::cli::dump::ManifestArgs>().debug_assert();
-        definition::<crate::cli::crash::CrashArgs>().debug_assert();
+        definition::<WalArgs>().debug_assert();
+        definition::<TableArgs>().debug_assert();
+        definition::<ManifestArgs>().debug_assert();
+        definition::<crash::CrashArgs>().debug_assert();
     }
 
     /// Tries each global option before the subcommand, and before and after its arguments.

@@ -34,13 +34,13 @@ use std::collections::HashSet;
 use std::fmt;
 use std::io::{self, BufRead};
 
+use crate::cli::args::{Format, SheetArgs};
 use crate::cli::plural;
 use crate::text::excerpt;
 use crate::text::json::RawFields;
 
 pub(crate) use crate::operation::{Operation, Record, check_sizes, parse_operation};
 pub(crate) use lines::Lines;
-pub(crate) use sheet::SheetArgs;
 pub(crate) use writer::{DumpStyle, DumpWriter};
 
 use documents::Documents;
@@ -51,18 +51,6 @@ pub(crate) const DUMP_VERSION: u64 = 1;
 
 /// The input that `load` expects, for error messages.
 const DUMP: &str = "dump in NDJSON, TSV or CSV";
-
-/// A dump's format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
-    /// One JSON object per line
-    #[default]
-    Ndjson,
-    /// Key, tab and value on each line
-    Tsv,
-    /// Comma-separated values with a header line
-    Csv,
-}
 
 /// The count and checksum of a sequence of records.
 #[derive(Clone, Debug, Default)]

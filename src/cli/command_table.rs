@@ -2,9 +2,9 @@
 
 use strum::VariantArray as _;
 
-use crate::cli::args::Verb;
 #[cfg(all(feature = "server", unix))]
-use crate::cli::commands::cluster::ClusterVerb;
+use crate::cli::args::ClusterVerb;
+use crate::cli::args::Verb;
 
 /// A command, or a mode of a command that differs in its properties. The help lists the commands of
 /// each group in this order.

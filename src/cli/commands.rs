@@ -6,11 +6,11 @@ mod backup;
 #[cfg(not(target_family = "wasm"))]
 mod bench;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod cert;
+mod cert;
 mod changes;
 mod check;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod cluster;
+mod cluster;
 mod delete;
 mod diff;
 mod du;
@@ -23,7 +23,7 @@ mod load;
 #[cfg(not(target_family = "wasm"))]
 mod meta;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod play;
+mod play;
 #[cfg(not(target_family = "wasm"))]
 mod prompt;
 mod repair;
@@ -34,13 +34,13 @@ pub(crate) mod serve;
 #[cfg(not(target_family = "wasm"))]
 mod tour;
 #[cfg(all(feature = "server", unix))]
-pub(crate) mod user;
+mod user;
 
 use crate::cli::args::Verb;
 use crate::cli::args::ignored::{self, IgnoredOption};
 use crate::cli::command_table::{Command, GlobalOption, Route, Row};
 use crate::cli::store::kind::StoreKind;
-use crate::cli::{Args, CliResult, CommandError, Output, store};
+use crate::cli::{Args, CliResult, CommandError, Output, dump, store};
 
 /// Runs one command.
 pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
@@ -65,7 +65,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> CliResult {
         store::release()?;
     }
     if let Some(program) = &args.dump_program {
-        return program.run(out);
+        return dump::run(program, out);
     }
     let kind = StoreKind::of(args, &row)?;
     out.source.engine = kind.engine();

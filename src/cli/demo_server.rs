@@ -18,7 +18,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::commands::serve::{address_in_use_error, parse_address};
+use crate::cli::args::DemoServerArgs;
+use crate::cli::commands::serve::address_in_use_error;
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, fields, waiting};
 use crate::server::check_origin;
 use crate::text::json;
@@ -36,18 +37,6 @@ const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long to wait after accepting a connection failed, for example for lack of file descriptors.
 const RETRY: Duration = Duration::from_millis(200);
-
-/// The options for the web UI.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct DemoServerArgs {
-    /// Serve the web UI at this address [default: 127.0.0.1:7390, or a free port if that port is in
-    /// use]
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
-    pub http: Option<SocketAddr>,
-    /// Print the address of the web UI without opening a browser
-    #[arg(long)]
-    pub no_browser: bool,
-}
 
 /// Binds the listener, calls `begin` to start serving, and waits for a signal. The value that
 /// `begin` returns is dropped only after the signal.

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::cli::args::{DumpProgram, ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
     ByteString, CliResult, CommandError, KeyFields, Output, Status, fields, finding, path_advice,
     plural, run_program, waiting,
@@ -32,10 +33,6 @@ use crate::inspect::{Finding, InternalKey, utc};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, File, Vfs, open_if_exists};
 use crate::{Attributes, Error, Keyspace, Level, Result, ValueKind};
-
-pub(crate) use manifest::ManifestArgs;
-pub(crate) use table::TableArgs;
-pub(crate) use wal::WalArgs;
 
 /// Runs `beach-walDump` with these arguments, the program's name first.
 pub fn wal(words: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -50,6 +47,15 @@ pub fn table(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// Runs `beach-manifest` with these arguments, the program's name first.
 pub fn manifest(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     run_program::<ManifestArgs>(words, |args| &args.common, manifest::run)
+}
+
+/// Runs the dump program that `beach wal`, `beach sst` or `beach manifest` names.
+pub(crate) fn run(program: &DumpProgram, out: &mut Output) -> CliResult {
+    match program {
+        DumpProgram::Wal(args) => wal::dump(args, out),
+        DumpProgram::Table(args) => table::dump(args, out),
+        DumpProgram::Manifest(args) => manifest::run(args, out),
+    }
 }
 
 /// A file to dump, and the store's metadata about it.
@@ -357,13 +363,4 @@ fn attributes_text(attributes: Attributes) -> String {
     let Attributes { expires_ms, tag } = attributes;
     let expires = expires_ms.map_or(String::new(), |at| format!(" until {}", utc(at)));
     if tag == 0 { expires } else { format!("{expires} tag {tag}") }
-}
-
-/// Parses an offset in decimal, or in hexadecimal with the prefix `0x`.
-fn parse_offset(text: &str) -> Result<u64, &'static str> {
-    let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
-        Some(digits) => u64::from_str_radix(digits, 16).ok(),
-        None => text.parse().ok(),
-    };
-    number.ok_or("not an offset: give it in decimal, or in hexadecimal with 0x")
 }

@@ -25,6 +25,7 @@ use std::time::Duration;
 use anstream::ColorChoice;
 use serde::Serialize;
 
+use crate::cli::args::Color;
 use crate::cli::{CliResult, CommandError, Common, Status, fields, waiting};
 use crate::runtime::streams::{self, is_deserted};
 use crate::text::encode::printable;
@@ -43,18 +44,6 @@ pub(crate) const YELLOW: &str = "33";
 pub(crate) const BLUE: &str = "34";
 pub(crate) const MAGENTA: &str = "35";
 pub(crate) const CYAN: &str = "36";
-
-/// When to use colors.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Color {
-    /// Use colors on a terminal that supports them, unless `NO_COLOR` is set or `CLICOLOR=0`.
-    #[default]
-    Auto,
-    /// Always use colors, even when writing to a pipe.
-    Always,
-    /// Never use colors.
-    Never,
-}
 
 impl Color {
     /// Applies this setting to everything that the process prints, including help and usage errors.

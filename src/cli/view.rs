@@ -14,6 +14,8 @@ use std::path::Path;
 
 use textwrap::core::display_width;
 
+use crate::cli::args::ViewArgs;
+use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::output::{BOLD, PLAIN};
 use crate::cli::{CliResult, Output, waiting};
 use crate::inspect::{live_files, utc};
@@ -33,20 +35,6 @@ pub(crate) const INTERNAL: &str = "internal";
 
 /// The name of the default keyspace.
 pub(crate) const DEFAULT_KEYSPACE: &str = "default";
-
-/// The browser build has no terminal, and leaves out the terminal views to keep its download small.
-pub(crate) const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
-
-/// The options that choose between the terminal view and the physical view.
-#[derive(Clone, Copy, Debug, Default, clap::Args)]
-pub(crate) struct ViewArgs {
-    /// Print the terminal view, with headings, even into a pipe such as `less`
-    #[arg(long, conflicts_with = "physical", hide = !HAS_TERMINAL_VIEW)]
-    pub pretty: bool,
-    /// Print the physical view, with every record and offset, even on a terminal
-    #[arg(long)]
-    pub physical: bool,
-}
 
 impl ViewArgs {
     /// Whether to print the terminal view. JSON output has no views.

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cli::bulk::{Format, SheetArgs};
+use super::bulk::{Format, SheetArgs};
 use crate::text::parse_duration;
 
 /// `put`.

@@ -2,10 +2,9 @@
 
 use std::ffi::OsString;
 
-use super::{Args, ClapResult, Common, Parsed, Verb, ignored, parse};
-use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
-use crate::cli::output::Color;
-use crate::cli::{CliResult, Output};
+use super::{
+    Args, ClapResult, Color, Common, ManifestArgs, Parsed, TableArgs, Verb, WalArgs, ignored, parse,
+};
 
 /// The part of the command line that `beach` passes on to a dump program.
 #[derive(Clone, Debug, clap::Args)]
@@ -24,14 +23,6 @@ pub(crate) enum DumpProgram {
 }
 
 impl DumpProgram {
-    pub(crate) fn run(&self, out: &mut Output) -> CliResult {
-        match self {
-            DumpProgram::Wal(args) => args.run(out),
-            DumpProgram::Table(args) => args.run(out),
-            DumpProgram::Manifest(args) => args.run(out),
-        }
-    }
-
     /// Parses the words after `beach NAME`. Returns `None` if NAME is not a dump program.
     fn parse(name: &str, words: &[OsString]) -> ClapResult<Option<Parsed<DumpProgram>>> {
         let words = [&[OsString::from(format!("beach {name}"))][..], words].concat();

@@ -206,24 +206,24 @@ pub(crate) enum Verb {
     #[cfg(not(target_family = "wasm"))]
     #[cfg_attr(
         all(feature = "server", unix),
-        command(mut_arg("server", |it| it.value_parser(crate::cli::commands::serve::parse_address)))
+        command(mut_arg("server", |it| it.value_parser(super::parse_address)))
     )]
     Bench(Box<BenchArgs>),
     /// Serve the store to Redis clients until interrupted
     #[cfg(all(feature = "server", unix))]
-    Serve(Box<crate::cli::commands::serve::ServeArgs>),
+    Serve(Box<super::ServeArgs>),
     /// Show and change the members of a cluster of servers
     #[cfg(all(feature = "server", unix))]
-    Cluster(crate::cli::commands::cluster::ClusterArgs),
+    Cluster(super::ClusterArgs),
     /// Open a practice store in the browser
     #[cfg(all(feature = "server", unix))]
-    Play(crate::cli::commands::play::PlayArgs),
+    Play(super::PlayArgs),
     /// Manage a server's users and their permissions
     #[cfg(all(feature = "server", unix))]
-    User(crate::cli::commands::user::UserArgs),
+    User(super::UserArgs),
     /// Create a self-signed certificate for trying out TLS
     #[cfg(all(feature = "server", unix))]
-    Cert(crate::cli::commands::cert::CertArgs),
+    Cert(super::CertArgs),
     /// Build a store from real data, break it, and explain what happens
     #[cfg_attr(target_family = "wasm", command(skip))]
     Tour {
@@ -282,7 +282,7 @@ pub(crate) struct FindArgs {
     #[arg(long)]
     pub records: bool,
     #[command(flatten)]
-    pub view: crate::cli::view::ViewArgs,
+    pub view: super::ViewArgs,
 }
 
 /// `rewind`.
@@ -456,5 +456,5 @@ pub(crate) struct RepairArgs {
     #[arg(long)]
     pub leave_out_older: bool,
     #[command(flatten)]
-    pub view: crate::cli::view::ViewArgs,
+    pub view: super::ViewArgs,
 }

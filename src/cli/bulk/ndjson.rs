@@ -5,8 +5,9 @@ use std::io::{self, Write};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{DUMP_VERSION, DumpItem, Record, SheetArgs, Total, list_first_names};
+use super::{DUMP_VERSION, DumpItem, Record, Total, list_first_names};
 use crate::Attributes;
+use crate::cli::args::SheetArgs;
 use crate::operation::{record, whole_number};
 use crate::text::excerpt;
 use crate::text::json::{self, ByteString, RawFields, fields};

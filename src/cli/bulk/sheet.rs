@@ -4,12 +4,10 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-use clap::builder::BoolishValueParser;
-
 use super::rows::{self, Cells, Quotes, Row};
-use super::{Format, InputError, Lines, Record, list_first_names};
+use super::{InputError, Lines, Record, list_first_names};
 use crate::VALUE_SIZE_MAX;
-use crate::text::charset::Charset;
+use crate::cli::args::{Format, SheetArgs};
 use crate::text::encode::{Encoding, excerpt};
 
 /// The separators to try if none is given. A separator is chosen if splitting the header at it
@@ -26,64 +24,6 @@ const HEADER_SIZE_MAX: usize = 64 << 20;
 pub(super) const NOT_UTF8: &str = "the text is not UTF-8; if the file was saved on Windows, add --charset windows-1252 or the code page of its region";
 
 const BARE_RETURN: &str = "the header contains a carriage return; if carriage returns end the lines, pipe the file through tr '\\r' '\\n'";
-
-/// The options for reading another program's CSV, TSV or JSON file.
-#[derive(Clone, Debug, Default, clap::Args)]
-#[command(next_help_heading = "CSV, TSV and JSON from other programs")]
-pub(crate) struct SheetArgs {
-    /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
-    ///
-    /// The rest of the row is stored as the value, in the form of a JSON object. A later row
-    /// replaces an earlier row with the same key. `scan` escapes the backslashes in these values;
-    /// to get JSON that programs can parse, use `scan --decode json`.
-    #[arg(long, value_name = "COLUMN")]
-    pub key: Option<String>,
-    /// Take the values from this column only
-    #[arg(long, value_name = "COLUMN", requires = "key")]
-    pub value: Option<String>,
-    /// The cell separator: `tab` or a character [default: a comma, semicolon, pipe or tab, detected
-    /// from the header]
-    #[arg(long, value_name = "CHARACTER", requires = "key", value_parser = parse_separator)]
-    pub separator: Option<u8>,
-    /// Skip this many lines before the header line
-    #[arg(
-        long,
-        value_name = "LINES",
-        requires = "key",
-        default_value = "0",
-        hide_default_value = true
-    )]
-    pub skip: u64,
-    /// Treat quotes as ordinary characters
-    #[arg(long, requires = "key")]
-    pub no_quotes: bool,
-    /// Decode \n, \t and \\ in cells, and do not expect quotes around cells, as in the output of
-    /// `jq @tsv` and `mysql --batch`
-    ///
-    /// Without --key, escapes are decoded by default, because `beach scan` writes them. Use
-    /// `--escapes=no` to turn this off.
-    #[arg(
-        long,
-        value_name = "yes|no",
-        num_args = 0..=1,
-        require_equals = true,
-        default_missing_value = "yes",
-        value_parser = BoolishValueParser::new()
-    )]
-    pub escapes: Option<bool>,
-    /// The input's character set, like windows-1252 [default: detected from the byte order mark,
-    /// otherwise UTF-8]
-    #[arg(long, value_name = "NAME", value_parser = Charset::named)]
-    pub charset: Option<Charset>,
-}
-
-fn parse_separator(text: &str) -> Result<u8, String> {
-    match text.as_bytes() {
-        b"tab" | b"\\t" => Ok(b'\t'),
-        [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(*byte),
-        _ => Err("expected `tab` or a single character".to_owned()),
-    }
-}
 
 /// Reads another program's CSV or TSV file row by row.
 pub(super) struct Sheet {

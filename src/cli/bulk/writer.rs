@@ -2,7 +2,8 @@
 
 use std::io::{self, Write};
 
-use super::{DUMP_VERSION, Format, Record, RecordSum, Total, csv, ndjson, tsv};
+use super::{DUMP_VERSION, Record, RecordSum, Total, csv, ndjson, tsv};
+use crate::cli::args::Format;
 use crate::cli::fields;
 
 /// Adapts a dump to a spreadsheet or a terminal. Every style loads to the same records.

@@ -5,19 +5,9 @@ use std::path::PathBuf;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::user::write_secret;
+use crate::cli::args::CertArgs;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, fields};
 use crate::shell_command::ShellCommand;
-
-/// `cert`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct CertArgs {
-    /// Write the certificate to PATH.pem and its private key to PATH.key
-    #[arg(default_value = "beach")]
-    pub path: PathBuf,
-    /// Host name or IP address that clients connect to; may be repeated
-    #[arg(long = "name", value_name = "NAME", default_values = ["localhost", "127.0.0.1", "::1"])]
-    pub names: Vec<String>,
-}
 
 /// Creates a private key and a self-signed certificate. Clients must be configured to trust the
 /// certificate.

@@ -6,8 +6,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use super::serve::parse_address;
-use crate::cli::demo_server::DemoServerArgs;
+use crate::cli::args::{ClusterArgs, ClusterVerb, parse_address, split_address};
 use crate::cli::store;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, TextTable, fields, plural, size};
 use crate::cluster::{DetailedStatus, leave};
@@ -15,53 +14,6 @@ use crate::server::cluster_client::{parse_status, status_from_leader};
 use crate::server::{RespClient, RespValue};
 use crate::shell_command::ShellCommand;
 use crate::{Clock, Options};
-
-/// `cluster`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ClusterArgs {
-    #[command(subcommand)]
-    pub verb: ClusterVerb,
-}
-
-/// The subcommands of `cluster`. `--db` names the store of any running server in the cluster.
-#[derive(Clone, Debug, clap::Subcommand)]
-pub(crate) enum ClusterVerb {
-    /// Run three servers with a web UI where you can kill, pause and disconnect them
-    Demo(DemoServerArgs),
-    /// Show the members, the leader and each member's health; exit with 1 if there is no leader
-    Status {
-        /// Ask the leader, and exit with 1 unless every member is reachable and has caught up; use
-        /// this between the steps of a rolling restart
-        #[arg(long)]
-        caught_up: bool,
-    },
-    /// Print the command that starts a new server and joins it to the cluster
-    Add,
-    /// Make a server a voter now, without waiting for it to catch up and be promoted automatically
-    Promote {
-        /// The server's number
-        node: u64,
-    },
-    /// Remove a server from the cluster permanently; its number is never reused
-    ///
-    /// Use this also for a server that has lost its disk or whose files are corrupt. Then replace
-    /// it with a new server that has a new store: see `beach cluster add --help`.
-    Remove {
-        /// The server's number
-        node: u64,
-    },
-    /// Make another server the leader
-    Transfer {
-        /// The server's number
-        node: u64,
-    },
-    /// Detach a stopped server's store from its cluster, keeping all its data
-    ///
-    /// Use this when a majority of the servers is permanently lost. Data that was stored only on
-    /// those servers cannot be recovered. Afterwards, start a new cluster from this store with
-    /// --node and --bootstrap, and let the other servers join it with new stores.
-    Recover,
-}
 
 /// Runs a cluster command.
 pub(super) fn cluster(args: &Args, options: &ClusterArgs, out: &mut Output) -> CliResult {
@@ -114,7 +66,8 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
         // The members' ports often count up with their numbers. Continue that series, because a
         // member that is down has a port that only seems free.
         let distance = u16::try_from(node - status.node).unwrap_or(1);
-        let peer_ports = status.members.iter().filter_map(|it| port_of(&it.address));
+        let peers = status.members.iter().filter_map(|it| split_address(&it.address));
+        let peer_ports = peers.map(|(_, port)| port);
         let peer_port = next_free_port(peer_ports.max().unwrap_or(0).saturating_add(1), 0);
         let port = next_free_port(listen.port().saturating_add(distance), peer_port);
         let host = join.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host);
@@ -123,7 +76,8 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
         let is_specific = !listen.ip().is_loopback() && !listen.ip().is_unspecified();
         let listen =
             if is_specific { format!("HOST:{}", listen.port()) } else { listen.to_string() };
-        [listen, format!("HOST:{}", port_of(join).unwrap_or(7381))]
+        let peer_port = split_address(join).map_or(7381, |(_, port)| port);
+        [listen, format!("HOST:{peer_port}")]
     };
     let dir = args.store.dir()?.with_file_name(format!("n{node}"));
     let mut command = ShellCommand::beach(&dir)
@@ -140,10 +94,6 @@ fn add(args: &Args, out: &mut Output) -> CliResult {
         out.hint("run this command on the new server's machine, with its name or address for HOST, and with a certificate that is valid for it");
     }
     out.end(Status::Done, fields!(node, join, command))
-}
-
-fn port_of(address: &str) -> Option<u16> {
-    address.rsplit_once(':')?.1.parse().ok()
 }
 
 /// Returns the first port from `first` on that is free on this machine, other than `taken`.

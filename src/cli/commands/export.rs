@@ -4,9 +4,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use crate::Keyspace;
-use crate::cli::args::DumpArgs;
+use crate::cli::args::{DumpArgs, Format};
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
-use crate::cli::bulk::{DumpStyle, DumpWriter, Format, Record};
+use crate::cli::bulk::{DumpStyle, DumpWriter, Record};
 use crate::cli::range;
 use crate::cli::store::kind::StoreKind;
 use crate::cli::store::pairs::PairSource;

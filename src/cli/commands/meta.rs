@@ -5,9 +5,9 @@ use std::path::Path;
 use clap::Command;
 use clap_complete::Shell;
 
+use crate::cli::args::crash::CrashArgs;
 use crate::cli::args::help::for_manual;
-use crate::cli::crash::CrashArgs;
-use crate::cli::dump::{ManifestArgs, TableArgs, WalArgs};
+use crate::cli::args::{ManifestArgs, TableArgs, WalArgs};
 use crate::cli::{
     Args, ByteString, CliResult, CommandError, Output, Status, args::definition, fields, plural,
 };

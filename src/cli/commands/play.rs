@@ -4,25 +4,14 @@
 mod proxy;
 mod store;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::cli::args::PlayArgs;
 use crate::cli::demo_server;
-use crate::cli::demo_server::DemoServerArgs;
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, Output};
 use crate::web_ui::page::PageMode;
 use proxy::Practice;
-
-/// `play`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct PlayArgs {
-    #[command(flatten)]
-    pub stage: DemoServerArgs,
-    /// Run as the child process that serves the store in this directory
-    #[arg(long, hide = true, value_name = "DIR")]
-    pub store: Option<PathBuf>,
-}
 
 /// Serves the web UI for a practice store until a signal arrives.
 pub(super) fn play(options: &PlayArgs, out: &mut Output) -> CliResult {

@@ -3,17 +3,15 @@
 mod log;
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::path::Path;
+use std::sync::Arc;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::cli::args::CompressionArgs;
-use crate::cli::args::config;
+use crate::cli::args::{LogFormat, ServeArgs, ServeDurability, ServePage, config};
 use crate::cli::exit::is_vacant;
 use crate::cli::store;
 use crate::cli::{
@@ -22,108 +20,12 @@ use crate::cli::{
 use crate::cluster::{self, NodeOptions, NodeStart, PeerTls};
 use crate::server::{Server, ServerControl, ServerOptions, ServiceManager, TlsFiles};
 use crate::shell_command::ShellCommand;
-use crate::text::{parse_duration, parse_size};
 use crate::vfs::os::OsVfs;
 use crate::vfs::{Access, Vfs};
 use crate::{Clock, Error, Listener, Options, Recovery};
-use log::LogFormat;
 
 /// The maximum memtable size, in bytes. Larger memtables would make recovery after a crash slow.
 const MEMTABLE_SIZE_MAX: u64 = 64 << 20;
-
-/// The default of `--memory`.
-static DEFAULT_MEMORY: LazyLock<String> =
-    LazyLock::new(|| format!("{}M", Options::default_memory_size() >> 20));
-
-/// `serve`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ServeArgs {
-    /// Read options from a file with lines like `listen 0.0.0.0:7379`; the command line and the
-    /// environment take precedence
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-    /// Check the options, the files that they name and the store, then print the effective
-    /// configuration, and exit
-    #[arg(long)]
-    pub check_config: bool,
-    /// Listen for Redis clients on this address, or on this port of 127.0.0.1; port 0 picks a free
-    /// port
-    #[arg(visible_alias = "port")]
-    #[arg(long, env = "BEACH_LISTEN", value_name = "ADDRESS", default_value = "127.0.0.1:7379", value_parser = parse_address)]
-    pub listen: SocketAddr,
-    /// When to acknowledge a write, which determines what a crash can lose
-    #[arg(long, env = "BEACH_DURABILITY", value_name = "WHEN", default_value = "sync")]
-    pub durability: ServeDurability,
-    /// The directory where the BACKUP command writes backups; if this option is not set, only the
-    /// store's owner can make a backup
-    #[arg(long, env = "BEACH_BACKUP_DIR", value_name = "DIR", value_parser = parse_dir)]
-    pub backup_dir: Option<String>,
-    /// Total memory for memtables, Bloom filters, indexes and block cache, in bytes or with a unit
-    /// like 512M; the default is at most a quarter of a container's memory limit
-    #[arg(long, env = "BEACH_MEMORY", value_name = "SIZE", default_value = DEFAULT_MEMORY.as_str(), value_parser = parse_size)]
-    pub memory: u64,
-    #[command(flatten)]
-    pub compression: CompressionArgs,
-    /// Serve HTTP too [default address: 127.0.0.1:7380]
-    #[arg(long, env = "BEACH_HTTP", value_name = "ADDRESS", num_args = 0..=1, default_missing_value = "127.0.0.1:7380", value_parser = parse_address)]
-    pub http: Option<SocketAddr>,
-    /// Whether the web UI can only read the store, or also write to it
-    #[arg(long, env = "BEACH_PAGE", value_name = "WHAT", default_value = "watch")]
-    pub page: ServePage,
-    /// Accept only TLS connections, with this certificate (PEM); `beach cert` creates one for testing
-    #[arg(long, env = "BEACH_TLS_CERT", value_name = "FILE", requires = "tls_key")]
-    pub tls_cert: Option<PathBuf>,
-    /// The certificate's private key (PEM)
-    #[arg(long, env = "BEACH_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
-    pub tls_key: Option<PathBuf>,
-    /// Require clients to give the password in the first line of this file
-    #[arg(long, env = "BEACH_PASSWORD_FILE", value_name = "FILE")]
-    pub password_file: Option<PathBuf>,
-    /// Require clients to log in as a user from this file; create the file with `beach user`
-    #[arg(long, env = "BEACH_USERS", value_name = "FILE")]
-    pub users: Option<PathBuf>,
-    /// Run as a cluster member, and listen for the other servers on this address
-    #[arg(long, env = "BEACH_PEER_LISTEN", value_name = "ADDRESS", value_parser = parse_address_and_host)]
-    pub peer_listen: Option<(SocketAddr, Option<String>)>,
-    /// The address at which the other servers reach this one, if it differs from --peer-listen, as
-    /// in a container with mapped ports
-    #[arg(long, env = "BEACH_PEER_ADVERTISE", value_name = "ADDRESS", requires = "peer_listen")]
-    #[arg(value_parser = parse_advertised)]
-    pub peer_advertise: Option<String>,
-    /// This server's number, which must never have been used in the cluster; only needed on the
-    /// first start
-    #[arg(long, env = "BEACH_NODE", value_name = "N", requires = "peer_listen", value_parser = clap::value_parser!(u64).range(1..))]
-    pub node: Option<u64>,
-    /// Start a new cluster from this store; only needed on the first start
-    #[arg(long, requires = "peer_listen", conflicts_with = "join")]
-    pub bootstrap: bool,
-    /// Join a cluster through the server with this --peer-listen address; only needed on the first
-    /// start
-    #[arg(long, env = "BEACH_JOIN", value_name = "ADDRESS", requires = "peer_listen")]
-    #[arg(value_parser = |text: &str| Ok::<_, String>(with_host(text)))]
-    pub join: Option<String>,
-    /// Trust peers whose certificate is in FILE or is signed by one in FILE; required if the
-    /// cluster spans machines or clients need a password
-    #[arg(
-        long,
-        env = "BEACH_PEER_CA",
-        value_name = "FILE",
-        requires = "peer_listen",
-        requires = "tls_cert"
-    )]
-    pub peer_ca: Option<PathBuf>,
-    /// The cluster's election timeout, from 100ms to 60s; raise it on all servers if the network is
-    /// slow [default: 500ms]
-    #[arg(long, env = "BEACH_ELECTION_TIMEOUT", value_name = "TIME", requires = "peer_listen")]
-    #[arg(value_parser = |text: &str| parse_duration(text).and_then(cluster::check_election_timeout))]
-    pub election_timeout: Option<Duration>,
-    /// Write the server log to standard error, one line for each event
-    #[arg(long, env = "BEACH_LOG", value_name = "FORMAT")]
-    pub log: Option<LogFormat>,
-    /// Exit when standard input is closed, so that the server stops with its parent process
-    #[arg(long, hide = true)]
-    pub attended: bool,
-}
 
 impl ServeArgs {
     /// Whether clients on other machines can connect.
@@ -171,68 +73,6 @@ fn is_world_readable(dir: &Path) -> bool {
     dir.canonicalize().is_ok_and(|dir| {
         allows(&dir.join("CURRENT"), 0o004) && dir.ancestors().all(|it| allows(it, 0o001))
     })
-}
-
-/// Completes a bare port with the loopback address, and returns any other text unchanged.
-fn with_host(text: &str) -> String {
-    text.parse::<u16>().map_or_else(|_| text.to_owned(), |port| format!("127.0.0.1:{port}"))
-}
-
-/// Parses a host name or IP address with a port, or a bare port.
-pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
-    let text = with_host(text);
-    let found = text.to_socket_addrs().ok().and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
-    found.ok_or_else(|| "expected an address and a port, like 127.0.0.1:7379, or a port".to_owned())
-}
-
-/// Like [`parse_address`], but also returns the host name, unless the host is an IP address.
-fn parse_address_and_host(text: &str) -> Result<(SocketAddr, Option<String>), String> {
-    let text = with_host(text);
-    let text = text.as_str();
-    let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
-    let is_name = host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
-    Ok((parse_address(text)?, is_name.then(|| host.to_owned())))
-}
-
-/// Parses an address without resolving it, because its name may be known only to the other servers.
-fn parse_advertised(text: &str) -> Result<String, String> {
-    let address = with_host(text);
-    let is_reachable = |(host, port): (&str, &str)| {
-        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        !host.is_empty()
-            && !ip.is_ok_and(|ip| ip.is_unspecified())
-            && port.parse::<u16>().is_ok_and(|port| port > 0)
-    };
-    match address.rsplit_once(':').is_some_and(is_reachable) {
-        true => Ok(address),
-        false => Err("expected a host and a port that others can reach, like db1:7381".to_owned()),
-    }
-}
-
-/// Makes a directory's path absolute, because clients see this path.
-fn parse_dir(text: &str) -> Result<String, String> {
-    let path = std::path::absolute(text).map_err(|error| error.to_string())?;
-    path.into_os_string().into_string().map_err(|_| "its absolute path is not UTF-8".to_owned())
-}
-
-/// The values of `--durability`.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub(crate) enum ServeDurability {
-    /// After fsync; no acknowledged write is lost
-    Sync,
-    /// Immediately; a machine crash can lose about the last second of writes
-    Second,
-    /// Immediately; a machine crash can lose the last 30 seconds of writes or more
-    None,
-}
-
-/// The values of `--page`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum ServePage {
-    /// Watch the store, and get keys
-    Watch,
-    /// Also put and delete keys, if the user has permission
-    Write,
 }
 
 /// Serves until a signal arrives, then finishes the accepted requests.

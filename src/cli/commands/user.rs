@@ -3,8 +3,9 @@
 
 use std::fs::File;
 use std::io::{Cursor, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use crate::cli::args::UserArgs;
 use crate::cli::atomic_file::{AtomicFile, NewPermissions};
 use crate::cli::input;
 use crate::cli::{Args, CliResult, CommandError, Output, Status, fields};
@@ -12,27 +13,6 @@ use crate::runtime::Runtime;
 use crate::runtime::threads::ThreadRuntime;
 use crate::server::{Role, User};
 use crate::text::charset;
-
-/// `user`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct UserArgs {
-    /// The users file; it is created if it does not exist
-    pub file: PathBuf,
-    /// The user's name; an existing user gets a new password
-    pub name: String,
-    /// The user's role [default: unchanged, or write for a new user]
-    #[arg(long, value_name = "ROLE")]
-    pub role: Option<Role>,
-    /// Allow only keys with this prefix; may be repeated, and '' allows all keys [default: unchanged, or all keys]
-    #[arg(long = "prefix", value_name = "PREFIX")]
-    pub prefixes: Vec<std::ffi::OsString>,
-    /// Read the password from the first line of this file; `-` is standard input [default: generate and print one]
-    #[arg(long, value_name = "FILE", conflicts_with = "remove")]
-    pub password_file: Option<PathBuf>,
-    /// Remove the user from the file
-    #[arg(long)]
-    pub remove: bool,
-}
 
 /// Adds a user to the file, replacing one with the same name, or removes it.
 pub(super) fn user(args: &Args, options: &UserArgs, out: &mut Output) -> CliResult {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::cli::args::crash::ArtifactArgs;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, TextTable, fields, plural};
 use crate::lab::model::oracle::Violation;
 use crate::lab::sim::artifact::Artifact;
@@ -20,13 +21,6 @@ const PREFIX: &str = "beach-crash-";
 
 /// The file name of the artifact that `run` and `bank` write into the test directory.
 const KILL_ARTIFACT: &str = "artifact.json";
-
-/// `replay` and `minimize`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ArtifactArgs {
-    /// The artifact file written by a failed test campaign
-    pub artifact: PathBuf,
-}
 
 /// Writes an artifact to a new file in a directory, and returns its path.
 pub(super) fn write(dir: &Path, artifact: &Artifact) -> CliResult<PathBuf> {

@@ -1,7 +1,6 @@
-//! Code shared by the campaigns: arguments, running tasks on all processors, and the final report.
+//! Code shared by the campaigns: running tasks on all processors, and the final report.
 
 use std::ops::AddAssign;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::artifacts;
-use super::run::Profile;
+use crate::cli::args::crash::{CampaignArgs, ExtentArgs};
 use crate::cli::{CliResult, CommandError, Output, Status, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::model::oracle::catch_panic;
@@ -25,33 +24,6 @@ const COVERAGE_CYCLES_MIN: u64 = 100;
 
 /// How often the monitoring thread checks the time and the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The options that set the size of a test campaign on the simulated disk.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ExtentArgs {
-    /// The size of the test campaign
-    #[arg(long, default_value = "ci")]
-    pub profile: Profile,
-    /// Number of random histories (sequences of operations) to run [default: set by --profile]
-    #[arg(long, value_name = "N")]
-    pub cycles: Option<u64>,
-    /// The seed of the first history; it increases by 1 for each further history
-    #[arg(long, value_name = "N", default_value = "1")]
-    pub seed: u64,
-    /// Stop starting new histories after SECS seconds
-    #[arg(long, value_name = "SECS")]
-    pub duration: Option<u64>,
-}
-
-/// The options of the campaigns that run histories (sequences of operations).
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct CampaignArgs {
-    #[command(flatten)]
-    pub extent: ExtentArgs,
-    /// The directory in which to save the artifact file of a failure
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    pub artifacts: PathBuf,
-}
 
 impl ExtentArgs {
     /// Returns the number of histories to run: `--cycles` if given, otherwise the profile's

@@ -1,67 +1,21 @@
-//! The arguments and the report of `beach-crash cluster`, whose test is in `lab::cluster`.
+//! The command `beach-crash cluster`, whose test is in `lab::cluster`.
 #![allow(
     clippy::disallowed_methods,
     reason = "reads the clients' history, which is not part of a store"
 )]
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use indicatif::HumanCount;
 
 use super::{INTERRUPT, campaign};
+use crate::cli::args::crash::{ClusterKillArgs, MemberArgs};
 use crate::cli::commands::serve::{spawn_signal_handler, stop_on_stdin_eof};
 use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, Status, counted, fields};
 use crate::cluster::{NodeOptions, NodeStart};
 use crate::lab::cluster::servers::TestMember;
 use crate::lab::cluster::{self, ClusterReport, ClusterTest, InjectedFaults};
 use crate::lab::model::linearizability::{ClientAction, is_linearizable};
-
-/// The arguments of `beach-crash cluster`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ClusterKillArgs {
-    /// The directory for the stores; it must be absent or empty
-    #[arg(long, required_unless_present = "history")]
-    pub dir: Option<PathBuf>,
-    /// How long to run, in seconds
-    #[arg(long, value_name = "SECS", default_value = "60")]
-    pub duration: u64,
-    /// How many servers to run, 1 to 7
-    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u64).range(1..=7))]
-    pub servers: u64,
-    /// Also inject one-way and two-way network partitions between servers; requires root and `ip`
-    #[arg(long)]
-    pub networks: bool,
-    /// The seed that determines which faults are injected, and when [default: random]
-    #[arg(long, value_name = "N")]
-    pub seed: Option<u64>,
-    /// Recheck the client history recorded by a failed run, without starting any servers
-    #[arg(long, value_name = "FILE", conflicts_with = "dir")]
-    pub history: Option<PathBuf>,
-}
-
-/// The arguments of one server in the cluster test.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct MemberArgs {
-    /// The directory of the server's store
-    #[arg(long)]
-    pub dir: PathBuf,
-    /// The server's node number
-    #[arg(long)]
-    pub node: u64,
-    /// The address to listen on for clients
-    #[arg(long)]
-    pub listen: SocketAddr,
-    /// The address to listen on for the other servers
-    #[arg(long)]
-    pub peer_listen: SocketAddr,
-    /// Join the cluster through the member at this address
-    #[arg(long)]
-    pub join: Option<String>,
-    /// Start a new cluster, with this server as its first member
-    #[arg(long)]
-    pub bootstrap: bool,
-}
 
 /// Runs clients while injecting faults into the servers.
 pub(super) fn run(args: &ClusterKillArgs, out: &mut Output) -> CliResult {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use indicatif::HumanCount;
 
-use super::campaign::{self, CampaignArgs, ExtentArgs, TaskResults};
+use super::campaign::{self, TaskResults};
+use crate::cli::args::crash::{CampaignArgs, ExtentArgs};
 use crate::cli::{CliResult, Output, TextTable, counted, fields};
 use crate::lab::kill::concurrent_faults::{self, CrowdCounts};
 use crate::lab::model::history::TestCase;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::campaign;
-use super::run::Profile;
+use crate::cli::args::crash::{MutantsArgs, Profile};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     CliResult, CommandError, Output, ShutdownGuard, Status, TextTable, fields, plural, waiting,
@@ -53,27 +53,6 @@ pub(crate) fn mutant(name: &str) -> bool {
 
 /// How often to check whether a campaign has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The arguments of `beach-crash mutants`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct MutantsArgs {
-    /// Which mutants (deliberate bugs) to run: ci for the few that are detected quickly, full for
-    /// all
-    #[arg(long, default_value = "full")]
-    pub profile: Profile,
-    /// Run only these mutants
-    #[arg(long, value_name = "NAME", num_args = 1..)]
-    pub only: Vec<String>,
-    /// Run every short campaign for each mutant, instead of stopping at the first that detects it
-    #[arg(long)]
-    pub all: bool,
-    /// Print the results as a Markdown table
-    #[arg(long, conflicts_with = "json")]
-    pub markdown: bool,
-    /// List the mutants without running them
-    #[arg(long)]
-    pub list: bool,
-}
 
 /// The result for a mutant.
 struct MutantResult {

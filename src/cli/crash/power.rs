@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use indicatif::HumanCount;
 
-use super::campaign::{self, CampaignArgs};
+use super::campaign;
+use crate::cli::args::crash::CampaignArgs;
 use crate::cli::{CliResult, Output, TextTable, counted, fields, waiting};
 use crate::lab::model::history::TestCase;
 use crate::lab::sim::artifact::FaultScenario;

@@ -1,64 +1,19 @@
-//! The arguments of `beach-crash run -- PROGRAM`, whose test is in `lab::program::kill`.
+//! The command `beach-crash run -- PROGRAM`, whose test is in `lab::program::kill`.
 
 mod report;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::run::KillArgs;
-use super::user_commands::{ServerArgs, parse_dump};
+use super::user_commands::parse_dump;
 use super::{INTERRUPT, campaign};
-use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, parse_duration, waiting};
+use crate::cli::args::crash::{KillArgs, ProgramArgs};
+use crate::cli::{CliResult, CommandError, Output, ShutdownGuard, waiting};
 use crate::lab::program::contents::ContentSource;
-use crate::lab::program::kill::kill_point::KillPoint;
 use crate::lab::program::kill::{Criterion, KillOptions, KillTest};
 
 /// The default of `--wait`.
 const DEFAULT_WAIT: Duration = Duration::from_secs(30);
-
-/// The options of `run` for testing the user's own program.
-#[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Your own program")]
-pub(crate) struct ProgramArgs {
-    /// The store that the program writes to. The test only reads it, and passes its path to the
-    /// program in BEACH_DB [default: $BEACH_DB]
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "dump"], requires = "program")]
-    db: Option<PathBuf>,
-    /// To test another database: a shell command that prints all its keys and values in the format
-    /// of `beach load`
-    #[arg(long, value_name = "COMMAND", conflicts_with = "dir", requires = "program")]
-    dump: Option<String>,
-    /// To test any other program: a shell command that exits with 0 if the program's files are
-    /// acceptable. BEACH_PRINTED names a file with the lines that the program has printed in all
-    /// cycles so far
-    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["dir", "db", "dump"], requires = "program")]
-    check: Option<String>,
-    #[command(flatten)]
-    server: ServerArgs,
-    /// Always kill at this point, 10 times by default: 12:fsync:2 is the second fsync after the
-    /// 12th `ok`, and 12:350us is 350 microseconds after that `ok`. With --check, every printed
-    /// line counts as an `ok`. Several points, separated by commas, kill consecutive cycles, and
-    /// the data is checked only after the last point
-    #[arg(
-        long,
-        value_name = "POINT",
-        value_delimiter = ',',
-        conflicts_with = "dir",
-        requires = "program"
-    )]
-    kill_at: Vec<KillPoint>,
-    /// Do not trace system calls with ptrace; kill only at random moments
-    #[arg(long, conflicts_with = "dir", requires = "program")]
-    no_trace: bool,
-    /// How long to wait for the next `ok`, and for --dump or --check to finish. Give a number of
-    /// seconds, or a duration such as 2m
-    #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, conflicts_with = "dir", requires = "program")]
-    wait: Duration,
-    /// The program to kill, and its arguments
-    #[arg(last = true, value_name = "PROGRAM")]
-    pub program: Vec<OsString>,
-}
 
 /// Runs the cycles and prints the result.
 pub(super) fn run(args: &ProgramArgs, extent: &KillArgs, out: &mut Output) -> CliResult {

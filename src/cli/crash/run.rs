@@ -2,13 +2,12 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use clap::ValueEnum;
-
-use super::program::{self, ProgramArgs};
+use super::program;
 use super::{artifacts, campaign};
+use crate::cli::args::crash::{BankArgs, KillArgs, Profile, RunArgs};
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{
     ByteString, CliResult, CommandError, Output, ShutdownGuard, Status, fields, plural, signals,
@@ -24,16 +23,6 @@ const READERS: u64 = 2;
 pub(super) const NOTHING_LOST: &str =
     "nothing was lost: after each kill, every acknowledged write was there";
 
-/// The default size of a test campaign.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Profile {
-    /// A short test, which takes about a minute
-    #[default]
-    Ci,
-    /// The complete test, which takes much longer
-    Full,
-}
-
 impl Profile {
     /// The value for this profile.
     pub(super) fn pick<T>(self, ci: T, full: T) -> T {
@@ -42,51 +31,6 @@ impl Profile {
             Profile::Full => full,
         }
     }
-}
-
-/// The arguments of `beach-crash run`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct RunArgs {
-    /// The directory for testing BeachDB itself. It must be absent, empty, or left over from an
-    /// earlier test [default: a temporary directory, which is kept only after a violation]
-    #[arg(long)]
-    pub dir: Option<PathBuf>,
-    #[command(flatten)]
-    pub kills: KillArgs,
-    /// Also kill at each of the engine's failpoints in turn (requires a build with failpoints)
-    #[arg(long, conflicts_with = "program")]
-    pub failpoints: bool,
-    #[command(flatten)]
-    pub own: ProgramArgs,
-}
-
-/// The arguments of `beach-crash bank`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct BankArgs {
-    /// The directory for the test. It must be absent, empty, or left over from an earlier test
-    #[arg(long)]
-    pub dir: PathBuf,
-    #[command(flatten)]
-    pub kills: KillArgs,
-}
-
-/// The options that `run` and `bank` share.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct KillArgs {
-    /// How many times to start the program or worker [default: enough for the profile's number
-    /// of kills, or no limit with --duration]
-    #[arg(long, value_name = "N")]
-    pub cycles: Option<u64>,
-    /// The seed of the workload [default: random]
-    #[arg(long, value_name = "N")]
-    pub seed: Option<u64>,
-    /// Start no new cycle after SECS seconds
-    #[arg(long, value_name = "SECS")]
-    pub duration: Option<u64>,
-    /// The size of the test: ci makes 100 kills; full makes 2,000, and requires every kind of event
-    /// to occur
-    #[arg(long, value_enum, default_value_t)]
-    pub profile: Profile,
 }
 
 /// Runs the worker process that the test kills.

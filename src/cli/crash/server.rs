@@ -1,30 +1,14 @@
-//! The arguments and the report of `beach-crash server`, whose test is in `lab::server_kill`.
+//! The command `beach-crash server`, whose test is in `lab::server_kill`.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{INTERRUPT, campaign};
+use crate::cli::args::crash::ServerKillArgs;
 use crate::cli::{CliResult, Output, ShutdownGuard, Status, counted, fields};
 use crate::lab::server_kill::{self, ServerReport, ServerTest};
 use crate::lab::tiny_options;
 use crate::server::{Server, ServerOptions};
-
-/// The arguments of `beach-crash server`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ServerKillArgs {
-    /// The directory of the store. It must be absent or empty
-    #[arg(long)]
-    pub dir: PathBuf,
-    /// How many times to kill the server
-    #[arg(long, value_name = "N", default_value = "50")]
-    pub cycles: u64,
-    /// Stop killing after SECS seconds
-    #[arg(long, value_name = "SECS")]
-    pub duration: Option<u64>,
-    /// The seed for the requests and the kill times [default: random]
-    #[arg(long, value_name = "N")]
-    pub seed: Option<u64>,
-}
 
 /// Runs the server that is killed; prints its address.
 pub(super) fn serve(dir: &Path) -> CliResult {

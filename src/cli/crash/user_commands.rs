@@ -1,58 +1,19 @@
-//! The options for the user's server, and the parser for the user's dump, which all tests of a
-//! program share.
+//! Runs the user's server and parses the user's dump, for all tests of a program.
 
-use std::ffi::OsString;
 use std::io::Cursor;
-use std::path::PathBuf;
 use std::process::Command;
 
-use crate::cli::bulk::{DumpReader, Record, SheetArgs};
+use crate::cli::args::SheetArgs;
+use crate::cli::args::crash::{ServerArgs, WithServerArgs};
+use crate::cli::bulk::{DumpReader, Record};
 use crate::cli::{CliResult, CommandError};
 use crate::lab::program::server::{ServerCommands, run_with_server};
 use crate::runtime::processes::{exit_code, shell_command};
-
-/// The options that describe the user's server.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct ServerArgs {
-    /// A shell command that runs a server. The server is started before the program, and again
-    /// before each check. A server that does not come up after a crash fails the test
-    #[arg(
-        long,
-        value_name = "COMMAND",
-        requires = "ready",
-        requires = "program",
-        allow_hyphen_values = true
-    )]
-    server: Option<String>,
-    /// A shell command that exits with 0 once that server answers
-    #[arg(long, value_name = "COMMAND", requires = "server", allow_hyphen_values = true)]
-    ready: Option<String>,
-}
 
 impl ServerArgs {
     pub(super) fn commands(&self) -> Option<ServerCommands> {
         Some(ServerCommands { start: self.server.clone()?, ready: self.ready.clone()? })
     }
-}
-
-/// The arguments of the hidden subcommand `with-server`.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct WithServerArgs {
-    /// The shell command that runs the server
-    #[arg(long, allow_hyphen_values = true)]
-    server: String,
-    /// The shell command that exits with 0 once the server answers
-    #[arg(long, allow_hyphen_values = true)]
-    ready: String,
-    /// The directory of the server's log
-    #[arg(long)]
-    dir: PathBuf,
-    /// The shell command to run then
-    #[arg(long, allow_hyphen_values = true, required_unless_present = "program")]
-    shell: Option<String>,
-    /// The program to run then, and its arguments
-    #[arg(last = true)]
-    program: Vec<OsString>,
 }
 
 /// Starts the user's server, runs a command, and exits with the status of that command.

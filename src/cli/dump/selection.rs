@@ -1,40 +1,16 @@
-//! The options that select keys in the dump programs. They mean the same as in `beach scan`.
+//! Selects keys in the dump programs. The options mean the same as in `beach scan`.
 
 use std::cell::Cell;
-use std::ffi::OsString;
 use std::path::Path;
 
 use crate::Keyspace;
-use crate::cli::args::{RangeArgs, parse_keyspace};
+use crate::cli::args::SelectArgs;
 use crate::cli::{CliResult, CommandError, Common, Decoder, Output, range, view};
 use crate::inspect::foreign::journal::ForeignState;
 use crate::inspect::foreign::keyspace_of_family;
 use crate::inspect::selection::KeySelection;
 use crate::inspect::versions::KeyRange;
 use crate::text::glob;
-
-/// The options that select keys.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct SelectArgs {
-    /// Select the keys with this prefix
-    #[arg(long, allow_hyphen_values = true)]
-    prefix: Option<OsString>,
-    #[command(flatten)]
-    range: RangeArgs,
-    /// Select the keys that match a pattern like 'a*'
-    ///
-    /// `*` matches any bytes, `?` one byte, and `[a-z]` one byte in a set. A range tombstone, an
-    /// ingest or an edit is selected if it overlaps the part of the pattern before these characters.
-    #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
-    pattern: Option<OsString>,
-    /// Select one keyspace or column family, by its name or by a number like `#2` [default: all]
-    #[arg(long, visible_alias = "in", alias = "cf", value_name = "NAME")]
-    #[arg(value_parser = parse_keyspace)]
-    pub keyspace: Option<String>,
-    /// Show only the first N of the selected operations, entries or edits
-    #[arg(long, value_name = "N")]
-    limit: Option<u64>,
-}
 
 impl SelectArgs {
     pub(super) fn is_given(&self) -> bool {

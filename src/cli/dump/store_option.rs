@@ -2,19 +2,9 @@
 
 use std::path::PathBuf;
 
+use crate::cli::args::StoreOption;
 use crate::cli::{CliResult, CommandError, wildcards};
 use crate::vfs::os::OsVfs;
-
-/// The `--db DIR` option of a dump program.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub(crate) struct StoreOption {
-    /// The store's directory, in place of the path argument [default: $BEACH_DB]
-    #[arg(long, value_name = "DIR")]
-    db: Option<PathBuf>,
-    /// The store that `beach` selects, if the program runs as one of its commands.
-    #[arg(skip)]
-    pub fallback: Option<PathBuf>,
-}
 
 impl StoreOption {
     /// Returns the given paths, followed by `--db`. If there are none, returns the fallback or

@@ -5,6 +5,9 @@ use std::env;
 use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 
+/// The browser build has no terminal, and leaves out the terminal views to keep its download small.
+pub(crate) const HAS_TERMINAL_VIEW: bool = cfg!(not(target_family = "wasm"));
+
 /// Whether a standard stream gets colors. On Windows, this also prepares the console for them.
 pub(super) fn has_color(stream: &impl RawStream) -> bool {
     AutoStream::choice(stream) != ColorChoice::Never

@@ -17,10 +17,10 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::runtime::Runtime;
 
+use crate::cli::args::DemoServerArgs;
 use crate::cli::demo_server;
 use crate::cli::demo_server::{
-    Body, DemoServerArgs, error_response, event, full, method_not_allowed, run_to_completion, send,
-    stream,
+    Body, error_response, event, full, method_not_allowed, run_to_completion, send, stream,
 };
 use crate::cli::scratch::ScratchDir;
 use crate::cli::{CliResult, CommandError, Output, fields, waiting};

@@ -11,6 +11,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::cli::args::LogFormat;
 use crate::text::{encode, json};
 
 /// The most lines that can wait to be written; further ones are dropped.
@@ -18,15 +19,6 @@ const QUEUED_LINES_MAX: usize = 1000;
 
 /// How long to wait for the last lines to be written on exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The values of `--log`.
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub(crate) enum LogFormat {
-    /// Plain text
-    Text,
-    /// One JSON object per line
-    Json,
-}
 
 /// Queues lines without blocking. An empty line is a flush request, which the writer thread
 /// acknowledges once all earlier lines are written.

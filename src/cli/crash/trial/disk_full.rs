@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use indicatif::HumanCount;
 
-use super::TrialArgs;
 use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven};
+use crate::cli::args::crash::TrialArgs;
 use crate::cli::{
     ByteString, CliResult, Output, ShutdownGuard, Status, counted, fields, plural, waiting,
 };

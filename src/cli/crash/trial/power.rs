@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use super::PowerLossArgs;
 use super::power_report::Report;
+use crate::cli::args::crash::PowerLossArgs;
 use crate::cli::{CliResult, CommandError, Output, ProgressBar, ShutdownGuard, waiting};
 use crate::lab::error::TestError;
 use crate::lab::power_loss::{Cause, Checker, DiskModel, DiskState, NoVerdict, search};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::TrialArgs;
 use super::shared::{MORE_CAUSES, call_line, describe, print_forgiven};
+use crate::cli::args::crash::TrialArgs;
 use crate::cli::{ByteString, CliResult, Output, Status, fields, plural};
 use crate::lab::power_loss::{Cause, CauseKind, DiskModel, Effect, NodeKind, Record, SearchReport};
 

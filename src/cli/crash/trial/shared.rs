@@ -1,6 +1,6 @@
 //! The parts of the command line and of the report that `power` and `disk-full` share.
 
-use super::TrialArgs;
+use crate::cli::args::crash::TrialArgs;
 use crate::cli::crash::INTERRUPT;
 use crate::cli::crash::user_commands::parse_dump;
 use crate::cli::{ByteString, CliResult, CommandError, Output, Status, counted, fields, plural};

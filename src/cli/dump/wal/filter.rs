@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::keyspace_names::KeyspaceNames;
 use super::stats::OpStats;
-use super::window::LogWindow;
+use crate::cli::args::{LogWindow, OpKind};
 use crate::cli::dump::selection::Selection;
 use crate::cli::{CliResult, Output};
 use crate::inspect::foreign::journal::{ForeignKind, ForeignState};
@@ -16,21 +16,6 @@ use crate::inspect::versions::KeyRange;
 use crate::inspect::wal::{LogFrame, LogItem, LogRecord};
 use crate::inspect::{Op, Period};
 use crate::{Keyspace, SeqNo};
-
-/// A kind of operation, for `--op` and `--stats`.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, strum::IntoStaticStr,
-)]
-#[strum(serialize_all = "snake_case")]
-pub(crate) enum OpKind {
-    Put,
-    #[value(alias = "delete")]
-    Del,
-    #[value(alias = "del_range")]
-    DelRange,
-    Merge,
-    Ingest,
-}
 
 /// An operation of any engine.
 #[derive(Debug)]

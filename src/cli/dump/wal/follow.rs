@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::printer::LogPrinter;
-use super::{WalArgs, add, dump_log};
+use super::{add, dump_log};
 use crate::Error;
+use crate::cli::args::WalArgs;
 use crate::cli::{CliResult, CommandError, Dump, Output, fields};
 use crate::inspect::follow::{Follower, has_frame, next_log, open_log};
 use crate::inspect::frames::FileExpectation;

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
-use super::WalArgs;
 use super::filter::RecordFilter;
 use super::print;
 use super::terminal::TerminalView;
 use crate::SeqNo;
-use crate::cli::view::HAS_TERMINAL_VIEW;
+use crate::cli::args::WalArgs;
+use crate::cli::output::terminal::HAS_TERMINAL_VIEW;
 use crate::cli::{CliResult, Dump, Output};
 use crate::inspect::ingests::{Ingest, ingests};
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals};

@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use super::filter::{LoggedOp, OpKind};
+use super::filter::LoggedOp;
 use crate::Keyspace;
+use crate::cli::args::OpKind;
 use crate::cli::output::DIM;
 use crate::cli::view::{DEFAULT_KEYSPACE, print_wrapped};
 use crate::cli::{ByteString, CliResult, Output, TextTable, fields, plural, size};

@@ -4,34 +4,13 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use crate::SeqNo;
+use crate::cli::args::LogWindow;
 use crate::cli::{CliResult, Dump, Output, finding, waiting};
 use crate::inspect::ingests::ingests;
 use crate::inspect::log_history::{LogHistory, PastLog};
 use crate::inspect::view::StoreView;
 use crate::inspect::{Period, Timeline, utc};
-use crate::text::datetime;
 use crate::vfs::os::OsVfs;
-
-/// The ranges of times and sequence numbers to show. All bounds are inclusive.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
-pub(crate) struct LogWindow {
-    /// Show only writes since this time: 5m (ago), 14:30, '2026-03-01 14:30' (local time),
-    /// 2026-03-01T13:30:00Z
-    ///
-    /// WALs record write times to the second. If they do not go back far enough, a warning shows
-    /// where they begin.
-    #[arg(long, value_name = "TIME", value_parser = datetime::parse)]
-    pub since: Option<u64>,
-    /// Show only writes up to this time, including the whole of that second
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| datetime::parse(text).map(|ms| ms / 1000 * 1000 + 999))]
-    pub until: Option<u64>,
-    /// Show only records from this sequence number on; corruption is always shown
-    #[arg(long, value_name = "N")]
-    pub from_seq: Option<u64>,
-    /// Show only records up to and including this sequence number
-    #[arg(long, value_name = "N")]
-    pub to_seq: Option<u64>,
-}
 
 impl LogWindow {
     /// Whether the window may contain any of the operations from `first` to `last`. Operations

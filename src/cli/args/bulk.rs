@@ -1,0 +1,75 @@
+//! The options that describe the files of `dump` and `load`.
+
+use clap::builder::BoolishValueParser;
+
+use crate::text::charset::Charset;
+
+/// A dump's format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    /// One JSON object per line
+    #[default]
+    Ndjson,
+    /// Key, tab and value on each line
+    Tsv,
+    /// Comma-separated values with a header line
+    Csv,
+}
+
+/// The options for reading another program's CSV, TSV or JSON file.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(next_help_heading = "CSV, TSV and JSON from other programs")]
+pub(crate) struct SheetArgs {
+    /// Take the keys from this column of a CSV or TSV file, or from this field of JSON objects
+    ///
+    /// The rest of the row is stored as the value, in the form of a JSON object. A later row
+    /// replaces an earlier row with the same key. `scan` escapes the backslashes in these values;
+    /// to get JSON that programs can parse, use `scan --decode json`.
+    #[arg(long, value_name = "COLUMN")]
+    pub key: Option<String>,
+    /// Take the values from this column only
+    #[arg(long, value_name = "COLUMN", requires = "key")]
+    pub value: Option<String>,
+    /// The cell separator: `tab` or a character [default: a comma, semicolon, pipe or tab, detected
+    /// from the header]
+    #[arg(long, value_name = "CHARACTER", requires = "key", value_parser = parse_separator)]
+    pub separator: Option<u8>,
+    /// Skip this many lines before the header line
+    #[arg(
+        long,
+        value_name = "LINES",
+        requires = "key",
+        default_value = "0",
+        hide_default_value = true
+    )]
+    pub skip: u64,
+    /// Treat quotes as ordinary characters
+    #[arg(long, requires = "key")]
+    pub no_quotes: bool,
+    /// Decode \n, \t and \\ in cells, and do not expect quotes around cells, as in the output of
+    /// `jq @tsv` and `mysql --batch`
+    ///
+    /// Without --key, escapes are decoded by default, because `beach scan` writes them. Use
+    /// `--escapes=no` to turn this off.
+    #[arg(
+        long,
+        value_name = "yes|no",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = BoolishValueParser::new()
+    )]
+    pub escapes: Option<bool>,
+    /// The input's character set, like windows-1252 [default: detected from the byte order mark,
+    /// otherwise UTF-8]
+    #[arg(long, value_name = "NAME", value_parser = Charset::named)]
+    pub charset: Option<Charset>,
+}
+
+fn parse_separator(text: &str) -> Result<u8, String> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\r' | b'\n') => Ok(*byte),
+        _ => Err("expected `tab` or a single character".to_owned()),
+    }
+}

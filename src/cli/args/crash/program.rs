@@ -1,0 +1,180 @@
+//! The arguments of the tests of the user's own program.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::lab::program::kill::kill_point::KillPoint;
+use crate::text::parse_duration;
+
+/// The options of `power` that apply only to the test of BeachDB itself.
+const CAMPAIGN_OPTIONS: [&str; 5] = ["profile", "cycles", "seed", "artifacts", "length"];
+
+/// The options of `power` that apply only to the test of a program.
+const PROGRAM_OPTIONS: [&str; 13] = [
+    "dir",
+    "setup",
+    "check",
+    "dump",
+    "db",
+    "server",
+    "ready",
+    "wait",
+    "ignore",
+    "calls",
+    "require_complete",
+    "model",
+    "program",
+];
+
+/// The options of `run` for testing the user's own program.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Your own program")]
+pub(crate) struct ProgramArgs {
+    /// The store that the program writes to. The test only reads it, and passes its path to the
+    /// program in BEACH_DB [default: $BEACH_DB]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "dump"], requires = "program")]
+    pub db: Option<PathBuf>,
+    /// To test another database: a shell command that prints all its keys and values in the format
+    /// of `beach load`
+    #[arg(long, value_name = "COMMAND", conflicts_with = "dir", requires = "program")]
+    pub dump: Option<String>,
+    /// To test any other program: a shell command that exits with 0 if the program's files are
+    /// acceptable. BEACH_PRINTED names a file with the lines that the program has printed in all
+    /// cycles so far
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["dir", "db", "dump"], requires = "program")]
+    pub check: Option<String>,
+    #[command(flatten)]
+    pub server: ServerArgs,
+    /// Always kill at this point, 10 times by default: 12:fsync:2 is the second fsync after the
+    /// 12th `ok`, and 12:350us is 350 microseconds after that `ok`. With --check, every printed
+    /// line counts as an `ok`. Several points, separated by commas, kill consecutive cycles, and
+    /// the data is checked only after the last point
+    #[arg(
+        long,
+        value_name = "POINT",
+        value_delimiter = ',',
+        conflicts_with = "dir",
+        requires = "program"
+    )]
+    pub kill_at: Vec<KillPoint>,
+    /// Do not trace system calls with ptrace; kill only at random moments
+    #[arg(long, conflicts_with = "dir", requires = "program")]
+    pub no_trace: bool,
+    /// How long to wait for the next `ok`, and for --dump or --check to finish. Give a number of
+    /// seconds, or a duration such as 2m
+    #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, conflicts_with = "dir", requires = "program")]
+    pub wait: Duration,
+    /// The program to kill, and its arguments
+    #[arg(last = true, value_name = "PROGRAM")]
+    pub program: Vec<OsString>,
+}
+
+/// The options that `power` and `disk-full` share.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Your own program")]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
+pub(crate) struct TrialArgs {
+    /// The working directory of the setup, the program and the check. It must be absent or empty,
+    /// because it is rebuilt for every state
+    #[arg(long, value_name = "DIR", requires = "program")]
+    pub dir: Option<PathBuf>,
+    /// A shell command that creates the starting contents, which count as durable
+    #[arg(long, value_name = "COMMAND", requires = "program")]
+    pub setup: Option<String>,
+    /// A shell command that exits with 0 if a state is acceptable. BEACH_PRINTED names a file with
+    /// the whole lines that the program had printed before the crash
+    #[arg(long, value_name = "COMMAND", group = "judge", requires = "program")]
+    pub check: Option<String>,
+    /// A shell command that prints all keys and values in the format of `beach load`. Use it in place
+    /// of --check if the program prints its operations, as `beach-crash help run` describes
+    #[arg(long, value_name = "COMMAND", group = "judge", requires = "program")]
+    pub dump: Option<String>,
+    /// The program's BeachDB store, relative to --dir. Use it in place of --check if the program
+    /// prints its operations, as `beach-crash help run` describes. The setup and the program get the
+    /// path in BEACH_DB
+    #[arg(long, value_name = "DIR", group = "judge", requires = "program")]
+    pub db: Option<PathBuf>,
+    #[command(flatten)]
+    pub server: ServerArgs,
+    /// How long to wait for the setup, for one check, or for the program's next recorded call
+    #[arg(long, value_name = "SECS", default_value = "30", value_parser = parse_duration, requires = "program")]
+    pub wait: Duration,
+    /// Leave out of the record and the states every file or directory whose name, or whose path
+    /// below --dir, matches GLOB. This option may be repeated
+    #[arg(long, value_name = "GLOB", requires = "program")]
+    pub ignore: Vec<OsString>,
+    /// List the recorded calls
+    #[arg(long, requires = "program")]
+    pub calls: bool,
+    /// Exit with 4 instead of 0 if the time ran out before the test was complete
+    #[arg(long, requires = "program")]
+    pub require_complete: bool,
+    /// The program to record, and its arguments
+    #[arg(last = true, value_name = "PROGRAM")]
+    pub program: Vec<OsString>,
+}
+
+/// The options of `power` for testing the user's own program.
+#[derive(Clone, Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("own").args(PROGRAM_OPTIONS).multiple(true).conflicts_with_all(CAMPAIGN_OPTIONS))]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
+pub(crate) struct PowerLossArgs {
+    #[command(flatten)]
+    pub trial: TrialArgs,
+    /// The disk model that decides the exit status: ext4 with its default options, or only what
+    /// POSIX promises
+    #[arg(long, default_value = "ext4", value_parser = ["ext4", "posix"])]
+    #[arg(requires = "program", help_heading = "Your own program")]
+    pub model: String,
+}
+
+/// The arguments of `disk-full`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(mut_arg("program", |it| it.required(true)))]
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the test needs ptrace"))]
+pub(crate) struct DiskFullArgs {
+    /// Start no further run of the program after SECS seconds [default: 60]
+    #[arg(long, value_name = "SECS")]
+    pub duration: Option<u64>,
+    #[command(flatten)]
+    pub trial: TrialArgs,
+}
+
+/// The options that describe the user's server.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ServerArgs {
+    /// A shell command that runs a server. The server is started before the program, and again
+    /// before each check. A server that does not come up after a crash fails the test
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        requires = "ready",
+        requires = "program",
+        allow_hyphen_values = true
+    )]
+    pub server: Option<String>,
+    /// A shell command that exits with 0 once that server answers
+    #[arg(long, value_name = "COMMAND", requires = "server", allow_hyphen_values = true)]
+    pub ready: Option<String>,
+}
+
+/// The arguments of the hidden subcommand `with-server`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct WithServerArgs {
+    /// The shell command that runs the server
+    #[arg(long, allow_hyphen_values = true)]
+    pub server: String,
+    /// The shell command that exits with 0 once the server answers
+    #[arg(long, allow_hyphen_values = true)]
+    pub ready: String,
+    /// The directory of the server's log
+    #[arg(long)]
+    pub dir: PathBuf,
+    /// The shell command to run then
+    #[arg(long, allow_hyphen_values = true, required_unless_present = "program")]
+    pub shell: Option<String>,
+    /// The program to run then, and its arguments
+    #[arg(last = true)]
+    pub program: Vec<OsString>,
+}
