@@ -37,7 +37,8 @@ impl StoredBlock {
     pub(super) fn read(
         file: &dyn File,
         id: FileId,
-        (kind, handle): (BlockKind, Handle),
+        kind: BlockKind,
+        handle: Handle,
         dictionary: &LazyDictionary,
     ) -> Result<StoredBlock> {
         let open = |bytes: &[u8]| -> Result<Result<Vec<u8>, String>> {
@@ -46,6 +47,7 @@ impl StoredBlock {
                 Err(reason) => Err(reason),
             })
         };
+
         let bytes = read_part(file, handle)?;
         let opened = open(&bytes)?;
         let error = opened.as_ref().err().cloned();
@@ -53,6 +55,7 @@ impl StoredBlock {
         if let Ok(content) = opened {
             return Ok(StoredBlock { content: Some(content), ..stored });
         }
+
         let flipped = flipped_bit(&stored.bytes, id, handle.offset);
         let corrected = StoredBlock { flipped, ..stored };
         Ok(match open(&corrected.sealed())? {
@@ -126,7 +129,8 @@ fn flipped_bit(sealed: &[u8], id: FileId, offset: u64) -> Option<(u64, u8)> {
     if sealed.len() <= TRAILER_SIZE || block::verify(sealed, id, offset).is_ok() {
         return None;
     }
-    let (found, size) = (block::mix_of(sealed)?, sealed.len() - size_of::<u32>());
+    let found = block::mix_of(sealed)?;
+    let size = sealed.len() - size_of::<u32>();
     let (byte, bit) = coding::find_flipped_bit(found, mix(id, offset), size)?.position(size);
     Some((offset + byte as u64, bit))
 }

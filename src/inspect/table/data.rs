@@ -52,15 +52,19 @@ impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
         before: Option<&InternalKey>,
     ) -> Result<DataBlock> {
         let mut content = std::mem::take(&mut self.content);
-        let (file, id) = (&*self.file, self.id);
+        let file = &*self.file;
+        let id = self.id;
         let finding = |(code, what)| Finding::new(code, file.path(), what).at_block(handle);
         let lost = |stored, finding| DataBlock { stored, block: None, findings: vec![finding] };
+
         let bytes = self.window.get(handle.offset, u64::from(handle.size))?;
         if bytes.len() < handle.size as usize {
-            let (present, size) = (bytes.len(), handle.size);
+            let present = bytes.len();
+            let size = handle.size;
             let what = format!("data block: the file ends after {present} of {size} bytes");
             return Ok(lost(None, finding((Code::BlockDamaged, what))));
         }
+
         let unsealed = match verify_kind(BlockKind::Data, bytes, id, handle.offset) {
             Ok(block) => {
                 let dictionary = self.dictionary.get(file, id, block.codec)?;
@@ -71,12 +75,12 @@ impl<'f, F: Deref<Target = dyn File + 'f> + Clone> DataReader<F> {
         let codec = match unsealed {
             Ok(codec) => codec,
             Err(what) => {
-                let block =
-                    StoredBlock::read(file, id, (BlockKind::Data, handle), &self.dictionary)?;
+                let block = StoredBlock::read(file, id, BlockKind::Data, handle, &self.dictionary)?;
                 let why = block.flipped.map_or(String::new(), explain);
                 return Ok(lost(None, finding((Code::BlockDamaged, what)).because(why)));
             }
         };
+
         let stored = codec.compression().map(|it| (it, content.len() as u32));
         Ok(match Block::new(content) {
             Ok(block) => {

@@ -94,7 +94,10 @@ impl std::fmt::Display for DamageCause {
                     f,
                     "{size} bytes starting at {offset:#x} are a copy of the bytes at {from_offset:#x}"
                 )?;
-                from_path.as_ref().map_or(Ok(()), |file| write!(f, " of {}", file.display()))
+                if let Some(file) = from_path {
+                    write!(f, " of {}", file.display())?;
+                }
+                Ok(())
             }
             DamageCause::Foreign => {
                 f.write_str("the block is intact, but was written for another file or offset")
@@ -141,29 +144,35 @@ pub fn doctor(file: &dyn File, others: &[&dyn File]) -> Result<Vec<Diagnosis>> {
         findings.extend(item.finding().cloned());
         Ok::<(), Error>(())
     })?;
+
     let parts = Parts::read(file)?;
     let mut diagnoses = Vec::new();
     for finding in findings {
         diagnoses.push(diagnosis(&parts, finding)?);
     }
+
     causes::search_elsewhere(file, others, &mut diagnoses)?;
     rebuild::rebuild(&parts, &mut diagnoses)?;
     if parts.report.is_id_guessed {
         // The file id was derived from the first block alone. If that block has a flipped bit, the
         // id is wrong and intact blocks appear to have the same flip. So offer no patches.
-        diagnoses.iter_mut().for_each(|it| it.cure = None);
+        for diagnosis in &mut diagnoses {
+            diagnosis.cure = None;
+        }
     }
     Ok(diagnoses)
 }
 
 fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
-    let (report, mut patch) = (&parts.report, None);
+    let report = &parts.report;
     let part = part_of(&finding, parts);
     let flipped = match part {
         Some((PartName::Footer, _)) => report.flipped,
         Some((name, handle)) => parts.block(name, handle)?.and_then(|block| block.flipped),
         None => None,
     };
+
+    let mut patch = None;
     let causes = match (finding.code, part) {
         _ if let Some((offset, bit)) = flipped => {
             let bytes = inspect::corrected_byte(parts.file, (offset, bit))?;
@@ -171,8 +180,7 @@ fn diagnosis(parts: &Parts<'_>, finding: Finding) -> Result<Diagnosis> {
             vec![DamageCause::FlippedBit { offset, bit }]
         }
         (Code::TableCut, _) if report.end < report.size => {
-            let (offset, size) = (report.end, report.size - report.end);
-            vec![DamageCause::Appended { offset, size }]
+            vec![DamageCause::Appended { offset: report.end, size: report.size - report.end }]
         }
         (Code::TableCut, _) => vec![DamageCause::Cut { size: report.size }],
         (_, Some((name, handle))) => causes::of(parts, name, handle)?,
@@ -241,7 +249,8 @@ pub(in crate::inspect) fn copy_changed(
     copy: &dyn File,
 ) -> Result<()> {
     let end = changes.iter().find(|(_, bytes)| bytes.is_empty()).map_or(u64::MAX, |(end, _)| *end);
-    let (mut buffer, mut at) = (vec![0; 1 << 20], 0);
+    let mut buffer = vec![0; 1 << 20];
+    let mut at = 0;
     while at < end {
         let wanted = (end - at).min(buffer.len() as u64) as usize;
         let read = file.read_at(&mut buffer[..wanted], at)?;
@@ -251,6 +260,7 @@ pub(in crate::inspect) fn copy_changed(
         copy.write_at(&buffer[..read], at)?;
         at += read as u64;
     }
+
     for (offset, bytes) in changes.iter().filter(|(_, bytes)| !bytes.is_empty()) {
         copy.write_at(bytes, *offset)?;
     }

@@ -48,6 +48,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
             let reason = block.error.clone().unwrap_or_default();
             return self.damaged(u64::from(block.handle.size), &reason);
         };
+
         match codec {
             Codec::None => self.content(block.kind, content)?,
             _ => {
@@ -63,11 +64,13 @@ impl<E: From<Error>> RegionWriter<'_, E> {
                     if codec.compression().is_some() { "LZ4 bytes" } else { "Zstandard frame" };
                 let size = format!("{} bytes of content", content.len());
                 self.field(stored.len(), name, size)?;
+
                 if unpack {
                     let trailer = std::mem::replace(&mut self.at, 0);
                     self.is_packed = true;
                     self.content(block.kind, content)?;
-                    (self.at, self.is_packed) = (trailer, false);
+                    self.at = trailer;
+                    self.is_packed = false;
                 }
             }
         }
@@ -121,10 +124,12 @@ impl<E: From<Error>> RegionWriter<'_, E> {
         self.reserved(1)?;
         self.field(2, "prefix size", block.prefix().len())?;
         self.field(block.prefix().len(), "prefix", preview(block.prefix()))?;
+
         for entry in 0..count {
             let name = format!("trailer of entry {}", first + entry);
             self.field(8, name, block.trailer(entry))?;
         }
+
         let mut end = 0;
         for entry in 0..count {
             end += block.suffix(entry).len();
@@ -135,21 +140,28 @@ impl<E: From<Error>> RegionWriter<'_, E> {
             end += block.value(entry).len();
             self.field(end_size, format!("value end of entry {}", first + entry), end)?;
         }
+
         for entry in 0..count {
-            let (size, user) = (block.suffix(entry).len(), block.user_key(entry));
+            let size = block.suffix(entry).len();
+            let user = block.user_key(entry);
             let name = format!("suffix of entry {}", first + entry);
             self.field(size, name, format!("of key {}", preview(&user)))?;
         }
+
         for entry in 0..count {
-            let (number, value) = (first + entry, block.value(entry));
-            let place = BlockPlace::decode(value).filter(|_| kind == BlockKind::Index);
-            let leaf = LeafPlace::decode(value).filter(|_| kind == BlockKind::Root);
-            if let Some(BlockPlace { handle, expires_ms }) = place {
+            let number = first + entry;
+            let value = block.value(entry);
+            if kind == BlockKind::Index
+                && let Some(BlockPlace { handle, expires_ms }) = BlockPlace::decode(value)
+            {
                 let offset = format!("{:#x}", handle.offset);
                 self.field(8, format!("offset of data block {number}"), offset)?;
                 self.field(4, format!("size of data block {number}"), handle.size)?;
                 self.expiry(&format!("data block {number}"), expires_ms)?;
-            } else if let Some(LeafPlace { size, checksum, blocks, expires_ms }) = leaf {
+            } else if kind == BlockKind::Root
+                && let Some(LeafPlace { size, checksum, blocks, expires_ms }) =
+                    LeafPlace::decode(value)
+            {
                 self.field(4, format!("size of leaf {number}"), size)?;
                 self.field(4, format!("checksum of leaf {number}"), format!("{checksum:08x}"))?;
                 self.field(4, format!("data blocks of leaf {number}"), blocks)?;
@@ -213,7 +225,7 @@ impl<E: From<Error>> RegionWriter<'_, E> {
     }
 
     pub(super) fn footer(&mut self, bytes: &[u8]) -> Result<(), E> {
-        let read = Footer::read(bytes).filter(|_| bytes.len() == FOOTER_SIZE);
+        let read = if bytes.len() == FOOTER_SIZE { Footer::read(bytes) } else { None };
         let Some((Footer { id, filter, properties, index, version }, _, checksum)) = read else {
             return self.damaged(bytes.len() as u64, "truncated footer");
         };

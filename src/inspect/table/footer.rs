@@ -49,22 +49,22 @@ pub struct FooterReport {
 
 /// Reads the footer.
 pub(super) fn read(file: &dyn File) -> Result<FooterReport> {
-    let (path, size) = (file.path().to_owned(), file.size()?);
+    let size = file.size()?;
     let offset = size.saturating_sub(FOOTER_SIZE as u64);
     let mut bytes = [0; FOOTER_SIZE];
     let read = file.read_at(&mut bytes, offset)?;
     let bytes = &bytes[..read];
-    let (footer, id, flipped, damage) = (None, None, None, None);
+
     let mut report = FooterReport {
-        path,
+        path: file.path().to_owned(),
         size,
         offset,
         end: size,
-        footer,
-        id,
+        footer: None,
+        id: None,
         is_id_guessed: false,
-        flipped,
-        damage,
+        flipped: None,
+        damage: None,
     };
     let reason = match Footer::decode(bytes, offset) {
         Ok(footer) if !is_known_table_version(footer.version) => {
@@ -95,22 +95,26 @@ fn recover(
     reason: String,
     mut report: FooterReport,
 ) -> Result<FooterReport> {
-    let (offset, size) = (report.offset, report.size);
+    let FooterReport { offset, size, .. } = report;
     let damage = |code, from: u64, what: String, why: String| {
         let finding = Finding::new(code, file.path(), what).because(why);
         Some(finding.at(from, size - from))
     };
+
     if let Some((footer, flipped)) = correct_flipped_bit(bytes, offset, size) {
         report.flipped = Some(flipped);
         report.damage = damage(Code::FooterDamaged, offset, reason, explain(flipped));
         return Ok(report.with(footer));
     }
+
     if let Some((footer, found)) = find_before_appended_bytes(file, size)? {
-        (report.offset, report.end) = (found, found + FOOTER_SIZE as u64);
+        report.offset = found;
+        report.end = found + FOOTER_SIZE as u64;
         let what = format!("there are {} bytes after the footer", size - report.end);
         report.damage = damage(Code::TableCut, report.end, what, String::new());
         return Ok(report.with(footer));
     }
+
     if let Some((footer, moved)) = misplaced(bytes) {
         report.id = Some(footer.id);
         let bytes = moved.abs_diff(offset);
@@ -120,17 +124,21 @@ fn recover(
         report.damage = damage(Code::TableCut, offset, reason, why);
         return Ok(report);
     }
+
     if let Some((footer, end)) = rebuilt(file, size)? {
         report.offset = end;
         let why = "the footer was reconstructed from the blocks before it".to_owned();
         let present = size - end;
-        let cut = format!("the file ends after {present} bytes of the footer");
-        report.damage = match present < FOOTER_SIZE as u64 {
-            true => damage(Code::TableCut, end, cut, why),
-            false => damage(Code::FooterDamaged, end, reason, why),
+        report.damage = if present < FOOTER_SIZE as u64 {
+            let what = format!("the file ends after {present} bytes of the footer");
+            damage(Code::TableCut, end, what, why)
+        } else {
+            damage(Code::FooterDamaged, end, reason, why)
         };
         return Ok(report.with(footer));
     }
+
+    // The footer is lost. The data blocks may still reveal the file id.
     let is_footer = Footer::has_magic(bytes) || Footer::is_intact_but_for_magic(bytes, offset);
     let first = match identify(file)? {
         FileType::Table | FileType::Unknown => folded_id(file)?,
@@ -142,7 +150,8 @@ fn recover(
         report.id = report.id.or(first);
         report.damage = damage(Code::FooterDamaged, offset, reason, String::new());
     } else if first.is_some() {
-        (report.id, report.offset) = (first, size);
+        report.id = first;
+        report.offset = size;
         let what = format!("there is no footer: the file ends at {size:#x} ({size} bytes)");
         let mut why = "the file begins with a data block, so it is a truncated SSTable".to_owned();
         if report.is_id_guessed {
@@ -175,8 +184,10 @@ fn find_before_appended_bytes(file: &dyn File, size: u64) -> Result<Option<(Foot
     let bytes = read_part(file, Handle { offset: start, size: (size - start) as u32 })?;
     Ok(bytes.windows(FOOTER_SIZE).enumerate().rev().find_map(|(at, window)| {
         let offset = start + at as u64;
-        let is_footer = Footer::has_magic(window);
-        let footer = is_footer.then(|| Footer::decode(window, offset).ok()).flatten()?;
+        if !Footer::has_magic(window) {
+            return None;
+        }
+        let footer = Footer::decode(window, offset).ok()?;
         let fits = footer.check_places(offset + FOOTER_SIZE as u64).is_ok();
         (fits && is_known_table_version(footer.version)).then_some((footer, offset))
     }))
@@ -221,11 +232,13 @@ fn rebuild_footer_at(file: &dyn File, end: u64) -> Result<Option<Footer>> {
     let Some((properties, properties_mix)) = found else { return Ok(None) };
     let found = find_block_ending_at(file, BlockKind::Filter, properties.offset)?;
     let Some((filter, filter_mix)) = found else { return Ok(None) };
+
     let mut content = vec![0; properties.size as usize - TRAILER_SIZE];
     file.read_at(&mut content, properties.offset)?;
     let Ok(Properties { id, format_version: version, .. }) = Properties::decode(&content) else {
         return Ok(None);
     };
+
     let footer = Footer { id, filter, properties, index, version };
     let mixes = [(index, index_mix), (properties, properties_mix), (filter, filter_mix)];
     let fits = mixes.into_iter().filter(|(handle, found)| mix(id, handle.offset) == *found).count();
@@ -243,9 +256,14 @@ fn find_block_ending_at(
 ) -> Result<Option<(Handle, u32)>> {
     let Some(offset) = end.checked_sub(TRAILER_SIZE as u64) else { return Ok(None) };
     let bytes = read_part(file, Handle { offset, size: TRAILER_SIZE as u32 })?;
-    let Some(BlockTrailer(found, false, size)) = trailer(&bytes) else { return Ok(None) };
-    let start = offset.checked_sub(u64::from(size)).filter(|_| found == kind);
-    let Some(offset) = start else { return Ok(None) };
+    let Some(BlockTrailer { kind: found, is_compressed, size }) = trailer(&bytes) else {
+        return Ok(None);
+    };
+    if found != kind || is_compressed {
+        return Ok(None);
+    }
+
+    let Some(offset) = offset.checked_sub(u64::from(size)) else { return Ok(None) };
     let handle = Handle { offset, size: size + TRAILER_SIZE as u32 };
     Ok(block::mix_of(&read_part(file, handle)?).map(|mixed| (handle, mixed)))
 }

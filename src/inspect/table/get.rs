@@ -78,10 +78,11 @@ pub fn get<E: From<Error>>(
         totals.damaged += 1;
         visit(GetItem::Damage(finding.clone()))?;
     }
+
     let answer = check_filter(&parts, user);
     visit(GetItem::Filter(answer))?;
     for (position, handle) in candidates(&parts, user)? {
-        search_block(&parts, (position, handle), user, &mut totals, visit)?;
+        search_block(&parts, position, handle, user, &mut totals, visit)?;
     }
     let passed = answer == FilterAnswer::Passes;
     totals.false_positive = passed && totals.versions == 0 && totals.damaged == 0;
@@ -128,19 +129,24 @@ fn candidates(parts: &Parts<'_>, user: &[u8]) -> Result<Vec<(u64, Handle)>> {
         }
         return Ok(places);
     }
-    for (position, handle) in (0..).zip(parts.data_places()?.0) {
+
+    let (handles, _) = parts.data_places()?;
+    for (position, handle) in (0..).zip(handles) {
         let spans = parts.data_block(handle)?.is_some_and(|block| {
             block.lower_bound(user, Trailer::FIRST) < block.count()
                 && block.compare(0, user, Trailer::LAST).is_le()
         });
-        places.extend(spans.then_some((position, handle)));
+        if spans {
+            places.push((position, handle));
+        }
     }
     Ok(places)
 }
 
 fn search_block<E: From<Error>>(
     parts: &Parts<'_>,
-    (position, handle): (u64, Handle),
+    position: u64,
+    handle: Handle,
     user: &[u8],
     totals: &mut GetTotals,
     visit: &mut dyn FnMut(GetItem<'_>) -> Result<(), E>,
@@ -152,6 +158,7 @@ fn search_block<E: From<Error>>(
         totals.damaged += 1;
         visit(GetItem::Damage(finding))?;
     }
+
     let is_plain = stored.codec() == Some(Codec::None);
     let Some(Ok(block)) = stored.content.map(Block::new) else { return Ok(()) };
     let first = block.lower_bound(user, Trailer::FIRST);
@@ -160,8 +167,8 @@ fn search_block<E: From<Error>>(
     for entry in first..first + count {
         totals.versions += 1;
         let offset = is_plain.then(|| handle.offset + block.value_range(entry).start as u64);
-        let (trailer, value) = (block.trailer(entry), block.value(entry));
-        let found = EntryReport { key: user, trailer, value };
+        let found =
+            EntryReport { key: user, trailer: block.trailer(entry), value: block.value(entry) };
         visit(GetItem::Version { entry: entry as u64, offset, found })?;
     }
     Ok(())

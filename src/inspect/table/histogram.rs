@@ -75,7 +75,8 @@ impl Histogram {
         prefix_size: usize,
         damage: &mut dyn FnMut(&Finding) -> Result<(), E>,
     ) -> Result<TableTotals, E> {
-        let (mut prefix, mut run) = (Vec::new(), 0);
+        let mut prefix = Vec::new();
+        let mut run = 0;
         let totals = read_table(file, true, &mut |item| {
             match &item {
                 TableItem::Block(report) if report.bounds.is_some() => {
@@ -86,6 +87,7 @@ impl Histogram {
                     if !entry.trailer.is_tombstone() {
                         self.values.add(entry.value.len() as u64);
                     }
+
                     let begin = Keyspace::first_bytes(entry.key, prefix_size);
                     // Keys with the same prefix are adjacent, so count them in `run` and update the
                     // map only when the prefix changes.
@@ -99,8 +101,12 @@ impl Histogram {
                 }
                 _ => {}
             }
-            item.finding().map_or(Ok(()), &mut *damage)
+            if let Some(finding) = item.finding() {
+                damage(finding)?;
+            }
+            Ok::<(), E>(())
         })?;
+
         self.count(&prefix, run);
         Ok(totals)
     }

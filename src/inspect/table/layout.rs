@@ -32,15 +32,21 @@ pub fn layout<E: From<Error>>(
         regions.damaged(report.offset, "unreadable without a valid footer")?;
         return footer(file, report, visit);
     }
+
     let others = [PartName::Filter, PartName::Properties, PartName::Index, PartName::Root];
     let mut put = |name: Option<PartName>, handle: Handle| {
         let part = name.map_or("data blocks".to_owned(), |name| name.to_string());
         let mut regions = RegionWriter::begin(part, handle.offset, visit);
-        match name.map_or(Ok(None), |name| parts.block(name, handle))? {
+        let block = match name {
+            Some(name) => parts.block(name, handle)?,
+            None => None,
+        };
+        match block {
             Some(block) => regions.block(&block, unpack),
             None => regions.damaged(u64::from(handle.size), "no intact block found here"),
         }
     };
+
     let mut position = 0;
     for found in parts.data_blocks()? {
         match found {
@@ -54,9 +60,12 @@ pub fn layout<E: From<Error>>(
             ScannedRegion::Block(_, handle) | ScannedRegion::Gap(handle) => put(None, handle)?,
         }
     }
+
     if report.footer.is_some() {
         for name in others {
-            parts.place(name)?.map_or(Ok(()), |handle| put(Some(name), handle))?;
+            if let Some(handle) = parts.place(name)? {
+                put(Some(name), handle)?;
+            }
         }
     }
     footer(file, report, visit)
@@ -74,10 +83,11 @@ fn footer<E: From<Error>>(
     let appended = report.size.saturating_sub(report.end);
     match &report.damage {
         Some(damage) if report.flipped.is_none() && appended == 0 => {
-            regions.damaged(bytes.len() as u64, &damage.what)
+            regions.damaged(bytes.len() as u64, &damage.what)?;
         }
-        _ => regions.footer(&bytes),
-    }?;
+        _ => regions.footer(&bytes)?,
+    }
+
     let mut regions = RegionWriter::begin("behind the footer", report.end, visit);
     regions.damaged(appended, "these bytes are not part of the SSTable")
 }
@@ -124,8 +134,13 @@ pub fn part(file: &dyn File, name: PartName) -> Result<Option<PartBytes>> {
 }
 
 fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
-    let (file, report) = (parts.file, &parts.report);
-    let Some(handle) = parts.place(name)?.filter(|_| report.id.is_some()) else { return Ok(None) };
+    let file = parts.file;
+    let report = &parts.report;
+    let Some(handle) = parts.place(name)? else { return Ok(None) };
+    if report.id.is_none() {
+        return Ok(None);
+    }
+
     let mut regions = Vec::new();
     let mut push = |region| {
         regions.push(region);
@@ -134,19 +149,25 @@ fn part_of(parts: &Parts<'_>, name: PartName) -> Result<Option<PartBytes>> {
     let Some(block) = parts.block(name, handle)? else {
         footer(file, report, &mut push)?;
         let bytes = read_part(file, handle)?;
-        let (finding, flipped) = (report.damage.clone(), report.flipped);
-        let (content, is_arranged) = (None, false);
-        let part =
-            PartBytes { name, handle, bytes, regions, content, is_arranged, finding, flipped };
-        return Ok(Some(part));
+        return Ok(Some(PartBytes {
+            name,
+            handle,
+            bytes,
+            regions,
+            content: None,
+            is_arranged: false,
+            finding: report.damage.clone(),
+            flipped: report.flipped,
+        }));
     };
+
     RegionWriter::begin(name.to_string(), handle.offset, &mut push).block(&block, true)?;
     let (packed, regions) = regions.into_iter().partition(|region: &Region| region.is_packed);
     let finding = parts.finding_of(name, &block);
     let is_packed = block.codec().is_some_and(|codec| codec != Codec::None);
     let is_arranged = block.codec().is_some_and(Codec::is_arranged);
     let StoredBlock { bytes, flipped, content, .. } = block;
-    let content = content.filter(|_| is_packed).map(|content| (content, packed));
+    let content = if is_packed { content.map(|content| (content, packed)) } else { None };
     Ok(Some(PartBytes { is_arranged, name, handle, bytes, regions, content, finding, flipped }))
 }
 
@@ -182,10 +203,16 @@ pub fn at(file: &dyn File, offset: u64) -> Result<Option<BytePlace>> {
     }
     let [byte] = byte;
     let parts = Parts::read(file)?;
-    let place = |region, finding| {
-        let (packed, fields, entry) = (None, Vec::new(), None);
-        BytePlace { offset, byte, region, packed, fields, entry, finding }
+    let place = |region, finding| BytePlace {
+        offset,
+        byte,
+        region,
+        packed: None,
+        fields: Vec::new(),
+        entry: None,
+        finding,
     };
+
     let name = name_of(&parts, offset)?;
     let found = match name {
         Some(name) => part_of(&parts, name)?.map(|part| (name, part)),
@@ -199,6 +226,7 @@ pub fn at(file: &dyn File, offset: u64) -> Result<Option<BytePlace>> {
     let Some(region) = part.regions.iter().find(|region| region.holds(offset)) else {
         return Ok(None);
     };
+
     let mut found = place(region.clone(), part.finding.clone());
     if let Some((content, fields)) = &part.content
         && region.name == "LZ4 bytes"
@@ -206,17 +234,19 @@ pub fn at(file: &dyn File, offset: u64) -> Result<Option<BytePlace>> {
         let stored = part.bytes.len().saturating_sub(TRAILER_SIZE);
         let at = (offset - part.handle.offset) as usize;
         if let Some((role, made)) = lz4::element(&part.bytes[..stored], at) {
-            let places = made.clone().map(|at| match part.is_arranged {
-                true => origin(content, at),
-                false => at,
-            });
+            let places =
+                made.clone().map(|at| if part.is_arranged { origin(content, at) } else { at });
             let places = places.collect::<Vec<_>>();
             let overlaps = |region: &&Region| places.iter().any(|at| region.holds(*at));
             found.fields = fields.iter().filter(overlaps).take(FIELDS_MAX).cloned().collect();
             found.packed = Some((role, made));
         }
         let block = Block::new(content.clone()).ok();
-        found.entry = found.fields.first().zip(block).and_then(|(it, block)| entry_of(it, &block));
+        if let Some(field) = found.fields.first()
+            && let Some(block) = block
+        {
+            found.entry = entry_of(field, &block);
+        }
     } else if let PartName::Data(_) = name {
         let block = parts.data_block(part.handle)?;
         found.entry = block.and_then(|block| entry_of(region, &block));

@@ -7,7 +7,8 @@ use std::ops::Range;
 ///
 /// Returns `None` if `stored` is not an LZ4 block, or ends before `at`.
 pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u64>)> {
-    let (mut next, mut made) = (0, 0u64);
+    let mut next = 0;
+    let mut made = 0u64;
     loop {
         let start = next;
         let token = *stored.get(next)?;
@@ -23,7 +24,9 @@ pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u
             next += 2;
             length(stored, &mut next, token & 15)? + 4
         };
-        let (copy_from, end) = (made + literals, made + literals + copied);
+
+        let copy_from = made + literals;
+        let end = copy_from + copied;
         if at < next {
             return Some(match at {
                 _ if at == start => ("token", made..end),
@@ -36,6 +39,7 @@ pub(super) fn element(stored: &[u8], at: usize) -> Option<(&'static str, Range<u
                 _ => ("length of a match", copy_from..end),
             });
         }
+
         made = end;
         if is_last {
             return None;

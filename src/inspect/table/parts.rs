@@ -96,13 +96,22 @@ pub(super) struct Parts<'f> {
 impl<'f> Parts<'f> {
     /// Reads the footer and the parts that it lists.
     pub(super) fn read(file: &'f dyn File) -> Result<Parts<'f>> {
-        let (report, dictionary) = (super::footer::read(file)?, LazyDictionary::default());
+        let report = super::footer::read(file)?;
+        let dictionary = LazyDictionary::default();
         let Some(footer) = report.footer else {
-            let (properties, filter) = (Part::absent(), Part::absent());
-            let (index, root) = (Part::absent(), Part::absent());
-            return Ok(Parts { file, report, properties, filter, index, root, dictionary });
+            return Ok(Parts {
+                file,
+                report,
+                properties: Part::absent(),
+                filter: Part::absent(),
+                index: Part::absent(),
+                root: Part::absent(),
+                dictionary,
+            });
         };
-        let (id, data_end) = (footer.id, footer.filter.offset);
+
+        let id = footer.id;
+        let data_end = footer.filter.offset;
         let properties =
             open(file, id, BlockKind::Properties, footer.properties, Properties::decode)?;
         let new_index = |content: &[u8]| Index::new(content.to_vec(), data_end);
@@ -147,7 +156,7 @@ impl<'f> Parts<'f> {
     /// to verify the block with.
     pub(super) fn block(&self, name: PartName, handle: Handle) -> Result<Option<StoredBlock>> {
         let Some((id, kind)) = self.report.id.zip(name.kind()) else { return Ok(None) };
-        StoredBlock::read(self.file, id, (kind, handle), &self.dictionary).map(Some)
+        StoredBlock::read(self.file, id, kind, handle, &self.dictionary).map(Some)
     }
 
     /// Returns the content of the named block at `handle`, if it is readable.
@@ -185,8 +194,8 @@ impl<'f> Parts<'f> {
                 .collect());
         }
         let Some(id) = self.report.id else { return Ok(Vec::new()) };
-        let (mut search, mut all) =
-            (BlockSearch::new(self.file, id, 0, self.data_end()), Vec::new());
+        let mut search = BlockSearch::new(self.file, id, 0, self.data_end());
+        let mut all = Vec::new();
         while let Some(found) = search.next()? {
             all.push(found);
         }
@@ -195,7 +204,8 @@ impl<'f> Parts<'f> {
 
     /// Returns the locations of the data blocks, and whether they are contiguous.
     pub(super) fn data_places(&self) -> Result<(Vec<Handle>, bool)> {
-        let (mut places, mut is_whole) = (Vec::new(), true);
+        let mut places = Vec::new();
+        let mut is_whole = true;
         for found in self.data_blocks()? {
             match found {
                 ScannedRegion::Block(BlockKind::Data, handle) => places.push(handle),
@@ -211,14 +221,15 @@ impl<'f> Parts<'f> {
         let footer = self.report.footer;
         Ok(match name {
             PartName::Data(position) => {
-                self.data_places()?.0.get(usize::try_from(position).unwrap_or(usize::MAX)).copied()
+                let (places, _) = self.data_places()?;
+                places.get(usize::try_from(position).unwrap_or(usize::MAX)).copied()
             }
             PartName::Filter => footer.map(|footer| footer.filter),
             PartName::Properties => footer.map(|footer| footer.properties),
             PartName::Index => footer.map(|footer| footer.index),
             PartName::Root => footer.and_then(|footer| footer.root(self.report.end)),
             PartName::Footer => {
-                let (offset, end) = (self.report.offset, self.report.end);
+                let FooterReport { offset, end, .. } = self.report;
                 let size = end.checked_sub(offset).filter(|size| *size <= FOOTER_SIZE as u64);
                 size.filter(|size| *size > 0).map(|size| Handle { offset, size: size as u32 })
             }
@@ -268,12 +279,15 @@ pub(super) fn open<T>(
     handle: Handle,
     decode: impl Fn(&[u8]) -> Result<T, String>,
 ) -> Result<Part<T>> {
-    let mut block = StoredBlock::read(file, id, (kind, handle), &LazyDictionary::default())?;
-    let decoded = block.content.as_deref().map(decode).transpose();
-    let value = decoded.unwrap_or_else(|reason| {
-        block.error.get_or_insert(format!("{kind} block: {reason}"));
-        None
-    });
+    let mut block = StoredBlock::read(file, id, kind, handle, &LazyDictionary::default())?;
+    let value = match block.content.as_deref().map(decode) {
+        Some(Ok(value)) => Some(value),
+        Some(Err(reason)) => {
+            block.error.get_or_insert(format!("{kind} block: {reason}"));
+            None
+        }
+        None => None,
+    };
     Ok(Part { value, finding: block.finding(file.path()) })
 }
 
@@ -296,11 +310,13 @@ pub(super) fn check_data_block(
     place: Option<(&Index, usize)>,
     before: Option<&InternalKey>,
 ) -> Vec<(Code, String)> {
-    let (first, last) = (block.key(0), block.key(block.count() - 1));
+    let first = block.key(0);
+    let last = block.key(block.count() - 1);
     let mut problems = Vec::new();
     if let Err(reason) = block.verify_order() {
         problems.push((Code::KeysDescend, reason));
     }
+
     if let Some((index, position)) = place
         && !may_end_with(
             (index.block(), position),
@@ -312,6 +328,7 @@ pub(super) fn check_data_block(
         let what = "its last key does not match the index";
         problems.push((Code::IndexDisagrees, what.to_owned()));
     }
+
     let follows = match (place, before) {
         (Some((_, 0)), _) | (None, None) => true,
         (Some((index, position)), _) => {
@@ -323,10 +340,11 @@ pub(super) fn check_data_block(
         let what = "its first key does not sort after the previous block's last key";
         problems.push((Code::KeysDescend, what.to_owned()));
     }
+
     let mut trailers = (0..block.count()).map(|entry| block.trailer(entry));
     if let Some(trailer) = trailers.find(|trailer| trailer.kind().is_none()) {
-        problems
-            .push((Code::BlockMalformed, format!("an entry has unknown kind {}", trailer.0 as u8)));
+        let what = format!("an entry has unknown kind {}", trailer.0 as u8);
+        problems.push((Code::BlockMalformed, what));
     }
     problems.into_iter().map(|(code, what)| (code, format!("data block: {what}"))).collect()
 }

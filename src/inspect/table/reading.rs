@@ -37,6 +37,7 @@ pub(crate) fn read_selected<E: From<Error>>(
     let totals = TableTotals { damaged, ..TableTotals::default() };
     visit(TableItem::Footer(report))?;
     let Some(id) = report.id else { return Ok((totals, 0)) };
+
     let mut reader = TableReader {
         visit,
         parts: &parts,
@@ -51,6 +52,7 @@ pub(crate) fn read_selected<E: From<Error>>(
     if let Some(footer) = &report.footer {
         reader.report_metadata_blocks(footer)?;
     }
+
     let wanted = selection.and_then(|(keys, _)| wanted_blocks(&parts, keys));
     let mut position = 0;
     let mut unread = 0;
@@ -75,12 +77,14 @@ pub(crate) fn read_selected<E: From<Error>>(
             }
         }
     }
-    if let (Some(footer), Some(properties)) = (&report.footer, &parts.properties.value)
+
+    if let Some(footer) = &report.footer
+        && let Some(properties) = &parts.properties.value
         && !reader.is_partial
     {
         reader.compare(footer, properties)?;
     }
-    let bounds = reader.first.zip(reader.last).filter(|_| !reader.is_partial);
+    let bounds = if reader.is_partial { None } else { reader.first.zip(reader.last) };
     Ok((TableTotals { bounds, ..reader.totals }, unread))
 }
 
@@ -97,13 +101,12 @@ fn wanted_blocks(parts: &Parts<'_>, keys: KeySelection<'_>) -> Option<Vec<bool>>
         is_wanted
     };
     let mut wanted: Vec<bool> = (0..index.count()).map(may_hold).collect();
-    for range in
-        properties.ranges.tombstones.iter().filter(|it| keys.is_covered_by(&it.from, &it.to))
-    {
-        wanted
-            .get_mut(index.find(&range.from, range.trailer()))
-            .into_iter()
-            .for_each(|it| *it = true);
+
+    let ranges = properties.ranges.tombstones.iter();
+    for range in ranges.filter(|it| keys.is_covered_by(&it.from, &it.to)) {
+        if let Some(is_wanted) = wanted.get_mut(index.find(&range.from, range.trailer())) {
+            *is_wanted = true;
+        }
     }
     Some(wanted)
 }
@@ -138,27 +141,39 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     /// problem is reported before the part's content.
     fn report_metadata_blocks(&mut self, footer: &Footer) -> Result<(), E> {
         let Parts { properties, filter, index, root, .. } = self.parts;
-        properties.finding.clone().map_or(Ok(()), |found| self.damage(found))?;
+        if let Some(finding) = &properties.finding {
+            self.damage(finding.clone())?;
+        }
         if let Some(properties) = &properties.value {
             (self.visit)(TableItem::Properties(footer.properties, properties))?;
             if let Some(what) = parts::contradiction(properties, footer.id) {
                 self.damage(self.finding(Code::PropertiesDisagree, footer.properties, what))?;
             }
         }
-        filter.finding.clone().map_or(Ok(()), |found| self.damage(found))?;
+
+        if let Some(finding) = &filter.finding {
+            self.damage(finding.clone())?;
+        }
         if let Some(filter) = &filter.value {
             (self.visit)(TableItem::Filter(footer.filter, filter))?;
         }
-        index.finding.clone().map_or(Ok(()), |found| self.damage(found))?;
+
+        if let Some(finding) = &index.finding {
+            self.damage(finding.clone())?;
+        }
         if let Some(index) = &index.value {
             (self.visit)(TableItem::Index(footer.index, index.count() as u64))?;
         }
-        let wrong = root.finding.clone().or(self.parts.check_root()?);
-        wrong.map_or(Ok(()), |found| self.damage(found))?;
-        match root.value.as_ref().zip(footer.root(self.parts.report.end)) {
-            Some((root, place)) => (self.visit)(TableItem::Root(place, root.leaves.count() as u64)),
-            None => Ok(()),
+
+        if let Some(finding) = root.finding.clone().or(self.parts.check_root()?) {
+            self.damage(finding)?;
         }
+        if let Some(root) = &root.value
+            && let Some(place) = footer.root(self.parts.report.end)
+        {
+            (self.visit)(TableItem::Root(place, root.leaves.count() as u64))?;
+        }
+        Ok(())
     }
 
     fn block(&mut self, position: usize, handle: Handle) -> Result<(), E> {
@@ -174,6 +189,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             let what = format!("data block: the Bloom filter wrongly excludes \"{key}\"{others}");
             findings.push(self.finding(Code::FilterHides, handle, what));
         }
+
         self.totals.damaged += findings.len() as u64;
         let findings = findings.into_iter().map(|found| self.parts.with_keys(found, position));
         let mut findings = findings.collect::<Vec<_>>().into_iter();
@@ -186,7 +202,10 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             bounds: bounds.clone(),
             damage: findings.next(),
         }))?;
-        findings.try_for_each(|finding| (self.visit)(TableItem::Damage(finding)))?;
+        for finding in findings {
+            (self.visit)(TableItem::Damage(finding))?;
+        }
+
         let (Some(block), Some((first, last))) = (block, bounds) else {
             self.is_partial = true;
             return Ok(());
@@ -211,7 +230,8 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             block.user_key_into(entry, &mut self.user);
             if !filter.may_contain(bloom_filter::hash(&self.user)) {
                 let user = &self.user;
-                hidden.get_or_insert_with(|| (0, user.escape_ascii().to_string())).0 += 1;
+                let (count, _) = hidden.get_or_insert_with(|| (0, user.escape_ascii().to_string()));
+                *count += 1;
             }
         }
         hidden
@@ -220,22 +240,27 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
     /// Counts the entries of a block, and visits them if requested.
     fn entries(&mut self, block: &Block) -> Result<(), E> {
         let totals = &mut self.totals;
-        let (prefix, user) = (block.prefix(), &mut self.user);
+        let prefix = block.prefix();
+        let user = &mut self.user;
         for entry in 0..block.count() {
-            let (suffix, trailer, value) =
-                (block.suffix(entry), block.trailer(entry), block.value(entry));
+            let suffix = block.suffix(entry);
+            let trailer = block.trailer(entry);
+            let value = block.value(entry);
             let is_same = match entry {
                 0 => self.last.as_ref().is_some_and(|last| block.key_is(0, &last.user)),
                 _ => block.suffix(entry - 1) == suffix,
             };
+
             let seqno = trailer.seqno();
             totals.entries += 1;
             totals.tombstones += u64::from(trailer.is_tombstone());
             totals.distinct_keys += u64::from(!is_same);
-            totals.raw_bytes.0 += (prefix.len() + suffix.len()) as u64;
-            totals.raw_bytes.1 += value.len() as u64;
+            let (key_bytes, value_bytes) = &mut totals.raw_bytes;
+            *key_bytes += (prefix.len() + suffix.len()) as u64;
+            *value_bytes += value.len() as u64;
             let (low, high) = totals.seqnos.unwrap_or((seqno, seqno));
             totals.seqnos = Some((low.min(seqno), high.max(seqno)));
+
             if self.with_entries {
                 block.user_key_into(entry, user);
                 (self.visit)(TableItem::Entry(EntryReport { key: user, trailer, value }))?;
@@ -246,22 +271,25 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
 
     fn compare(&mut self, footer: &Footer, properties: &Properties) -> Result<(), E> {
         let totals = &self.totals;
-        let seqnos = totals.seqnos.unwrap_or_default();
+        let (min_seqno, max_seqno) = totals.seqnos.unwrap_or_default();
+        let (key_bytes, value_bytes) = totals.raw_bytes;
         let counts = [
             ("data blocks", properties.data_blocks, totals.blocks),
             ("bytes of data blocks", properties.data_bytes, footer.filter.offset),
             ("entries", properties.entries, totals.entries),
             ("tombstones", properties.tombstones, totals.tombstones),
             ("distinct keys", properties.distinct_keys, totals.distinct_keys),
-            ("bytes of keys", properties.raw_key_bytes, totals.raw_bytes.0),
-            ("bytes of values", properties.raw_value_bytes, totals.raw_bytes.1),
-            ("as lowest sequence number", properties.min_seqno.0, seqnos.0.0),
-            ("as highest sequence number", properties.max_seqno.0, seqnos.1.0),
+            ("bytes of keys", properties.raw_key_bytes, key_bytes),
+            ("bytes of values", properties.raw_value_bytes, value_bytes),
+            ("as lowest sequence number", properties.min_seqno.0, min_seqno.0),
+            ("as highest sequence number", properties.max_seqno.0, max_seqno.0),
         ];
+
         let counts = counts.into_iter().filter(|(_, recorded, counted)| recorded != counted);
         let counts = counts.map(|(what, recorded, counted)| {
             format!("it records {recorded} {what}, but the SSTable has {counted}")
         });
+
         let bounds = [
             ("smallest", &properties.smallest, &self.first),
             ("largest", &properties.largest, &self.last),
@@ -270,6 +298,7 @@ impl<E: From<Error>> TableReader<'_, '_, '_, E> {
             let found = found.as_ref().filter(|found| *found != recorded)?;
             Some(format!("it records {recorded} as the {name} key, but the {name} key is {found}"))
         });
+
         for what in counts.chain(bounds).collect::<Vec<_>>() {
             let what = format!("properties block: {what}");
             self.damage(self.finding(Code::PropertiesDisagree, footer.properties, what))?;

@@ -68,7 +68,7 @@ fn data_block_at(file: &dyn File, start: u64) -> Result<Option<(FileId, u64)>> {
     let bytes = window.get(start, size)?;
     let mut ends = (1..bytes.len().saturating_sub(TRAILER_SIZE - 1)).filter(|&end| {
         trailer(&bytes[end..])
-            .is_some_and(|found| found.0 == BlockKind::Data && found.fits(end as u64))
+            .is_some_and(|found| found.kind == BlockKind::Data && found.fits(end as u64))
     });
     Ok(ends.find_map(|end| {
         let sealed = &bytes[..end + TRAILER_SIZE];
@@ -94,7 +94,9 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
     let mut search = BlockSearch::new(file, id, 0, limit);
     let mut data = DataReader::new(file, id, limit);
     let mut index = IndexBuilder::new(IndexForm::WholeKeys);
-    let (mut end, mut last, mut is_whole) = (0, None, false);
+    let mut end = 0;
+    let mut last = None;
+    let mut is_whole = false;
     while let Some(found) = search.next()? {
         let handle = match found {
             ScannedRegion::Block(BlockKind::Data, handle) => handle,
@@ -105,7 +107,11 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
             ScannedRegion::Gap(_) => continue,
         };
         let DataBlock { block, findings, .. } = data.read(handle, None, last.as_ref())?;
-        let Some(block) = block.filter(|_| findings.is_empty()) else { continue };
+        if !findings.is_empty() {
+            continue;
+        }
+        let Some(block) = block else { continue };
+
         let first = block.key(0);
         if end < handle.offset {
             // Unreadable bytes precede this block. Add an index entry for them, with the largest
@@ -121,6 +127,7 @@ pub(super) fn data_blocks(file: &dyn File, id: FileId, limit: u64) -> Result<Opt
         last = Some(largest);
         data.recycle(block);
     }
+
     if last.is_none() {
         return Ok(None);
     }
@@ -168,6 +175,7 @@ impl<'f> BlockSearch<'f> {
             let bytes = self.window.get(at, (limit - at).min((STRIDE + TRAILER_SIZE) as u64))?;
             let Some(places) = (bytes.len() + 1).checked_sub(TRAILER_SIZE) else { break };
             let places = places.min(STRIDE);
+
             let mut from = 0;
             for end in 0..places {
                 let stored = at - start + end as u64;
@@ -175,6 +183,7 @@ impl<'f> BlockSearch<'f> {
                 if bytes[end] > BlockKind::Root as u8 || !trailer(&bytes[end..]).is_some_and(fits) {
                     continue;
                 }
+
                 hasher.update(&bytes[from..end]);
                 from = end;
                 let mut whole = hasher.clone();
@@ -187,6 +196,7 @@ impl<'f> BlockSearch<'f> {
                     return Ok(Some((kind, handle)));
                 }
             }
+
             hasher.update(&bytes[from..places]);
             hashed += places as u64;
             at += places as u64;
@@ -211,6 +221,7 @@ impl<'f> BlockSearch<'f> {
                 at += places as u64;
                 continue;
             };
+
             let next_at = at + (end + TRAILER_SIZE) as u64;
             let reach = self.limit.min(next_at + REACH_MAX);
             if self.block_at(next_at, reach)?.is_some() {
@@ -224,15 +235,19 @@ impl<'f> BlockSearch<'f> {
     }
 }
 
-/// The fields of a block trailer: the block's kind, whether it is compressed, and its uncompressed
-/// size.
-pub(super) struct BlockTrailer(pub(super) BlockKind, pub(super) bool, pub(super) u32);
+/// The fields of a block trailer.
+pub(super) struct BlockTrailer {
+    pub(super) kind: BlockKind,
+    pub(super) is_compressed: bool,
+    /// The size of the uncompressed content in bytes.
+    pub(super) size: u32,
+}
 
 impl BlockTrailer {
     /// Whether this trailer is plausible for a block whose stored content has `stored` bytes.
     fn fits(&self, stored: u64) -> bool {
-        let size = u64::from(self.2);
-        if self.1 { size <= stored.saturating_mul(256) } else { size == stored }
+        let size = u64::from(self.size);
+        if self.is_compressed { size <= stored.saturating_mul(256) } else { size == stored }
     }
 }
 
@@ -241,5 +256,6 @@ pub(super) fn trailer(bytes: &[u8]) -> Option<BlockTrailer> {
     let size = u32::from_le_bytes([s0, s1, s2, s3]);
     let kind = BlockKind::from_repr(kind)?;
     Codec::from_repr(compression)?;
-    (size > 0 && size <= CONTENT_SIZE_MAX).then_some(BlockTrailer(kind, compression > 0, size))
+    let trailer = BlockTrailer { kind, is_compressed: compression > 0, size };
+    (size > 0 && size <= CONTENT_SIZE_MAX).then_some(trailer)
 }

@@ -76,7 +76,9 @@ impl StoreTable {
                 report => (report?.id, self.file.size()?),
             },
         };
-        let found = id.map_or(Ok(None), |id| search::data_blocks(&*self.file, id, end))?;
+        let Some(id) = id else { return Ok(None) };
+
+        let found = search::data_blocks(&*self.file, id, end)?;
         let data_end = footer.map(|footer| footer.filter.offset);
         Ok(found.map(|found| {
             let truncated_at =
@@ -89,7 +91,8 @@ impl StoreTable {
     fn part<T>(
         &self,
         id: FileId,
-        (kind, handle): (BlockKind, Handle),
+        kind: BlockKind,
+        handle: Handle,
         decode: impl Fn(&[u8]) -> Result<T, String>,
         findings: &mut Vec<Finding>,
     ) -> Result<Option<T>> {
@@ -101,8 +104,7 @@ impl StoreTable {
     /// Returns the SSTable's properties, if they are readable.
     pub fn properties(&self, findings: &mut Vec<Finding>) -> Result<Option<Properties>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };
-        let place = (BlockKind::Properties, footer.properties);
-        self.part(footer.id, place, Properties::decode, findings)
+        self.part(footer.id, BlockKind::Properties, footer.properties, Properties::decode, findings)
     }
 
     /// Returns up to `count` separators of the index, each with the size of the data blocks since the
@@ -130,7 +132,7 @@ impl StoreTable {
     /// Returns the SSTable's Bloom filter, if it is readable.
     pub fn filter(&self, findings: &mut Vec<Finding>) -> Result<Option<Filter>> {
         let Some(footer) = self.footer(&mut Vec::new())? else { return Ok(None) };
-        self.part(footer.id, (BlockKind::Filter, footer.filter), Filter::decode, findings)
+        self.part(footer.id, BlockKind::Filter, footer.filter, Filter::decode, findings)
     }
 }
 
@@ -172,17 +174,20 @@ impl TableWalk {
             Some(footer) => {
                 let data_end = footer.filter.offset;
                 let new_index = |content: &[u8]| Index::new(content.to_vec(), data_end);
-                table.part(footer.id, (BlockKind::Index, footer.index), new_index, findings)?
+                table.part(footer.id, BlockKind::Index, footer.index, new_index, findings)?
             }
             None => None,
         };
-        let largest = table.meta.as_ref().filter(|_| table.surveyed.is_none());
-        if let (Some(index), Some(footer), Some(meta)) = (&listed, &footer, largest)
+        if table.surveyed.is_none()
+            && let Some(index) = &listed
+            && let Some(footer) = &footer
+            && let Some(meta) = &table.meta
             && let Err(reason) = index.check_last(&meta.largest)
         {
             let what = format!("index block: {reason}, the largest key recorded in the manifest");
             findings.push(table.finding(Code::TableDisagrees, what).at_block(footer.index));
         }
+
         let FoundBlocks { id, index, truncated_at } = match (listed, &footer) {
             (Some(index), Some(footer)) => FoundBlocks { id: footer.id, index, truncated_at: None },
             _ => match table.found_blocks(footer.as_ref())? {
@@ -190,6 +195,7 @@ impl TableWalk {
                 None => return Ok(None),
             },
         };
+
         let data_end = index.handle(index.count() - 1).end().unwrap_or(0);
         let mut overhead = ByteSums::default();
         let rest = match &footer {
@@ -204,9 +210,8 @@ impl TableWalk {
             None => table.file.size()?,
         };
         overhead.add(ByteUse::Damaged, rest.saturating_sub(data_end), 0);
+
         let read = overhead.total();
-        let (block, next, entry, user, last) = (None, 0, 0, Vec::new(), None);
-        let share = BlockShare::default();
         let data = DataReader::new(Arc::clone(&table.file), id, data_end);
         Ok(Some(TableWalk {
             table,
@@ -214,12 +219,12 @@ impl TableWalk {
             truncated_at,
             index,
             data,
-            block,
-            next,
-            entry,
-            user,
-            last,
-            share,
+            block: None,
+            next: 0,
+            entry: 0,
+            user: Vec::new(),
+            last: None,
+            share: BlockShare::default(),
             overhead,
             read,
         }))
@@ -243,7 +248,9 @@ impl TableWalk {
     pub(in crate::inspect) fn advance(&mut self, findings: &mut Vec<Finding>) -> Result<bool> {
         self.entry += 1;
         while self.block.as_ref().is_none_or(|block| self.entry >= block.count()) {
-            self.block.take().into_iter().for_each(|block| self.data.recycle(block));
+            if let Some(block) = self.block.take() {
+                self.data.recycle(block);
+            }
             if self.next == self.index.count() {
                 return Ok(false);
             }
@@ -265,8 +272,11 @@ impl TableWalk {
         let place = self.table.surveyed.is_none().then_some((&self.index, position));
         let DataBlock { block, findings: mut problems, .. } =
             self.data.read(handle, place, self.last.as_ref())?;
+
         let meta = self.table.meta.as_ref();
-        if let (Some(TableMeta { smallest, .. }), Some(block), Some((_, 0))) = (meta, &block, place)
+        if matches!(place, Some((_, 0)))
+            && let Some(TableMeta { smallest, .. }) = meta
+            && let Some(block) = &block
             && block.key(0) != *smallest
         {
             let what = format!(
@@ -274,6 +284,7 @@ impl TableWalk {
             );
             problems.push(self.table.finding(Code::TableDisagrees, what).at_block(handle));
         }
+
         match (problems.into_iter().next(), block) {
             (None, Some(block)) => {
                 let stored = u64::from(handle.size).saturating_sub(TRAILER_SIZE as u64);
@@ -286,10 +297,10 @@ impl TableWalk {
             (found, _) => {
                 self.overhead.add(ByteUse::Damaged, u64::from(handle.size), 0);
                 let smallest = meta.map_or(&[][..], |meta| &meta.smallest.user);
-                findings.extend(found.map(|found| {
+                if let Some(found) = found {
                     let found = self.table.with_level_and_keys(found);
-                    parts::with_keys(found, &self.index, position, Some(smallest))
-                }));
+                    findings.push(parts::with_keys(found, &self.index, position, Some(smallest)));
+                }
             }
         }
         Ok(())

@@ -32,15 +32,19 @@ const SEARCHED_MAX: u64 = 64 << 20;
 /// Finds the causes of corruption in a part of an SSTable, when a single flipped bit does not
 /// explain it.
 pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Vec<DamageCause>> {
-    let (file, report) = (parts.file, &parts.report);
+    let file = parts.file;
+    let report = &parts.report;
     let bytes = read_part(file, handle)?;
     let at_end = handle.end() == Some(report.size) && report.footer.is_none();
     if (bytes.len() as u64) < u64::from(handle.size) || at_end {
         return Ok(vec![DamageCause::Cut { size: report.size }]);
     }
+
     let mut causes = Vec::from_iter(overwritten(file, &bytes, handle.offset)?);
-    if let (Some(kind), Some(id)) = (name.kind(), report.id) {
-        causes.extend(detect_misplaced_block(&bytes, (id, handle.offset), kind, name, parts));
+    if let Some(kind) = name.kind()
+        && let Some(id) = report.id
+    {
+        causes.extend(detect_misplaced_block(&bytes, id, handle.offset, kind, name, parts));
     }
     if causes.is_empty() {
         causes.push(DamageCause::Unknown);
@@ -52,7 +56,8 @@ pub(super) fn of(parts: &Parts<'_>, name: PartName, handle: Handle) -> Result<Ve
 /// sectors if possible, even where it extends beyond the block.
 fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<DamageCause>> {
     let Some((at, size, byte)) = longest_fill_run(bytes) else { return Ok(None) };
-    let (mut start, mut end) = (base + at as u64, base + (at + size) as u64);
+    let mut start = base + at as u64;
+    let mut end = base + (at + size) as u64;
     if at == 0 {
         let from = start.saturating_sub(EXTENT_MAX);
         let before = read_part(file, Handle { offset: from, size: (start - from) as u32 })?;
@@ -62,6 +67,7 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
         let after = read_part(file, Handle { offset: end, size: EXTENT_MAX as u32 })?;
         end += after.iter().take_while(|&&other| other == byte).count() as u64;
     }
+
     let (offset, size, sector_size) = aligned_range(start, end).unwrap_or((start, end - start, 1));
     let covers = offset < base + bytes.len() as u64 && offset + size > base;
     Ok(covers.then_some(DamageCause::Overwritten { offset, size, byte, sector_size }))
@@ -70,7 +76,8 @@ fn overwritten(file: &dyn File, bytes: &[u8], base: u64) -> Result<Option<Damage
 /// Returns the longest run of 0x00 or 0xff bytes as (start, length, byte), if it is too long to be
 /// a coincidence.
 fn longest_fill_run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
-    let (mut best, mut start): (Option<(usize, usize, u8)>, _) = (None, 0);
+    let mut best: Option<(usize, usize, u8)> = None;
+    let mut start = 0;
     while let Some(&byte) = bytes.get(start) {
         let size = bytes[start..].iter().take_while(|&&other| other == byte).count();
         let longest = best.map_or(RUN_MIN - 1, |(_, size, _)| size);
@@ -86,12 +93,13 @@ fn longest_fill_run(bytes: &[u8]) -> Option<(usize, usize, u8)> {
 /// is a page if the sectors form whole pages.
 fn aligned_range(start: u64, end: u64) -> Option<(u64, u64, u32)> {
     let whole = |unit: u64| {
-        let (first, last) = (start.next_multiple_of(unit), end / unit * unit);
+        let first = start.next_multiple_of(unit);
+        let last = end / unit * unit;
         (last > first).then(|| (first, last - first, unit as u32))
     };
-    let sectors = whole(SECTOR_SIZE)?;
+    let sectors @ (_, sectors_size, _) = whole(SECTOR_SIZE)?;
     match whole(PAGE_SIZE) {
-        Some(pages) if pages.1 == sectors.1 => Some(pages),
+        Some(pages @ (_, pages_size, _)) if pages_size == sectors_size => Some(pages),
         _ => Some(sectors),
     }
 }
@@ -102,7 +110,8 @@ fn aligned_range(start: u64, end: u64) -> Option<(u64, u64, u32)> {
 /// difference between the actual and the expected checksum reveals the original offset.
 fn detect_misplaced_block(
     bytes: &[u8],
-    (id, offset): (FileId, u64),
+    id: FileId,
+    offset: u64,
     kind: BlockKind,
     name: PartName,
     parts: &Parts<'_>,
@@ -115,6 +124,7 @@ fn detect_misplaced_block(
         let size = bytes.len() as u64;
         return Some(DamageCause::Elsewhere { offset, size, from_offset: from, from_path: None });
     }
+
     // Any bytes match the checksum for some file id, so a match proves nothing. Also require that
     // the block decodes, and that none of its keys is in the range that the index assigns to this
     // block. A partly overwritten block would still have some keys in that range.
@@ -128,6 +138,7 @@ fn detect_misplaced_block(
         let is_late = position == 0 || index.compare(position - 1, &user, Trailer::LAST).is_lt();
         is_late && index.compare(position, &user, Trailer::FIRST).is_ge()
     });
+
     // Overwriting only the block's shared key prefix also changes every key, but leaves the
     // sequence numbers in this SSTable's range. So require that they are all outside that range.
     let table = parts.properties.value.as_ref()?;
@@ -148,7 +159,8 @@ pub(super) fn search_elsewhere(
     let mut budget = SEARCHED_MAX;
     for (number, Diagnosis { finding, causes, .. }) in diagnoses.iter().enumerate() {
         let unexplained = matches!(causes[..], [DamageCause::Unknown | DamageCause::Foreign]);
-        if let (Some(offset), Some(size)) = (finding.offset, finding.size)
+        if let Some(offset) = finding.offset
+            && let Some(size) = finding.size
             && unexplained
             && size <= budget
         {
@@ -161,6 +173,7 @@ pub(super) fn search_elsewhere(
             })?;
         }
     }
+
     if sector_hashes.is_empty() {
         return Ok(());
     }
@@ -201,14 +214,19 @@ fn sectors(
 /// (`None` for this file). Extends the previous cause if the sectors are adjacent in both files.
 fn record_copied_sector(causes: &mut Vec<DamageCause>, place: u64, at: u64, path: Option<&Path>) {
     if let Some(DamageCause::Elsewhere { offset, size, from_offset, from_path }) = causes.last_mut()
-        && (*offset + *size, *from_offset + *size, from_path.as_deref()) == (place, at, path)
+        && *offset + *size == place
+        && *from_offset + *size == at
+        && from_path.as_deref() == path
     {
         *size += SECTOR_SIZE;
         return;
     }
-    let from_path = path.map(Path::to_owned);
-    let (offset, size, from_offset) = (place, SECTOR_SIZE, at);
-    causes.push(DamageCause::Elsewhere { offset, size, from_offset, from_path });
+    causes.push(DamageCause::Elsewhere {
+        offset: place,
+        size: SECTOR_SIZE,
+        from_offset: at,
+        from_path: path.map(Path::to_owned),
+    });
 }
 
 #[cfg(test)]
@@ -227,6 +245,7 @@ mod tests {
         bytes[5000..9000].fill(0xff);
         assert_eq!(longest_fill_run(&bytes), Some((5000, 4000, 0xff)));
         assert_eq!(longest_fill_run(&[]), None);
+
         for (start, end, expected) in [
             (500, 1030, Some((512, 512, 512))),
             (4000, 8200, Some((4096, 4096, 4096))),

@@ -16,11 +16,11 @@ pub(super) fn rebuild(parts: &Parts<'_>, diagnoses: &mut [Diagnosis]) -> Result<
         let finding = &diagnosis.finding;
         diagnosis.cure = match (finding.code, parts.report.footer) {
             (Code::TableCut, Some(_)) if parts.report.end < parts.report.size => {
-                let (offset, bytes) = (parts.report.end, Vec::new());
-                Some(BytePatch { offset, bytes, from: "the footer" })
+                Some(BytePatch { offset: parts.report.end, bytes: Vec::new(), from: "the footer" })
             }
             (Code::FooterDamaged | Code::TableCut, Some(footer)) => {
-                let (mut bytes, offset) = (Vec::new(), parts.report.offset);
+                let offset = parts.report.offset;
+                let mut bytes = Vec::new();
                 footer.encode(&mut bytes, offset);
                 Some(BytePatch { offset, bytes, from: "the blocks before it" })
             }
@@ -81,7 +81,7 @@ fn visit_data_blocks(
         end = handle.end().unwrap_or(0);
     }
     let is_all = parts.report.footer.is_none_or(|footer| footer.filter.offset == end);
-    Ok(Some(end).filter(|_| is_all && is_whole))
+    Ok((is_all && is_whole).then_some(end))
 }
 
 /// Rebuilds the index, trying each index form of the SSTable's format version.
@@ -103,7 +103,8 @@ fn rebuild_root(parts: &Parts<'_>, handle: Handle) -> Result<Option<BytePatch>> 
 
 /// Builds the content of an index from the data blocks.
 fn index(parts: &Parts<'_>, form: IndexForm) -> Result<Option<Vec<u8>>> {
-    let (mut builder, mut blocks) = (IndexBuilder::new(form), 0);
+    let mut builder = IndexBuilder::new(form);
+    let mut blocks = 0;
     let end = visit_data_blocks(parts, &mut |handle, block| {
         let last = block.key(block.count() - 1);
         builder.add(&block.user_key(0), last, BlockPlace::of(handle, block));
@@ -155,7 +156,9 @@ fn filter_of(parts: &Parts<'_>, handle: Handle, probes: u8) -> Result<Option<Vec
 fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
     let Some(id) = parts.report.id else { return Ok(None) };
     let Some(filter_at) = visit_data_blocks(parts, &mut |_, _| ())? else { return Ok(None) };
-    let (mut filter, mut properties) = (None, None);
+
+    let mut filter = None;
+    let mut properties = None;
     let mut others = BlockSearch::new(parts.file, id, filter_at, parts.report.size);
     while let Some(ScannedRegion::Block(kind, handle)) = others.next()? {
         match kind {
@@ -164,14 +167,18 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
             BlockKind::Data | BlockKind::Index | BlockKind::Root => break,
         }
     }
-    let (Some(filter), Some(properties)) = (filter, properties) else { return Ok(None) };
+
+    let Some(filter) = filter else { return Ok(None) };
+    let Some(properties) = properties else { return Ok(None) };
     let Some(offset) = properties.end() else { return Ok(None) };
     let content = parts.content(PartName::Properties, properties)?;
     let recorded = content.and_then(|content| Properties::decode(&content).ok());
     let Some(recorded) = recorded.filter(|recorded| recorded.data_bytes == filter_at) else {
         return Ok(None);
     };
-    let (id, version) = (recorded.id, recorded.format_version);
+
+    let id = recorded.id;
+    let version = recorded.format_version;
     let Some(form) = IndexForm::of_version(version).first() else { return Ok(None) };
     let Some(content) = self::index(parts, *form)? else { return Ok(None) };
     // Use the full file id from the properties. The id that was derived from the checksums is only
@@ -184,6 +191,7 @@ fn rebuild_tail(parts: &Parts<'_>) -> Result<Option<BytePatch>> {
         let Some(Ok(root)) = root else { return Ok(None) };
         bytes.extend(sealed(id, BlockKind::Root, &root, offset + bytes.len() as u64));
     }
+
     let footer = Footer { id, filter, properties, index, version };
     let end = offset + bytes.len() as u64;
     footer.encode(&mut bytes, end);
