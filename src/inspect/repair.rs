@@ -140,9 +140,16 @@ pub struct Loss {
 
 impl Loss {
     fn new(path: &Path, what: impl Into<String>) -> Loss {
-        let (path, what) = (path.to_owned(), what.into());
-        let (offset, size, keys, seqnos, ops) = (None, None, None, (None, None), None);
-        Loss { path, offset, size, what, is_certain: true, keys, seqnos, ops }
+        Loss {
+            path: path.to_owned(),
+            offset: None,
+            size: None,
+            what: what.into(),
+            is_certain: true,
+            keys: None,
+            seqnos: (None, None),
+            ops: None,
+        }
     }
 
     fn unknown(path: &Path, what: impl Into<String>) -> Loss {
@@ -150,7 +157,8 @@ impl Loss {
     }
 
     fn at(mut self, offset: u64, size: u64) -> Loss {
-        (self.offset, self.size) = (Some(offset), Some(size));
+        self.offset = Some(offset);
+        self.size = Some(size);
         self
     }
 }
@@ -273,6 +281,7 @@ pub(crate) fn plan_with_backups(
         losses: inventory.losses(),
         build_plan: std::mem::take(&mut inventory.build_plan),
     };
+
     // Rebuild CURRENT and the manifests if they are corrupt. They are the only store files without
     // an extension.
     let damaged = inventory.view.findings.iter().filter(|found| found.is_damage());
@@ -281,6 +290,7 @@ pub(crate) fn plan_with_backups(
         let why = "from the SSTables and the readable manifest edits";
         plan.step(RepairAction::Rebuild, path, None, why);
     }
+
     plan.tables(&inventory, backups, progress)?;
     let has_state = inventory.has_state();
     plan.logs(inventory.logs, has_state, progress)?;
@@ -332,8 +342,10 @@ impl RepairPlan {
             self.losses.extend(survey.losses);
             surveyed.extend(survey.found);
         }
+
         let state = inventory.view.state.as_ref();
         if let Some(state) = state {
+            // Replace each SSTable that has lost keys with an intact copy from a backup.
             let lost: BTreeSet<_> = self
                 .losses
                 .iter()
@@ -349,6 +361,8 @@ impl RepairPlan {
                 surveyed.retain(|table| table.meta.number != meta.number);
                 surveyed.push(intact);
             }
+
+            // Each SSTable keeps its level. A lost SSTable leaves only its range tombstones.
             let left: BTreeSet<_> = surveyed.iter().map(|table| table.meta.number).collect();
             let units = surveyed.into_iter().map(|table| {
                 let level = table.table.level.unwrap_or_default();
@@ -362,6 +376,7 @@ impl RepairPlan {
         } else {
             self.arrange(surveyed, inventory);
         }
+
         self.build_plan.lost = self.lost_ranges(state, &inventory.view.tables);
         for unit in &self.build_plan.units {
             for SurveyedTable { table, meta, is_intact, is_patched, .. } in &unit.tables {
@@ -381,8 +396,12 @@ impl RepairPlan {
                         format!("{count} SSTables overlap in keys and sequence numbers"),
                     ),
                 };
-                let (path, level) = (table.path().to_owned(), Some(unit.level));
-                self.steps.push(RepairStep { action, path, level, why });
+                self.steps.push(RepairStep {
+                    action,
+                    path: table.path().to_owned(),
+                    level: Some(unit.level),
+                    why,
+                });
             }
         }
         Ok(())
@@ -405,6 +424,7 @@ impl RepairPlan {
             self.losses.retain(|loss| loss.path != table.table.path());
             self.step(RepairAction::LeaveOut, table.table.path(), None, why);
         }
+
         let metas: Vec<_> = tables.iter().flatten().map(|table| &table.meta).collect();
         for (level, merged) in arrange::arrange(&metas) {
             let tables = merged.iter().filter_map(|index| tables[*index].take()).collect();
@@ -432,6 +452,7 @@ impl RepairPlan {
             self.findings.extend(logs::correct_flips(&mut part.log)?);
         }
         logs::resolve_overlaps(&mut parts)?;
+
         // Without a manifest, the last flushed sequence number is unknown: a compaction may have
         // dropped that operation.
         let mut expected = has_state.then(|| self.build_plan.in_tables.plus(1));
@@ -447,6 +468,7 @@ impl RepairPlan {
             expected = survey.next.max(expected);
             self.findings.extend(survey.findings);
             self.losses.extend(survey.losses);
+
             let (action, level, why) = match survey.ops {
                 0 => (RepairAction::LeaveOut, None, "all its data is in SSTables".to_owned()),
                 ops => (

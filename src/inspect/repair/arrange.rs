@@ -20,7 +20,8 @@ struct RunSpan<'t> {
     tables: Vec<usize>,
     smallest: &'t [u8],
     largest: &'t [u8],
-    seqnos: (SeqNo, SeqNo),
+    min_seqno: SeqNo,
+    max_seqno: SeqNo,
 }
 
 impl<'t> RunSpan<'t> {
@@ -29,7 +30,7 @@ impl<'t> RunSpan<'t> {
     }
 
     fn is_newer(&self, other: &RunSpan<'_>) -> bool {
-        self.seqnos.0 > other.seqnos.1
+        self.min_seqno > other.max_seqno
     }
 
     fn conflicts(&self, other: &RunSpan<'_>) -> bool {
@@ -40,7 +41,8 @@ impl<'t> RunSpan<'t> {
         self.tables.extend(other.tables);
         self.smallest = self.smallest.min(other.smallest);
         self.largest = self.largest.max(other.largest);
-        self.seqnos = (self.seqnos.0.min(other.seqnos.0), self.seqnos.1.max(other.seqnos.1));
+        self.min_seqno = self.min_seqno.min(other.min_seqno);
+        self.max_seqno = self.max_seqno.max(other.max_seqno);
     }
 }
 
@@ -49,9 +51,13 @@ impl<'t> RunSpan<'t> {
 fn merge_conflicts<'t>(tables: &[&'t TableMeta]) -> Vec<RunSpan<'t>> {
     let mut joined: Vec<RunSpan<'_>> = Vec::new();
     for (index, table) in tables.iter().enumerate() {
-        let (smallest, largest) = (table.smallest.user.as_slice(), table.largest.user.as_slice());
-        let seqnos = (table.min_seqno, table.max_seqno);
-        let mut run = RunSpan { tables: vec![index], smallest, largest, seqnos };
+        let mut run = RunSpan {
+            tables: vec![index],
+            smallest: &table.smallest.user,
+            largest: &table.largest.user,
+            min_seqno: table.min_seqno,
+            max_seqno: table.max_seqno,
+        };
         while let Some(at) = joined.iter().position(|other| run.conflicts(other)) {
             run.join(joined.swap_remove(at));
         }
@@ -62,7 +68,7 @@ fn merge_conflicts<'t>(tables: &[&'t TableMeta]) -> Vec<RunSpan<'t>> {
 
 /// Gives each run the deepest level that is above all older runs that it overlaps, or L0.
 fn place(tables: &[&TableMeta], mut runs: Vec<RunSpan<'_>>) -> Vec<(Level, Vec<usize>)> {
-    runs.sort_by_key(|run| (run.seqnos, run.smallest.to_vec()));
+    runs.sort_by_key(|run| (run.min_seqno, run.max_seqno, run.smallest.to_vec()));
     let mut levels: Vec<u8> = Vec::with_capacity(runs.len());
     for (index, run) in runs.iter().enumerate() {
         let below = (0..index).filter(|older| runs[*older].shares_keys(run));

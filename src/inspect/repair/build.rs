@@ -53,6 +53,7 @@ pub(super) fn build<E: From<Error>>(
     let private = plan.view.as_ref().and_then(|view| vfs.with_permissions_of(&view.any_file()));
     let vfs = private.as_deref().unwrap_or(vfs);
     claim(vfs, out)?;
+
     let store = StoreId(runtime.random_u64());
     let mut build = StoreBuilder {
         vfs,
@@ -63,6 +64,7 @@ pub(super) fn build<E: From<Error>>(
         next: plan.next_file.0,
         tables: Vec::new(),
     };
+
     for unit in &plan.units {
         if unit.is_copy() {
             build.copy(unit)?;
@@ -75,6 +77,7 @@ pub(super) fn build<E: From<Error>>(
     if build.amend(next, amend)? {
         last_seqno = next;
     }
+
     let edit = build.commit(plan, last_seqno)?;
     let added = edit.tables_added.iter().map(|(_, table)| table);
     Ok(Repaired {
@@ -155,15 +158,17 @@ impl StoreBuilder<'_> {
         });
         let inputs = unit.tables.iter().map(|table| table.meta.number).collect();
         let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
+
         // Take the range tombstones from the metadata too. Their entries may have been in a lost
         // block, and the keys that they deleted must not reappear.
         let ranges = unit.tables.iter().flat_map(|table| &*table.meta.ranges.tombstones);
         let ranges = ranges.chain(&*unit.ranges).cloned().collect();
         let mut read = 0;
-        self.write_run(&mut versions, (unit.level, inputs), ranges, &mut |_| {
+        self.write_run(&mut versions, unit.level, inputs, ranges, &mut |_| {
             read += 1;
             true
         })?;
+
         // The survey already reported the unreadable blocks. Fail if more have become unreadable
         // since.
         if let Some(SurveyedTable { table, .. }) = unit.tables.first()
@@ -179,9 +184,8 @@ impl StoreBuilder<'_> {
     fn replay_logs(&mut self, plan: &BuildPlan) -> Result<SeqNo> {
         let logs = plan.logs.iter().map(|part| part.log.clone()).collect();
         let mut last = SeqNo::ZERO;
-        let (mut versions, place) =
-            (Versions::of_logs(logs, KeyRange::default())?, (Level(0), Vec::new()));
-        self.write_run(&mut versions, place, Vec::new(), &mut |version| {
+        let mut versions = Versions::of_logs(logs, KeyRange::default())?;
+        self.write_run(&mut versions, Level(0), Vec::new(), Vec::new(), &mut |version| {
             let is_in = |part: &&LogPart| part.log.file.path() == version.place.path;
             let part = plan.logs.iter().find(is_in);
             let is_kept = part
@@ -207,16 +211,17 @@ impl StoreBuilder<'_> {
             let table = StoreTable::new(meta.number, file);
             tables.push(StoreTable { level: Some(*level), meta: Some(meta.clone()), ..table });
         }
+
         let mut writer = None;
         amend(tables, &mut |key, value| {
-            let tombstone = (ValueKind::Delete, Default::default());
-            let (kind, stored) = value.map_or(tombstone, |(value, it)| it.stored(value));
-            self.table(&mut writer, (Level(0), &[]), true)?.add(
-                key,
-                Trailer::new(seqno, kind),
-                &stored,
-            )
+            let (kind, stored) = match value {
+                Some((value, attributes)) => attributes.stored(value),
+                None => (ValueKind::Delete, Default::default()),
+            };
+            let table = self.table(&mut writer, Level(0), &[], true)?;
+            table.add(key, Trailer::new(seqno, kind), &stored)
         })?;
+
         let Some(writer) = writer else { return Ok(false) };
         self.tables.push((Level(0), writer.finish()?));
         Ok(true)
@@ -227,7 +232,8 @@ impl StoreBuilder<'_> {
     fn table<'w>(
         &mut self,
         writer: &'w mut Option<TableWriter>,
-        (level, inputs): (Level, &[FileNumber]),
+        level: Level,
+        inputs: &[FileNumber],
         may_end: bool,
     ) -> Result<&'w mut TableWriter> {
         if let Some(full) = writer.take_if(|it| may_end && it.written_bytes() > TABLE_SIZE) {
@@ -244,7 +250,8 @@ impl StoreBuilder<'_> {
     fn write_run(
         &mut self,
         versions: &mut Versions,
-        (level, inputs): (Level, Vec<FileNumber>),
+        level: Level,
+        inputs: Vec<FileNumber>,
         mut ranges: Vec<RangeTombstone>,
         keep: &mut dyn FnMut(&KeyVersion<'_>) -> bool,
     ) -> Result<()> {
@@ -256,24 +263,29 @@ impl StoreBuilder<'_> {
                 return Ok(());
             }
             let is_new_key = before.is_none_or(|(before, _)| before != user);
-            self.table(&mut writer, (level, &inputs), is_new_key)?.add(user, trailer, value)?;
+            self.table(&mut writer, level, &inputs, is_new_key)?.add(user, trailer, value)?;
             last = Some(InternalKey { user: user.to_vec(), trailer });
             Ok(())
         };
+
         ranges.sort_by(|a, b| key::compare((&a.from, a.trailer()), (&b.from, b.trailer())));
         let mut ranges = ranges.into_iter().peekable();
         while let Some(version) = versions.next()? {
-            let at = (version.key, Trailer::new(version.seqno, version.kind));
-            let is_before =
-                |it: &RangeTombstone| key::compare((&it.from, it.trailer()), at).is_lt();
-            while let Some(it) = ranges.next_if(is_before) {
-                write(&it.from, it.trailer(), &it.to)?;
+            let trailer = Trailer::new(version.seqno, version.kind);
+            let is_before = |range: &RangeTombstone| {
+                key::compare((&range.from, range.trailer()), (version.key, trailer)).is_lt()
+            };
+            while let Some(range) = ranges.next_if(is_before) {
+                write(&range.from, range.trailer(), &range.to)?;
             }
             if keep(&version) {
-                write(version.key, at.1, &version.stored())?;
+                write(version.key, trailer, &version.stored())?;
             }
         }
-        ranges.try_for_each(|it| write(&it.from, it.trailer(), &it.to))?;
+        for range in ranges {
+            write(&range.from, range.trailer(), &range.to)?;
+        }
+
         if let Some(writer) = writer {
             self.tables.push((level, writer.finish()?));
         }
@@ -290,7 +302,8 @@ impl StoreBuilder<'_> {
 
     /// Writes a WAL, a complete manifest, and CURRENT.
     fn commit(&mut self, plan: &BuildPlan, last_seqno: SeqNo) -> Result<Edit> {
-        let (log, manifest) = (self.new_number(), self.new_number());
+        let log = self.new_number();
+        let manifest = self.new_number();
         let meta = LogMeta { number: log, id: self.new_id(), size: LOG_SIZE };
         let order = if plan.predates_keyspaces { COMPARATOR } else { STORE_ORDER };
         let edit = Edit {
@@ -312,7 +325,8 @@ impl StoreBuilder<'_> {
         let applied = State::default().apply(&edit);
         applied.map_err(|reason| Error::corruption(self.out, None, reason))?;
 
-        let (id, path) = (self.new_id(), self.out.join(filename::manifest(manifest)));
+        let id = self.new_id();
+        let path = self.out.join(filename::manifest(manifest));
         let mut bytes = self.header(FileKind::Manifest, id, manifest);
         frame::encode(&mut bytes, id, HEADER_SIZE as u64, FrameKind::Edit, 0, &[&edit.encode()]);
         self.write(&path, &bytes, 0)?;
@@ -332,8 +346,8 @@ impl StoreBuilder<'_> {
     fn header(&self, kind: FileKind, id: FileId, number: FileNumber) -> Vec<u8> {
         let is_manifest = kind == FileKind::Manifest;
         let version = if is_manifest { self.compression.format_version() } else { BASE_VERSION };
-        let (store, created_ms) = (self.store, self.runtime.now_ms());
-        Header { kind, version, id, store, number, created_ms }.encode().to_vec()
+        let created_ms = self.runtime.now_ms();
+        Header { kind, version, id, store: self.store, number, created_ms }.encode().to_vec()
     }
 
     /// Returns the bytes of a closed WAL: the header, a frame that records the manifest as fsynced,

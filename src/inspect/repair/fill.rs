@@ -87,9 +87,11 @@ impl RepairPlan {
         let plan = &self.build_plan;
         let gaps = self.gaps();
         let has_lost_wal = self.losses.iter().any(is_in_wal);
-        let (Some(view), false) = (&plan.view, gaps.is_empty()) else {
-            return Ok(Filled { made: self.apply(vfs, out, runtime)?, ..Filled::default() });
+        let view = match &plan.view {
+            Some(view) if !gaps.is_empty() => view,
+            _ => return Ok(Filled { made: self.apply(vfs, out, runtime)?, ..Filled::default() }),
         };
+
         let corrupt = plan.lost.iter().map(|lost| lost.table).collect();
         let lenient = LenientVfs { vfs, corrects_flips: false };
         let mut sources =
@@ -104,6 +106,7 @@ impl RepairPlan {
             uncertain: BTreeSet::new(),
             filled: Filled::default(),
         };
+
         let mut fill = |kept: Vec<StoreTable>, write: &mut AmendmentWriter<'_>| {
             let levels = kept.iter().filter_map(|it| Some((it.meta.as_ref()?.id, it.level?)));
             filler.levels = levels.collect();
@@ -111,6 +114,8 @@ impl RepairPlan {
             sources.read(kept, &span, &mut |evidence| filler.fill_key(&evidence, write, visit))
         };
         let made = build::build(plan, vfs, out, runtime, &mut fill)?;
+
+        // Move the losses that are completely filled from the plan to the result.
         let is_recovered = |gap: &&Gap<'_>| {
             let range = gap.range.map(LostRange::keys).unwrap_or_default();
             let first = sources.backed_up_until(&range).plus(1).max(gap.oldest);
@@ -135,21 +140,22 @@ impl RepairPlan {
         let ranged: BTreeSet<usize> = plan.lost.iter().map(|lost| lost.loss).collect();
         let unranged = self.losses.iter().enumerate().filter(|(index, _)| !ranged.contains(index));
         let whole = unranged.map(|(index, loss)| {
-            let (before, after) = loss.seqnos;
-            let oldest = before.unwrap_or_default().max(plan.in_tables).plus(1);
-            let newest = after.map_or(SeqNo::MAX, |after| SeqNo(after.0.saturating_sub(1)));
-            match is_in_wal(loss) {
-                true => Gap { loss: index, range: None, oldest, newest, floor: oldest },
+            if !is_in_wal(loss) {
                 // Nothing is known about this loss, so it only makes other keys uncertain.
-                false => Gap {
+                return Gap {
                     loss: index,
                     range: None,
                     oldest: SeqNo(1),
                     newest: SeqNo::MAX,
                     floor: SeqNo::MAX,
-                },
+                };
             }
+            let (before, after) = loss.seqnos;
+            let oldest = before.unwrap_or_default().max(plan.in_tables).plus(1);
+            let newest = after.map_or(SeqNo::MAX, |after| SeqNo(after.0.saturating_sub(1)));
+            Gap { loss: index, range: None, oldest, newest, floor: oldest }
         });
+
         let in_tables = plan.lost.iter().map(|lost| Gap {
             loss: lost.loss,
             range: Some(lost),
@@ -201,30 +207,34 @@ impl<'a> Filler<'a> {
         let KeyEvidence { key, kept, .. } = *evidence;
         let gaps = self.gaps_of(evidence);
         let Some(floor) = gaps.iter().map(|gap| gap.floor).min() else { return Ok(()) };
+
         let usable = evidence.others.iter().filter(|it| it.until >= floor && it.until > kept.until);
         let best = *usable.max_by_key(|it| (it.until, it.is_proven)).unwrap_or(&kept);
         let is_changed = best.value != kept.value;
         let is_restored = is_changed && best.value.is_some();
         let open: Vec<_> =
             gaps.iter().filter(|gap| !self.is_closed(gap, &best, is_restored, evidence)).collect();
+
         // No loss can have contained this value. So the store had dropped it before the corruption.
         let is_too_new = gaps.iter().all(|gap| best.seqno > gap.newest);
         let is_too_old = open.is_empty() && gaps.iter().all(|gap| best.seqno < gap.oldest);
         if is_restored && best.is_proven && (is_too_new || is_too_old) && kept.value.is_none() {
             return Ok(());
         }
+
         self.uncertain.extend(open.iter().map(|gap| gap.loss));
         let is_users = Keyspace::split(key).0 != Keyspace::SYSTEM;
         // After a loss that may concern any key, only the keys that the fill changes are listed.
         let is_listed = is_users
             && open.iter().any(|gap| is_changed || gap.range.is_some())
             && (is_changed || best.seqno > SeqNo::ZERO);
-        let value = best.value.filter(|_| !(is_listed && self.leaves_out));
+        let value = if is_listed && self.leaves_out { None } else { best.value };
         if value != kept.value {
             write(key, value)?;
             self.filled.restored += u64::from(is_users && value.is_some());
             self.filled.deleted += u64::from(is_users && best.value.is_none());
         }
+
         if is_listed {
             visit(UncertainKey {
                 key,

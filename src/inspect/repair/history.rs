@@ -92,13 +92,16 @@ impl EditHistory {
             }
             Ok::<(), Error>(())
         });
+
         match read {
             Ok(_) if !is_from_other_store => {
                 self.log_ends.extend(edits.iter().flat_map(|edit| edit.logs_ended.iter().copied()));
                 if edits.len() > 1 {
                     edits.pop();
                 }
-                edits.iter().for_each(|edit| self.edit(edit));
+                for edit in &edits {
+                    self.edit(edit);
+                }
             }
             Ok(_) | Err(Error::NotOurs { .. } | Error::Corruption(_)) => {}
             Err(error) => return Err(error),
@@ -113,15 +116,19 @@ impl EditHistory {
             self.alive.clear();
             self.logs_kept.clear();
         }
+
         for (_, number) in &edit.tables_removed {
-            self.has_lost_compaction |=
-                !self.alive.remove(number) && !self.removed.contains(number);
+            let was_alive = self.alive.remove(number);
+            if !was_alive && !self.removed.contains(number) {
+                self.has_lost_compaction = true;
+            }
             self.removed.insert(*number);
         }
         for number in added {
             self.alive.insert(number);
             self.removed.remove(&number);
         }
+
         self.last_seqno = self.last_seqno.max(edit.last_seqno.unwrap_or_default());
         self.logs_dropped.extend(&edit.logs_dropped);
         let upto = edit.logs_dropped_upto.unwrap_or_default();

@@ -82,6 +82,7 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
     let by_name = live_files::by_name(vfs, dir)?;
     let history = EditHistory::read(vfs, dir, &names, &WalEvidence::all(vfs, &by_name.logs))?;
     let (mut view, mut missing) = StoreView::open(vfs, dir, names, live)?;
+
     // SSTables that have a final name but are not referenced by any edit. The edit that adds them
     // was either never written, or lost with the end of the manifest.
     let mut new = view.others();
@@ -95,10 +96,12 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
             possible_losses.extend(unreferenced_table_loss(vfs, &path)?);
         }
     }
+
     // Sorting by code lists missing SSTables before missing WALs.
     missing.sort_by_key(|found| found.code);
     findings.extend(missing);
     view.findings = findings;
+
     let others = view.others();
     let mut unfinished = BTreeSet::new();
     for (name, path) in &others {
@@ -107,10 +110,11 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
         if let FileName::TableAside(number) = name
             && path.ends_with(filename::table_temp(*number))
         {
-            unfinished
-                .extend(properties(vfs.open(path, Access::Read)?)?.as_ref().and_then(ingest_of));
+            let properties = properties(vfs.open(path, Access::Read)?)?;
+            unfinished.extend(properties.as_ref().and_then(ingest_of));
         }
     }
+
     let state = view.state.as_ref();
     let above = filename::number_above(&view.names).0;
     let mut inventory = RepairInventory {
@@ -130,10 +134,12 @@ pub(super) fn take(vfs: &dyn Vfs, dir: &Path) -> Result<RepairInventory> {
         possible_losses,
         view,
     };
+
     inventory.select_logs();
     if !inventory.has_state() {
         inventory.report_missing_tables(vfs)?;
     }
+
     let has_state = inventory.has_state();
     let strays = others.into_iter().filter(|(name, path)| match name {
         FileName::TableAside(_) => !filename::is_table_kept(path),
@@ -175,9 +181,11 @@ fn recover_manifest(vfs: &dyn Vfs, dir: &Path) -> Result<Option<LiveFiles>> {
         named => named?,
     };
     let Some(number) = named.or(closed.map(|(number, _)| number)) else { return Ok(None) };
+
     let vfs = LenientVfs { vfs, corrects_flips: true };
     let live = live_files::from_manifest(&vfs, dir, number, found)?;
-    let (Some(state), Some(path)) = (&live.state, &live.manifest) else { return Ok(None) };
+    let Some(state) = &live.state else { return Ok(None) };
+    let Some(path) = &live.manifest else { return Ok(None) };
     let (read, _) = read_totals(&*vfs.open(path, Access::Read)?, &live.manifest_expect)?;
     let owner = state.store.as_ref().map(|store| store.id);
     let is_last = closed == Some((number, read.state_end)) && owner == newest.map(|log| log.store);
@@ -194,11 +202,12 @@ fn unreferenced_table_loss(vfs: &dyn Vfs, path: &Path) -> Result<Option<Loss>> {
     let loss = Loss::unknown(path, what);
     Ok(match properties(vfs.open(path, Access::Read)?)? {
         Some(it) if it.origin == Origin::Compaction => None,
-        Some(it) => {
+        Some(properties) => {
             // The SSTable's range tombstones may have deleted keys outside its bounds.
-            let is_all = it.ranges.tombstones.is_empty();
-            let keys = is_all.then_some((Some(it.smallest.user), it.largest.user));
-            Some(Loss { keys, ops: Some(it.entries), ..loss })
+            let is_bounded = properties.ranges.tombstones.is_empty();
+            let keys =
+                is_bounded.then_some((Some(properties.smallest.user), properties.largest.user));
+            Some(Loss { keys, ops: Some(properties.entries), ..loss })
         }
         None => Some(loss),
     })

@@ -83,9 +83,9 @@ fn flip_patches(file: &dyn File) -> Result<BTreeMap<u64, Vec<u8>>> {
         if let ManifestItem::Header(FileHeader { header: Some(header), .. }) = &item {
             patches.insert(0, header.encode().to_vec());
         } else if let ManifestItem::Hole(hole) = &item
-            && let Some(flipped) = hole.flipped
+            && let Some((offset, bit)) = hole.flipped
         {
-            patches.insert(flipped.0, corrected_byte(file, flipped)?);
+            patches.insert(offset, corrected_byte(file, (offset, bit))?);
         }
         Ok::<(), Error>(())
     });
@@ -133,7 +133,8 @@ impl File for LenientFile {
         };
         let end = offset + read as u64;
         for (&at, bytes) in &self.patches {
-            let (from, to) = (at.max(offset), (at + bytes.len() as u64).min(end));
+            let from = at.max(offset);
+            let to = (at + bytes.len() as u64).min(end);
             if from < to {
                 let patch = &bytes[(from - at) as usize..(to - at) as usize];
                 buffer[(from - offset) as usize..(to - offset) as usize].copy_from_slice(patch);

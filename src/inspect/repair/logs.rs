@@ -56,12 +56,13 @@ fn totals_if_wal(read: Result<LogTotals>) -> Result<LogTotals> {
 /// Patches `log` so that reads correct the flipped bits that its checksums locate. Returns the
 /// findings for those bits.
 pub(super) fn correct_flips(log: &mut StoreLog) -> Result<Vec<Finding>> {
-    let (mut patches, mut findings) = (BTreeMap::new(), Vec::new());
+    let mut patches = BTreeMap::new();
+    let mut findings = Vec::new();
     let read = read_log(&*log.file, &log.expect, &mut |item| {
         if let LogItem::Hole(hole) = &item
-            && let Some(flipped) = hole.flipped
+            && let Some((offset, bit)) = hole.flipped
         {
-            patches.insert(flipped.0, corrected_byte(&*log.file, flipped)?);
+            patches.insert(offset, corrected_byte(&*log.file, (offset, bit))?);
             findings.extend(item.finding().cloned());
         }
         Ok::<(), Error>(())
@@ -95,12 +96,14 @@ pub(super) fn survey(
     in_tables: SeqNo,
     expected: Option<SeqNo>,
 ) -> Result<LogSurvey> {
-    let (file, expect) = (&*part.log.file, &part.log.expect);
+    let file = &*part.log.file;
+    let expect = &part.log.expect;
     let path = file.path();
     let mut survey = LogSurvey { next: expected, ..LogSurvey::default() };
     let mut broken = false;
     // The number of bytes by which the file is shorter than the manifest records.
     let mut missing_bytes = 0;
+
     let read = read_log(file, expect, &mut |item| {
         survey.findings.extend(item.finding().cloned());
         let (offset, size) = item.extent();
@@ -111,8 +114,8 @@ pub(super) fn survey(
             LogItem::Hole(hole) => {
                 broken = true;
                 let seqnos = (hole.seqno_before, hole.seqno_after);
-                let is_late = seqnos.1.is_none_or(|after| after > in_tables.plus(1));
-                if is_late && (hole.is_damage() || seqnos.1.is_some()) {
+                let is_late = hole.seqno_after.is_none_or(|after| after > in_tables.plus(1));
+                if is_late && (hole.is_damage() || hole.seqno_after.is_some()) {
                     let what = "WAL bytes that are not valid records";
                     let loss = Loss::new(path, what).at(offset, size);
                     survey.losses.push(Loss { seqnos, ops: hole.ops_missing(), ..loss });
@@ -129,6 +132,7 @@ pub(super) fn survey(
                     if !is_next && is_replayed && !broken {
                         survey.gap(path, offset, first);
                     }
+
                     broken = false;
                     let seqnos = payload.first.0..payload.first.0.saturating_add(count);
                     survey.next = survey.next.max(Some(SeqNo(seqnos.end)));
@@ -139,8 +143,11 @@ pub(super) fn survey(
                     broken = true;
                     let what = "left out by an earlier salvage";
                     let loss = Loss::new(path, what).at(gap.offset, gap.size);
-                    let (seqnos, ops) = (frame.sides, frame.ops_missing());
-                    survey.losses.push(Loss { seqnos, ops, ..loss });
+                    survey.losses.push(Loss {
+                        seqnos: frame.sides,
+                        ops: frame.ops_missing(),
+                        ..loss
+                    });
                 }
                 LogRecord::Nonsense => {
                     broken = true;
@@ -153,6 +160,7 @@ pub(super) fn survey(
         }
         Ok::<(), Error>(())
     });
+
     let totals = match read {
         Err(Error::NotOurs { detail, .. }) => {
             survey.findings.push(Finding::new(Code::LogHeader, path, detail));
@@ -162,11 +170,13 @@ pub(super) fn survey(
         read => read?,
     };
     survey.first = totals.first_seqno;
+
     if missing_bytes > 0 {
         let what = "the end of the WAL is missing; its contents are unknown";
         let loss = Loss::unknown(path, what).at(file.size()?, missing_bytes);
         survey.losses.push(Loss { seqnos: (survey.last(), None), ..loss });
     }
+
     if part.is_contradicted && expect.end.is_none() {
         let what =
             "the WAL is truncated, although a later WAL records that it was fsynced to its end";
@@ -194,7 +204,10 @@ impl LogSurvey {
             self.findings.push(Finding::new(code, path, what).at(offset, 0));
         }
         let loss = Loss::new(path, "operations that are missing from all files").at(offset, 0);
-        let (seqnos, ops) = ((self.last(), Some(first)), Some(first.0 - next.0));
-        self.losses.push(Loss { seqnos, ops, ..loss });
+        self.losses.push(Loss {
+            seqnos: (self.last(), Some(first)),
+            ops: Some(first.0 - next.0),
+            ..loss
+        });
     }
 }

@@ -89,7 +89,8 @@ impl RepairPlan {
         vfs: &dyn Vfs,
         visit: &mut dyn FnMut(LostKey<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let (plan, vfs) = (&self.build_plan, LenientVfs { vfs, corrects_flips: false });
+        let plan = &self.build_plan;
+        let vfs = LenientVfs { vfs, corrects_flips: false };
         let Some(view) = &plan.view else { return Ok(()) };
         let open = |range| {
             let query = VersionQuery { range, dead_files: true, ..VersionQuery::default() };
@@ -133,10 +134,12 @@ impl RepairPlan {
         let left = units.flat_map(|unit| unit.tables.iter().map(|it| (unit.level, &it.meta)));
         let tables = state.into_iter().flat_map(State::tables).chain(left);
         let tables: BTreeMap<_, _> = tables.map(|(level, it)| (it.number, (level, it))).collect();
-        let (mut lost, mut filters) = (Vec::new(), BTreeMap::new());
+
+        let mut lost = Vec::new();
+        let mut filters = BTreeMap::new();
         for (index, loss) in self.losses.iter().enumerate() {
-            let table = tables.get(&number_of(&loss.path));
-            let (Some((level, meta)), Some((first, last))) = (table, &loss.keys) else { continue };
+            let Some((level, meta)) = tables.get(&number_of(&loss.path)) else { continue };
+            let Some((first, last)) = &loss.keys else { continue };
             let first = match (first, loss.offset) {
                 // The bound is exclusive: that key belongs to the previous block.
                 (Some(first), Some(_)) => [first, &[0][..]].concat(),
@@ -151,6 +154,7 @@ impl RepairPlan {
                 let filter = filter_of(&*table.file, meta.id)?;
                 (!self.findings.iter().any(is_worse)).then(|| Arc::new(filter))
             });
+
             lost.push(LostRange {
                 loss: index,
                 table: meta.id,
@@ -167,6 +171,13 @@ impl RepairPlan {
     }
 }
 
+/// A version that reveals a key, although the new store has no value for that key.
+struct KeyTrace {
+    key: Vec<u8>,
+    seqno: SeqNo,
+    path: PathBuf,
+}
+
 /// Visits each key that may have had a newer version in a lost range. `open` returns the versions
 /// in a key range, and `is_kept` returns whether the new store contains a version.
 pub(super) fn find<E: From<Error>>(
@@ -180,29 +191,41 @@ pub(super) fn find<E: From<Error>>(
     let to = last.map(|last| [last, &[0][..]].concat());
     let range = KeyRange { from: Some(first.first.clone()), to };
     let mut versions = open(range)?;
+
     let mut later = lost.iter().peekable();
     let mut covering: Vec<&LostRange> = Vec::new();
     let mut key = LastKey::default();
     // `missing` holds the current key while it is a candidate for `LostKey::Missing`. `is_decided`
     // becomes true at the key's first version that the new store keeps. That version determines how
     // the key is reported, if at all.
-    let (mut missing, mut is_decided) = (None::<(Vec<u8>, SeqNo, PathBuf)>, false);
+    let mut missing: Option<KeyTrace> = None;
+    let mut is_decided = false;
     loop {
         let version = versions.next()?;
         let is_new = version.is_none_or(|version| key.move_to(version.key));
-        if let Some((key, seqno, path)) = missing.take_if(|_| is_new) {
+        if is_new && let Some(KeyTrace { key, seqno, path }) = missing.take() {
             visit(LostKey::Missing { key: &key, seqno, path: &path })?;
         }
         let Some(version) = version else { return Ok(()) };
-        is_decided &= !is_new;
+        if is_new {
+            is_decided = false;
+        }
         if is_decided || Keyspace::split(version.key).0 == Keyspace::SYSTEM {
             continue;
         }
+
         while let Some(begun) = later.next_if(|lost| *lost.first <= *version.key) {
             covering.push(begun);
         }
         covering.retain(|lost| *version.key <= *lost.last);
-        let known = || Some((version.key.to_vec(), version.seqno, version.place.path.to_owned()));
+
+        let known = || {
+            Some(KeyTrace {
+                key: version.key.to_vec(),
+                seqno: version.seqno,
+                path: version.place.path.to_owned(),
+            })
+        };
         is_decided = is_kept(&version);
         if !is_decided {
             let had =

@@ -83,26 +83,34 @@ fn read(table: &StoreTable) -> Result<Survey> {
     let VerifiedTable { footer, properties, totals } =
         read.map_err(|(Halt::File(error) | Halt::Visitor(error))| error)?;
     let is_intact = !survey.findings.iter().any(Finding::is_damage);
-    let (number, size) = (table.number, table.file.size()?);
+
+    let number = table.number;
+    let size = table.file.size()?;
     let found = footer.as_ref().zip(properties.as_ref());
-    let found = found.map(|(it, says)| TableMeta { number, ..TableMeta::of(says, it, size) });
+    let found = found.map(|(footer, properties)| TableMeta {
+        number,
+        ..TableMeta::of(properties, footer, size)
+    });
+
     // Prefer the file's own footer, and fall back on the block handles in the manifest.
     let is_foreign = footer.is_some_and(|footer| table.check_id(&footer).is_some());
-    let surveyed = footer.or(table.footer_from_manifest()?).filter(|_| !is_foreign);
+    let footer = footer.or(table.footer_from_manifest()?);
+    let surveyed = if is_foreign { None } else { footer };
     let table = StoreTable { surveyed, ..table.clone() };
+
     let meta = match table.meta.clone().or(found) {
         Some(meta) if is_intact => {
             survey.entries = totals.entries;
             Some(meta)
         }
         _ if is_foreign => {
-            survey
-                .losses
-                .push(whole_table_loss(&table, "the file was replaced by a different SSTable"));
+            let what = "the file was replaced by a different SSTable";
+            survey.losses.push(whole_table_loss(&table, what));
             None
         }
         described => survey.count(&table, described)?,
     };
+
     let ingest = properties.as_ref().and_then(ingest_of);
     let entries = survey.entries;
     let found = |meta| SurveyedTable { table, meta, is_intact, is_patched: false, entries, ingest };
@@ -138,6 +146,7 @@ impl Survey {
             self.losses.push(whole_table_loss(table, "no data block can be found in the SSTable"));
             return Ok(None);
         };
+
         let mut lost = Vec::new();
         let mut span: Option<TableMeta> = None;
         while walk.advance(&mut lost)? {
@@ -155,17 +164,24 @@ impl Survey {
             span.min_seqno = span.min_seqno.min(seqno);
             span.max_seqno = span.max_seqno.max(seqno);
         }
+
         // Range tombstones in the metadata are kept. Without metadata, a lost range tombstone may
         // have deleted any key.
-        let is_known = described.is_some();
-        let block_loss =
-            |lost| Loss { keys: block_loss(lost).keys.filter(|_| is_known), ..block_loss(lost) };
-        self.losses.extend(lost.iter().map(block_loss));
-        if let (Some(offset), Some(left)) = (walk.truncated_at, &span) {
+        for block in &lost {
+            let mut loss = block_loss(block);
+            if described.is_none() {
+                loss.keys = None;
+            }
+            self.losses.push(loss);
+        }
+        if let Some(offset) = walk.truncated_at
+            && let Some(left) = &span
+        {
             let size = table.file.size()?.saturating_sub(offset);
             let end = truncation_loss(table, left, described.as_ref(), lost.is_empty());
             self.losses.extend(end.map(|loss| loss.at(offset, size)));
         }
+
         self.entries = span.as_ref().map_or(0, |span| span.entries);
         // Prefer the recorded metadata to the metadata computed from the readable entries. The
         // recorded ranges include the lost blocks, which matters for ordering the SSTables.
