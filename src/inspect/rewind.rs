@@ -34,6 +34,7 @@ use crate::error::{Error, Result};
 use crate::format::attributes::Attributes;
 use crate::types::SeqNo;
 use crate::vfs::Vfs;
+use copies::OwnFiles;
 use gaps::TreeHistory;
 use logs::TrustedLogs;
 use marks::KeyMarks;
@@ -149,17 +150,21 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let history = ManifestHistory::of_store(vfs, &view.dir)?;
     let tree_history = TreeHistory::read(&history, store.edits)?;
     let logs = TrustedLogs::read(view, log_history, &tree_history, &query.range)?;
-    let (early, late) = (query.upto.0, query.upto.1.min(logs.last).max(query.upto.0));
+
+    let (early, late) = query.upto;
+    let late = late.min(logs.last).max(early);
     if early > logs.last {
         let what = format!("seqno {early} does not exist yet; the last seqno is {}", logs.last);
         return Err(Error::InvalidArgument(what).into());
     }
-    let mut sets = copies::nearest(
-        copies,
-        (&store, &tree_history, &logs, &log_history.timeline),
-        early,
-        visit,
-    )?;
+
+    let own = OwnFiles {
+        tables: &store,
+        trees: &tree_history,
+        logs: &logs,
+        timeline: &log_history.timeline,
+    };
+    let mut sets = copies::nearest(copies, own, early, visit)?;
     store.shares_history = true;
     sets.insert(0, store);
 
@@ -168,8 +173,9 @@ pub(crate) fn rewind_selected<E: From<Error>>(
     let contexts = contexts.collect::<Result<_>>()?;
     let tables = sets.iter().map(|it| Versions::of_tables(it.tables.clone(), query.range.clone()));
     let tables = tables.collect::<Result<_>>()?;
-    let mut reader = KeyReader::new(tables, logs.runs.iter(), query.range.clone(), (early, late))?;
+    let mut reader = KeyReader::new(tables, logs.runs.iter(), query.range.clone(), early, late)?;
     let mut rewinder = Rewinder::new(sets, contexts, &logs, query);
+
     loop {
         let more = reader.next()?;
         rewinder.take_findings(&mut reader, visit)?;
@@ -183,6 +189,7 @@ pub(crate) fn rewind_selected<E: From<Error>>(
             visit(RewindItem::Progress(progress))?;
         }
     }
+
     match only_key(&query.range) {
         Some(key) => rewinder.finish_only_key(key, visit)?,
         None => rewinder.ranges(visit)?,
@@ -192,8 +199,17 @@ pub(crate) fn rewind_selected<E: From<Error>>(
 
 /// Returns the key of a range that can hold only one key.
 fn only_key(range: &KeyRange) -> Option<&[u8]> {
-    let (from, to) = (range.from.as_deref()?, range.to.as_deref()?);
+    let from = range.from.as_deref()?;
+    let to = range.to.as_deref()?;
     (to.strip_suffix(b"\0") == Some(from)).then_some(from)
+}
+
+/// The corruption in the store's live WALs.
+struct LogDamage {
+    /// The findings that have not been reported yet.
+    unreported: Vec<Finding>,
+    /// Whether any live WAL is corrupt. If so, the current value of every key is unknown.
+    is_corrupt: bool,
 }
 
 struct Rewinder<'a> {
@@ -205,9 +221,7 @@ struct Rewinder<'a> {
     contexts: Vec<RewindContext>,
     /// The range tombstones that are in effect now.
     deleted_now: KeyMarks,
-    /// A pair: the unreported findings about corrupt live WALs, and whether any live WAL is
-    /// corrupt. A corrupt live WAL makes the current value of every key unknown.
-    log_damage: (Vec<Finding>, bool),
+    log_damage: LogDamage,
     /// Whether any file holds a version of a queried key.
     has_seen_key: bool,
     totals: RewindTotals,
@@ -222,7 +236,8 @@ impl<'a> Rewinder<'a> {
     ) -> Rewinder<'a> {
         let unflushed = logs.tombstones.iter().filter(|it| it.seqno > sets[0].upto);
         let deleted_now = KeyMarks::of(sets[0].tombstones().chain(unflushed), SeqNo::MAX);
-        let log_damage = (logs.damage.clone(), !logs.damage.is_empty());
+        let log_damage =
+            LogDamage { unreported: logs.damage.clone(), is_corrupt: !logs.damage.is_empty() };
         let totals = RewindTotals::default();
         Rewinder { query, sets, contexts, deleted_now, log_damage, has_seen_key: false, totals }
     }
@@ -232,12 +247,15 @@ impl<'a> Rewinder<'a> {
         reader: &mut KeyReader<'_>,
         visit: &mut RewindVisitor<'_, E>,
     ) -> Result<(), E> {
-        let mut found = std::mem::take(&mut self.log_damage.0);
+        let mut found = std::mem::take(&mut self.log_damage.unreported);
         for (index, set) in self.sets.iter_mut().enumerate() {
             found.extend(set.take_damage(reader.take_findings(index)));
         }
         self.totals.damaged += found.len() as u64;
-        found.iter().try_for_each(|finding| visit(RewindItem::Finding(finding)))
+        for finding in &found {
+            visit(RewindItem::Finding(finding))?;
+        }
+        Ok(())
     }
 
     fn key<E>(
@@ -248,11 +266,12 @@ impl<'a> Rewinder<'a> {
     ) -> Result<(), E> {
         self.has_seen_key = true;
         let now_ms = self.query.now_ms;
-        let unexpired = |value: &(&[u8], Attributes)| !value.1.is_expired(now_ms);
+        let unexpired = |(_, attributes): &(&[u8], Attributes)| !attributes.is_expired(now_ms);
         let in_tables = self.sets[0].upto;
         let is_read = |it: &&SeenVersion| it.set.map_or(it.seqno > in_tables, |set| set == 0);
         let now = PastValue::newest(versions.iter().filter(is_read), self.deleted_now.at(key));
         let now = now.value.filter(unexpired);
+
         let is_same =
             |then: Option<_>| then.filter(unexpired) == now && !self.is_current_value_unknown(key);
         match self.value_at_target(key, versions) {
@@ -278,7 +297,7 @@ impl<'a> Rewinder<'a> {
 
     /// Whether corruption makes the key's current value unknown.
     fn is_current_value_unknown(&self, key: &[u8]) -> bool {
-        self.log_damage.1 || self.sets[0].is_damaged(key)
+        self.log_damage.is_corrupt || self.sets[0].is_damaged(key)
     }
 
     /// Returns the key's state at the target time. That time lies between two sequence numbers, and
@@ -297,16 +316,16 @@ impl<'a> Rewinder<'a> {
             return if last.seqno <= early.at { Ok(last) } else { Err(Uncertainty::Timing) };
         }
         let is_quiet = !late.may_be_written_after(early.at, key, versions);
-        (proven(early)?.value.is_none() && is_quiet).then_some(last).ok_or(Uncertainty::Timing)
+        if proven(early)?.value.is_none() && is_quiet { Ok(last) } else { Err(Uncertainty::Timing) }
     }
 
     /// Returns why the state at the target time is unknown for a key that appears in no file, or
     /// `None` if that state is proven.
     fn uncertainty_of_unseen(&self, key: &[u8]) -> Option<Uncertainty> {
-        match self.is_current_value_unknown(key) {
-            true => Some(Uncertainty::Damaged),
-            false => self.value_at_target(key, &[]).err(),
+        if self.is_current_value_unknown(key) {
+            return Some(Uncertainty::Damaged);
         }
+        self.value_at_target(key, &[]).err()
     }
 
     /// Ends a query for a single key. Reports the key as unknown if it may have vanished from all
@@ -336,6 +355,7 @@ impl<'a> Rewinder<'a> {
         let inside = starts.into_iter().filter(|key| range.contains(key));
         let mut steps: Vec<_> = inside.map(|key| (key, self.uncertainty_of_unseen(key))).collect();
         steps.dedup_by_key(|(_, why)| *why);
+
         let mut count = 0;
         for (index, (from, why)) in steps.iter().enumerate() {
             let to = steps.get(index + 1).map(|(next, _)| *next).or(range.to.as_deref());

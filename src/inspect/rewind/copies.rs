@@ -28,9 +28,16 @@ pub enum CopyRelation {
     Refuted,
 }
 
-/// The evidence from the store itself, to compare a copy with: (SSTables, earlier trees, WALs,
-/// write times of operations).
-type OwnFiles<'a> = (&'a TableSet, &'a TreeHistory, &'a TrustedLogs, &'a Timeline);
+/// The evidence from the store itself, to compare a copy with.
+#[derive(Clone, Copy)]
+pub(super) struct OwnFiles<'a> {
+    pub(super) tables: &'a TableSet,
+    /// The earlier states of the LSM tree.
+    pub(super) trees: &'a TreeHistory,
+    pub(super) logs: &'a TrustedLogs,
+    /// The write times of the operations.
+    pub(super) timeline: &'a Timeline,
+}
 
 /// Selects the checkpoints or backups to read: the nearest at or before `at`, and the nearest after
 /// `at`. Copies that are proven to be past states of the store are preferred.
@@ -43,6 +50,7 @@ pub(super) fn nearest<E: From<Error>>(
     let sets = copies.iter().map(|view| Ok((view, TableSet::of(view)?)));
     let mut sets = sets.collect::<Result<Vec<_>>>()?;
     sets.sort_by_key(|(_, set)| set.upto.0.abs_diff(at.0));
+
     let mut sides: [Option<TableSet>; 2] = [None, None];
     for (view, mut set) in sets {
         let side = &mut sides[usize::from(set.upto > at)];
@@ -68,24 +76,30 @@ pub(super) fn locate(
     copy: &mut TableSet,
     own: OwnFiles<'_>,
 ) -> Result<CopyRelation> {
-    let (trees, all) = (&own.1.trees, fingerprint(copy.metas.iter()));
-    if let Some(tree) = trees.iter().find(|it| (it.tables, it.upto) == (all, copy.upto)) {
+    let trees = &own.trees.trees;
+    let all = fingerprint(copy.metas.iter());
+    if let Some(tree) = trees.iter().find(|it| it.tables == all && it.upto == copy.upto) {
         copy.edits = tree.edit;
         return Ok(CopyRelation::Proven);
     }
+
     // If the copy is a past state of the store, both must agree on when the copy's last operation
     // was written.
     let times = view.state.as_ref().and_then(|state| state.timeline.period_of(copy.upto));
-    let times = times.zip(own.3.period_of(copy.upto));
+    let times = times.zip(own.timeline.period_of(copy.upto));
     let is_apart = times.is_some_and(|(a, b)| a.to_ms < b.from_ms || b.to_ms < a.from_ms);
-    if is_apart || copy.upto > own.2.last {
+    if is_apart || copy.upto > own.logs.last {
         return Ok(CopyRelation::Refuted);
     }
+
+    // Find the SSTables that the copy wrote from the memtables, and compare their operations.
     let id = view.state.as_ref().and_then(|state| state.store.as_ref()).map(|store| store.id);
-    let (mut from_memory, mut made_ms) = (Vec::new(), 0);
+    let mut from_memory = Vec::new();
+    let mut made_ms = 0;
     for table in &copy.tables {
         if let Some(properties) = table.properties(&mut Vec::new())?
-            && (Some(properties.store), properties.job) == (id, 0)
+            && Some(properties.store) == id
+            && properties.job == 0
         {
             made_ms = properties.created_ms;
             from_memory.push(table.clone());
@@ -95,16 +109,20 @@ pub(super) fn locate(
     let Some(first) = copy.from_memory.iter().map(|table| table.min_seqno).min() else {
         return Ok(CopyRelation::Unproven);
     };
-    let Some(agrees) = compare_operations(from_memory, (first, copy.upto), own)? else {
+    let Some(agrees) = compare_operations(from_memory, first, copy.upto, own)? else {
         return Ok(CopyRelation::Refuted);
     };
+
+    // The other SSTables must be an earlier tree of the store.
     let shared = all ^ fingerprint(copy.from_memory.iter());
     let is_whole = copy.from_memory.iter().any(|table| table.max_seqno == copy.upto);
     let found = trees.iter().rposition(|it| it.tables == shared && it.upto < first);
     let Some(index) = found.filter(|it| is_whole && trees[*it].time_ms <= made_ms) else {
         return Ok(CopyRelation::Unproven);
     };
-    (copy.edits, copy.shared_upto) = (trees[index].edit, trees[index].upto);
+    copy.edits = trees[index].edit;
+    copy.shared_upto = trees[index].upto;
+
     // Matching SSTables prove nothing in two cases. An empty set also matches an unrelated store.
     // The store's initial set also matches any other store that was copied from the same source.
     let has_evidence = agrees || times.is_some_and(|(a, b)| a == b) || shared != 0 && index > 0;
@@ -117,20 +135,23 @@ pub(super) fn locate(
 /// them.
 fn compare_operations(
     tables: Vec<StoreTable>,
-    (first, last): (SeqNo, SeqNo),
-    (store, _, logs, _): OwnFiles<'_>,
+    first: SeqNo,
+    last: SeqNo,
+    OwnFiles { tables: store, logs, .. }: OwnFiles<'_>,
 ) -> Result<Option<bool>> {
     let metas = || tables.iter().filter_map(|table| table.meta.as_ref());
     let from = metas().map(|it| it.smallest.user.clone()).min();
     let range = KeyRange { from, to: metas().map(|it| key_successor(&it.largest.user)).max() };
+
     let mut own = store.tables.clone();
-    own.retain(|it| {
-        it.meta.as_ref().is_some_and(|it| it.min_seqno <= last && first <= it.max_seqno)
+    own.retain(|table| {
+        table.meta.as_ref().is_some_and(|meta| meta.min_seqno <= last && first <= meta.max_seqno)
     });
     let sets = [tables, own].map(|tables| Versions::of_tables(tables, range.clone()));
     let runs = logs.runs.iter().filter(|run| run.first <= last && first <= run.last);
     let sets = sets.into_iter().collect::<Result<_>>()?;
-    let mut reader = KeyReader::new(sets, runs, range, (last, last))?;
+    let mut reader = KeyReader::new(sets, runs, range, last, last)?;
+
     let mut agrees = false;
     while reader.next()? {
         let Some(theirs) = reader.versions.first().filter(|it| it.set == Some(0)) else { continue };

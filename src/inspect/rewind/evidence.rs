@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::copies::{CopyRelation, locate};
+use super::copies::{CopyRelation, OwnFiles, locate};
 use super::gaps::TreeHistory;
 use super::logs::TrustedLogs;
 use super::marks::KeyMarks;
@@ -71,6 +71,15 @@ impl OwnHistory {
         let logs = TrustedLogs::read(view, &log_history, &trees, &KeyRange::default())?;
         Ok(OwnHistory { tables, trees, logs, timeline: log_history.timeline })
     }
+
+    fn files(&self) -> OwnFiles<'_> {
+        OwnFiles {
+            tables: &self.tables,
+            trees: &self.trees,
+            logs: &self.logs,
+            timeline: &self.timeline,
+        }
+    }
 }
 
 impl PastSources {
@@ -89,12 +98,14 @@ impl PastSources {
     ) -> Result<PastSources> {
         // Without intact manifests, no retained WAL can be trusted, and no backup can be proven.
         let mut own = OwnHistory::read(vfs, view).ok();
-        if let Some(own) = own.as_mut().filter(|_| has_lost_wal) {
+        if has_lost_wal && let Some(own) = &mut own {
             own.logs.last = SeqNo::MAX;
         }
+
         let sets = backups.iter().map(|view| Ok((view, TableSet::of(view)?)));
         let mut sets = sets.collect::<Result<Vec<_>>>()?;
         sets.sort_by_key(|(_, set)| std::cmp::Reverse(set.upto));
+
         let mut chosen = Vec::new();
         let mut doubts = Vec::new();
         let mut unproven = None;
@@ -104,9 +115,7 @@ impl PastSources {
                 continue;
             }
             let relation = match &own {
-                Some(own) => {
-                    locate(view, &mut set, (&own.tables, &own.trees, &own.logs, &own.timeline))?
-                }
+                Some(own) => locate(view, &mut set, own.files())?,
                 None => CopyRelation::Unproven,
             };
             set.shares_history = relation == CopyRelation::Proven;
@@ -122,9 +131,12 @@ impl PastSources {
                 break;
             }
         }
-        if let Some(unproven) = unproven.filter(|_| chosen.is_empty()) {
-            doubts.push((unproven.0.clone(), CopyRelation::Unproven));
-            chosen.push(unproven);
+
+        if chosen.is_empty()
+            && let Some((dir, set)) = unproven
+        {
+            doubts.push((dir.clone(), CopyRelation::Unproven));
+            chosen.push((dir, set));
         }
         let logs = own.map(|own| own.logs).unwrap_or_default();
         Ok(PastSources { dir: view.dir.clone(), logs, backups: chosen, doubts })
@@ -159,11 +171,13 @@ impl PastSources {
         let sets = || self.backups.iter().map(|(_, set)| set);
         let deletes: Vec<_> =
             sets().map(|set| KeyMarks::of(set.tombstones(), SeqNo::MAX)).collect();
+
         let tables = [kept].into_iter().chain(sets().map(|set| set.tables.clone()));
         let tables = tables.map(|tables| Versions::of_tables(tables, range.clone()));
         let tables = tables.collect::<Result<_>>()?;
-        let newest = (SeqNo::MAX, SeqNo::MAX);
-        let mut reader = KeyReader::new(tables, self.logs.runs.iter(), range.clone(), newest)?;
+        let mut reader =
+            KeyReader::new(tables, self.logs.runs.iter(), range.clone(), SeqNo::MAX, SeqNo::MAX)?;
+
         loop {
             let has_key = reader.next()?;
             for (index, (_, set)) in (1..).zip(&mut self.backups) {
@@ -172,6 +186,7 @@ impl PastSources {
             if !has_key {
                 return Ok(());
             }
+
             let key = &reader.key[..];
             let versions_in = |set| reader.versions.iter().filter(move |it| it.set == set);
             let witness = |set, deletes: &KeyMarks, dir| {
@@ -179,6 +194,7 @@ impl PastSources {
                     PastValue::newest(versions_in(set), deletes.at(key));
                 Witness { value, seqno, until, is_proven: true, dir }
             };
+
             let mut others = vec![witness(None, &logged_deletes, &self.dir)];
             for (index, (dir, set)) in self.backups.iter().enumerate() {
                 let version = witness(Some(index + 1), &deletes[index], dir);

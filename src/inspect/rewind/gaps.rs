@@ -65,7 +65,8 @@ impl TreeHistory {
             }
             let last = tree_history.trees.last().copied();
             let changed = edit.change.added.iter().chain(&edit.change.removed);
-            let tables = last.unwrap_or_default().tables ^ fingerprint(changed.map(|it| &it.1));
+            let changed = fingerprint(changed.map(|(_, table)| table));
+            let tables = last.unwrap_or_default().tables ^ changed;
             if last.is_none_or(|last| (last.tables, last.upto) != (tables, upto)) {
                 let time_ms = edit.edit.time_ms;
                 tree_history.trees.push(PastTree { edit: edit.number, time_ms, tables, upto });
@@ -120,8 +121,15 @@ pub(super) struct GapSearch<'a> {
 
 impl<'a> GapSearch<'a> {
     pub(super) fn new(at: SeqNo, logs: &'a TrustedLogs, range: &'a KeyRange) -> GapSearch<'a> {
-        let (gaps, tombstones) = Default::default();
-        GapSearch { at, logs, range, gaps, tombstones, flushed: SeqNo::ZERO, compactions: 0 }
+        GapSearch {
+            at,
+            logs,
+            range,
+            gaps: Gaps::default(),
+            tombstones: BTreeMap::new(),
+            flushed: SeqNo::ZERO,
+            compactions: 0,
+        }
     }
 
     /// Replays the recorded edits that led to the SSTables in `set`.
@@ -135,20 +143,31 @@ impl<'a> GapSearch<'a> {
             self.unrecorded_tables(set.metas.iter().filter(is_shared), set.shared_upto);
             self.flushed = set.shared_upto;
         }
-        set.from_memory.iter().for_each(|table| self.flush(table, set.upto));
+        for table in &set.from_memory {
+            self.flush(table, set.upto);
+        }
         Ok(())
     }
 
     fn edit(&mut self, edit: &AppliedEdit<'_>, is_first: bool) {
-        let (change, upto) = (edit.change, edit.state.last_seqno);
-        let added: Vec<&TableMeta> = change.added.iter().map(|it| &it.1).collect();
-        let removed: Vec<&TableMeta> = change.removed.iter().map(|it| &it.1).collect();
+        let upto = edit.state.last_seqno;
+        let added: Vec<&TableMeta> = edit.change.added.iter().map(|(_, table)| table).collect();
+        let removed: Vec<&TableMeta> = edit.change.removed.iter().map(|(_, table)| table).collect();
         let compactions = std::mem::replace(&mut self.compactions, edit.state.counters.compactions);
+
         match edit.edit.reason {
             _ if is_first => self.unrecorded(edit),
             Reason::Move => {}
-            Reason::Flush => added.iter().for_each(|table| self.flush(table, upto)),
-            Reason::Ingest => added.iter().for_each(|table| self.record_write(table, upto, upto)),
+            Reason::Flush => {
+                for table in &added {
+                    self.flush(table, upto);
+                }
+            }
+            Reason::Ingest => {
+                for table in &added {
+                    self.record_write(table, upto, upto);
+                }
+            }
             Reason::Compaction => {
                 self.compaction(&removed, &added);
                 if compactions == self.compactions {
@@ -158,6 +177,7 @@ impl<'a> GapSearch<'a> {
             _ if added.is_empty() && removed.is_empty() => {}
             _ => self.unrecorded(edit),
         }
+
         for table in removed {
             self.tombstones.remove(&table.id);
         }
@@ -192,17 +212,20 @@ impl<'a> GapSearch<'a> {
         }
         self.gaps.unlogged_later.raise(&[], &[], SeqNo::MAX);
         self.gaps.shadowed.raise(&[], &[], missing);
-        tables.for_each(|table| self.shadow(table, missing));
+        for table in tables {
+            self.shadow(table, missing);
+        }
     }
 
     /// Records that an SSTable received the operations from `first` to `last`.
     fn record_write(&mut self, table: &TableMeta, first: SeqNo, last: SeqNo) {
+        let earlier = self.missing(first, last);
         let later = self.logs.newest_missing(first.max(self.at.plus(1)), last);
-        let marks = [(self.missing(first, last), &mut self.gaps.unlogged)];
-        for (seqno, marks) in marks.into_iter().chain([(later, &mut self.gaps.unlogged_later)]) {
-            marks.raise_table(table, seqno);
-            let near = table.ranges.tombstones.iter().filter(|it| touches(self.range, it));
-            near.for_each(|it| marks.raise(&it.from, &it.to, seqno));
+        self.gaps.unlogged.raise_table(table, earlier);
+        self.gaps.unlogged_later.raise_table(table, later);
+        for range in table.ranges.tombstones.iter().filter(|it| touches(self.range, it)) {
+            self.gaps.unlogged.raise(&range.from, &range.to, earlier);
+            self.gaps.unlogged_later.raise(&range.from, &range.to, later);
         }
     }
 
@@ -239,7 +262,9 @@ impl<'a> GapSearch<'a> {
             |all: &[&TableMeta]| all.iter().map(|it| u128::from(it.entries)).sum::<u128>();
         let is_whole = entries(inputs) == entries(outputs);
         let is_across = !is_whole && inputs.iter().any(|it| it.max_seqno > self.at);
-        let (mut dropped, mut inherited) = (SeqNo::ZERO, SeqNo::ZERO);
+
+        let mut dropped = SeqNo::ZERO;
+        let mut inherited = SeqNo::ZERO;
         for input in inputs {
             let missing = self.missing(input.min_seqno, input.max_seqno);
             let earlier = self.gaps.by_table.remove(&input.id).unwrap_or_default();
@@ -254,6 +279,7 @@ impl<'a> GapSearch<'a> {
                 self.apply_range_deletes(input, missing.max(earlier));
             }
         }
+
         for input in inputs.iter().filter(|it| it.max_seqno > self.at && dropped > SeqNo::ZERO) {
             self.gaps.shadowed_by.raise_table(input, input.max_seqno);
         }
@@ -263,7 +289,8 @@ impl<'a> GapSearch<'a> {
     /// Records that range tombstones written after the target time may have dropped this SSTable's
     /// operations up to `missing`.
     fn apply_range_deletes(&mut self, table: &TableMeta, missing: SeqNo) {
-        let (first, end) = (&table.smallest.user, key_successor(&table.largest.user));
+        let first = &table.smallest.user;
+        let end = key_successor(&table.largest.user);
         if missing == SeqNo::ZERO || !self.range.overlaps(first, &table.largest.user) {
             return;
         }
@@ -277,9 +304,13 @@ impl<'a> GapSearch<'a> {
     /// their entries, they were dropped because of their age.
     fn record_dropped_unread(&mut self, tables: &[&TableMeta]) {
         let mut deleted = RangeTombstones::default();
-        self.tombstones.values().flat_map(|it| &**it).for_each(|it| deleted.insert(it, None));
+        for tombstone in self.tombstones.values().flat_map(|it| &**it) {
+            deleted.insert(tombstone, None);
+        }
+
         for table in tables.iter().filter(|it| it.min_seqno <= self.at) {
-            let (first, last) = (&table.smallest.user, &table.largest.user);
+            let first = &table.smallest.user;
+            let last = &table.largest.user;
             let has_values = table.entries > table.ranges.tombstones.len() as u64;
             if has_values && !deleted.hide_range(first, last, table.max_seqno, SeqNo::MAX) {
                 self.gaps.discarded.raise_table(table, table.max_seqno);

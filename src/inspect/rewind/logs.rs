@@ -78,35 +78,47 @@ impl TrustedLogs {
     /// Adds a WAL's operations up to `upto` or to the first problem. Returns whether the WAL is
     /// complete, so that the next WAL's operations can be trusted too.
     fn add(&mut self, log: &StoreLog, upto: SeqNo, range: &KeyRange) -> Result<bool> {
-        let (mut run, mut end, mut is_broken) = (None::<(SeqNo, SeqNo)>, 0, false);
+        let mut run: Option<(SeqNo, SeqNo)> = None;
+        let mut end = 0;
+        let mut is_broken = false;
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
-            let damage = item.finding().filter(|it| it.is_damage());
-            self.damage.extend(damage.filter(|_| log.is_live).cloned());
-            is_broken |= item.finding().is_some();
+            if let Some(finding) = item.finding() {
+                is_broken = true;
+                if log.is_live && finding.is_damage() {
+                    self.damage.push(finding.clone());
+                }
+            }
             let LogItem::Frame(frame) = item else { return Ok(()) };
             if let LogRecord::Batch(payload, _) = frame.content {
                 // A gap here means that an ingest happened after the manifest was read.
                 is_broken |= log.is_live && payload.first > self.last.plus(1);
             }
-            for (seqno, op) in frame.content.ops().filter(|it| !is_broken && it.0 <= upto) {
+
+            for (seqno, op) in frame.content.ops().filter(|(seqno, _)| !is_broken && *seqno <= upto)
+            {
                 run = Some((run.map_or(seqno, |(first, _)| first), seqno));
                 end = frame.offset + frame.size;
                 self.last = self.last.max(seqno);
                 if let Op::DeleteRange { from, to } = op {
                     let found = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
-                    self.tombstones.extend(Some(found).filter(|it| touches(range, it)));
+                    if touches(range, &found) {
+                        self.tombstones.push(found);
+                    }
                 }
             }
             Ok(())
         });
+
         let totals = match read {
             Err(Error::NotOurs { path, detail, .. }) => {
-                let found = Finding::new(Code::LogHeader, path, detail);
-                self.damage.extend(log.is_live.then_some(found));
+                if log.is_live {
+                    self.damage.push(Finding::new(Code::LogHeader, path, detail));
+                }
                 return Ok(false);
             }
             read => read?,
         };
+
         if let Some((first, last)) = run {
             let expect =
                 FileExpectation { id: log.expect.id, end: Some(end), ..FileExpectation::default() };

@@ -25,7 +25,9 @@ impl KeyMarks {
         // covers, which keeps the total cost linear.
         all.sort_unstable_by_key(|it| it.seqno);
         let mut marks = KeyMarks::default();
-        all.iter().for_each(|it| marks.raise(&it.from, &it.to, it.seqno));
+        for tombstone in all {
+            marks.raise(&tombstone.from, &tombstone.to, tombstone.seqno);
+        }
         marks
     }
 
@@ -49,6 +51,7 @@ impl KeyMarks {
             self.steps.insert(to.to_vec(), self.at(to));
         }
         self.steps.insert(from.to_vec(), self.at(from));
+
         let before = self.steps.range::<[u8], _>((Unbounded, Excluded(from))).next_back();
         let mut before = before.map_or(SeqNo::ZERO, |(_, seqno)| *seqno);
         let end = if to.is_empty() { Unbounded } else { Included(to.to_vec()) };

@@ -103,10 +103,12 @@ impl<'v> PastValue<'v> {
         all: impl Iterator<Item = &'v SeenVersion>,
         deleted: SeqNo,
     ) -> PastValue<'v> {
-        let of =
-            |it: &'v SeenVersion| PastValue { value: it.value(), seqno: it.seqno, until: it.seqno };
-        all.map(of)
-            .fold(PastValue { value: None, seqno: deleted, until: deleted }, PastValue::later)
+        let mut newest = PastValue { value: None, seqno: deleted, until: deleted };
+        for version in all {
+            let seqno = version.seqno;
+            newest = newest.later(PastValue { value: version.value(), seqno, until: seqno });
+        }
+        newest
     }
 
     /// Returns the state that is known to last longer (the higher `until`). In a tie, a value wins
@@ -123,10 +125,17 @@ pub(super) struct RewindContext {
     pub(super) at: SeqNo,
     /// For each key, the newest range tombstone in the WALs up to the target time.
     deleted: KeyMarks,
-    /// One pair for each set of SSTables. The first element maps each key to its newest range
-    /// tombstone up to the target time. The second describes the operations that may be missing
-    /// from the set.
-    sets: Vec<(KeyMarks, Gaps)>,
+    /// One entry for each set of SSTables.
+    sets: Vec<SetContext>,
+}
+
+/// The facts about one set of SSTables at the target time.
+#[derive(Debug)]
+struct SetContext {
+    /// For each key, the set's newest range tombstone up to the target time.
+    deleted: KeyMarks,
+    /// The operations that may be missing from the set.
+    gaps: Gaps,
 }
 
 impl RewindContext {
@@ -140,11 +149,11 @@ impl RewindContext {
         let of_set = |set: &TableSet| {
             let deleted = KeyMarks::of(set.tombstones(), at);
             if !set.shares_history {
-                return Ok((deleted, Gaps::default()));
+                return Ok(SetContext { deleted, gaps: Gaps::default() });
             }
             let mut search = GapSearch::new(at, logs, range);
             search.replay(history, set)?;
-            Ok((deleted, search.gaps))
+            Ok(SetContext { deleted, gaps: search.gaps })
         };
         let sets = sets.iter().map(of_set).collect::<Result<_>>()?;
         Ok(RewindContext { at, deleted: KeyMarks::of(logs.tombstones.iter(), at), sets })
@@ -152,14 +161,14 @@ impl RewindContext {
 
     /// Returns every `KeyMarks` map that a proof depends on, except the maps of corrupt keys.
     pub(super) fn marks(&self) -> impl Iterator<Item = &KeyMarks> {
-        let of_sets = self.sets.iter().flat_map(|(deleted, it)| {
+        let of_sets = self.sets.iter().flat_map(|SetContext { deleted, gaps }| {
             [
                 deleted,
-                &it.unlogged,
-                &it.unlogged_later,
-                &it.shadowed,
-                &it.range_deleted,
-                &it.discarded,
+                &gaps.unlogged,
+                &gaps.unlogged_later,
+                &gaps.shadowed,
+                &gaps.range_deleted,
+                &gaps.discarded,
             ]
         });
         of_sets.chain([&self.deleted])
@@ -175,28 +184,33 @@ impl RewindContext {
         let usable_sets =
             || (0..sets.len()).filter(|it| sets[*it].shares_history && !sets[*it].is_damaged(key));
         let in_tables = |set: usize| {
-            let (state, upto) = (self.read(Some(set), key, versions), sets[set].upto);
+            let state = self.read(Some(set), key, versions);
+            let upto = sets[set].upto;
             if upto <= self.at { PastValue { until: upto, ..state } } else { state }
         };
         let logged = self.read(None, key, versions);
         let latest = usable_sets().map(in_tables).fold(logged, PastValue::later);
+
         let by_tables = |set: usize| {
             let own = in_tables(set);
             // A compaction may have dropped a tombstone that hid nothing, so SSTables without a
             // value can prove only that the key was absent.
             let fits = |state: &PastValue<'_>| own.value.is_some() || state.value.is_none();
             let is_last = |state: &PastValue<'_>| {
-                !self.may_have_dropped_op(set, (own, state.until), key, versions)
+                !self.may_have_dropped_op(set, own, state.until, key, versions)
             };
             [latest, own.later(logged)].into_iter().filter(fits).find(is_last)
         };
-        let gaps = &self.sets[0].1;
-        let by_logs = (gaps.unlogged.at(key) <= latest.until).then_some(latest);
-        let reaching = || usable_sets().filter(|set| sets[*set].upto > self.at).find_map(by_tables);
+
+        let gaps = &self.sets[0].gaps;
+        let is_proven_by_logs = gaps.unlogged.at(key) <= latest.until;
+        let state = if is_proven_by_logs {
+            latest
+        } else {
+            usable_sets().filter(|set| sets[*set].upto > self.at).find_map(by_tables)?
+        };
         let discarded = gaps.discarded.at(key);
-        by_logs
-            .or_else(reaching)
-            .filter(|state| discarded == SeqNo::ZERO || discarded < state.seqno)
+        (discarded == SeqNo::ZERO || discarded < state.seqno).then_some(state)
     }
 
     /// Returns the key's newest value up to the target time in any file, unless the key is known to
@@ -217,7 +231,7 @@ impl RewindContext {
         key: &[u8],
         versions: &[SeenVersion],
     ) -> bool {
-        self.sets[0].1.unlogged.at(key) > since
+        self.sets[0].gaps.unlogged.at(key) > since
             || versions.iter().any(|it| since < it.seqno && it.seqno <= self.at)
     }
 
@@ -229,7 +243,7 @@ impl RewindContext {
         key: &[u8],
         versions: &'v [SeenVersion],
     ) -> PastValue<'v> {
-        let deleted = set.map_or(&self.deleted, |set| &self.sets[set].0);
+        let deleted = set.map_or(&self.deleted, |set| &self.sets[set].deleted);
         let then = versions.iter().filter(|it| it.set == set && it.seqno <= self.at);
         PastValue::newest(then, deleted.at(key))
     }
@@ -239,15 +253,17 @@ impl RewindContext {
     fn may_have_dropped_op(
         &self,
         set: usize,
-        (own, since): (PastValue<'_>, SeqNo),
+        own: PastValue<'_>,
+        since: SeqNo,
         key: &[u8],
         versions: &[SeenVersion],
     ) -> bool {
-        let gaps = &self.sets[set].1;
+        let gaps = &self.sets[set].gaps;
         let is_in_job =
             |it: &SeenVersion| self.at < it.seqno && it.seqno <= gaps.shadowed_by.at(key);
         let had_reason =
             || gaps.unlogged_later.at(key) > SeqNo::ZERO || versions.iter().any(is_in_job);
+
         // If the set still has an older value, a dropped operation must have left a trace: the
         // version that shadowed it, or an even newer version, is in the set too.
         let is_trace = |it: &SeenVersion| {

@@ -25,12 +25,23 @@ impl SeenVersion {
     }
 }
 
+/// An iterator over one set of SSTables, or over the WALs.
+struct Source {
+    versions: Versions,
+    /// The key of `head`.
+    key: Vec<u8>,
+    /// The next version; `None` at the end.
+    head: Option<SeenVersion>,
+}
+
 pub(super) struct KeyReader<'a> {
-    /// One source per set of SSTables, then one for the WALs. Each is (iterator, next key, next
-    /// version).
-    sources: Vec<(Versions, Vec<u8>, Option<SeenVersion>)>,
+    /// One source per set of SSTables, then one for the WALs.
+    sources: Vec<Source>,
     runs: Vec<&'a LoggedRun>,
-    target_bounds: (SeqNo, SeqNo),
+    /// The lower bound of the target time.
+    early: SeqNo,
+    /// The upper bound of the target time.
+    late: SeqNo,
     pub(super) key: Vec<u8>,
     /// The current key's versions, source by source, newest first. To bound memory, versions from
     /// the WALs are split into three groups (before, between and after the bounds of the target
@@ -43,28 +54,35 @@ impl<'a> KeyReader<'a> {
         tables: Vec<Versions>,
         runs: impl Iterator<Item = &'a LoggedRun>,
         range: KeyRange,
-        target_bounds: (SeqNo, SeqNo),
+        early: SeqNo,
+        late: SeqNo,
     ) -> Result<KeyReader<'a>> {
         let runs: Vec<_> = runs.collect();
         let logs = Versions::of_logs(runs.iter().map(|run| run.log.clone()).collect(), range)?;
-        let sources = tables.into_iter().chain([logs]).map(|it| (it, Vec::new(), None)).collect();
+        let sources = tables.into_iter().chain([logs]);
+        let sources =
+            sources.map(|versions| Source { versions, key: Vec::new(), head: None }).collect();
+
         let mut reader =
-            KeyReader { sources, runs, target_bounds, key: Vec::new(), versions: Vec::new() };
-        (0..reader.sources.len()).try_for_each(|source| reader.advance(source).map(drop))?;
+            KeyReader { sources, runs, early, late, key: Vec::new(), versions: Vec::new() };
+        for source in 0..reader.sources.len() {
+            reader.advance(source)?;
+        }
         Ok(reader)
     }
 
     /// Moves to the next key, and returns whether there is one. By then, all corruption that may
     /// affect the key has been found.
     pub(super) fn next(&mut self) -> Result<bool> {
-        let heads = self.sources.iter().filter(|(_, _, next)| next.is_some());
-        let Some(key) = heads.map(|(_, key, _)| key).min() else { return Ok(false) };
+        let unfinished = self.sources.iter().filter(|source| source.head.is_some());
+        let Some(key) = unfinished.map(|source| &source.key).min() else { return Ok(false) };
         self.key.clone_from(key);
         self.versions.clear();
-        let (early, late) = self.target_bounds;
+
+        let KeyReader { early, late, .. } = *self;
         let zone = |it: &SeenVersion| (it.set, it.seqno > early, it.seqno > late);
         for source in 0..self.sources.len() {
-            while self.sources[source].1 == self.key
+            while self.sources[source].key == self.key
                 && let Some(version) = self.advance(source)?
             {
                 let last_but_one = self.versions.iter().nth_back(1);
@@ -78,23 +96,25 @@ impl<'a> KeyReader<'a> {
     }
 
     pub(super) fn take_findings(&mut self, set: usize) -> Vec<Finding> {
-        self.sources[set].0.take_findings()
+        self.sources[set].versions.take_findings()
     }
 
     /// Returns the progress in the first set of SSTables, if it has changed.
     pub(super) fn progress(&mut self) -> Option<Progress> {
-        self.sources[0].0.progress()
+        self.sources[0].versions.progress()
     }
 
     /// Advances a source to its next version, and returns the previous version.
     fn advance(&mut self, source: usize) -> Result<Option<SeenVersion>> {
         let set = (source + 1 < self.sources.len()).then_some(source);
-        let (versions, key, head) = &mut self.sources[source];
+        let Source { versions, key, head } = &mut self.sources[source];
         let before = head.take();
         while let Some(version) = versions.next()? {
             let table = version.place.table.and_then(|(table, _)| table.meta.as_ref());
-            let is_valid = table
-                .map_or_else(|| is_logged(&self.runs, &version), |it| is_in_bounds(it, &version));
+            let is_valid = match table {
+                Some(table) => is_in_bounds(table, &version),
+                None => is_logged(&self.runs, &version),
+            };
             if is_valid && version.kind != ValueKind::DeleteRange {
                 let value = (!version.kind.is_tombstone())
                     .then(|| (version.value.to_vec(), version.attributes));
@@ -104,6 +124,7 @@ impl<'a> KeyReader<'a> {
                 break;
             }
         }
+
         // This part of the WALs was intact on the first read, so corruption means that the file
         // changed.
         let found = if set.is_none() { versions.take_findings() } else { Vec::new() };
