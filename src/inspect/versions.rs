@@ -90,7 +90,8 @@ impl Versions {
     /// # Errors
     /// [`crate::Error::Io`], and [`crate::Error::Unsupported`] for a later format version.
     pub fn of_store(vfs: &dyn Vfs, view: &StoreView, query: VersionQuery) -> Result<Versions> {
-        let (mut tables, mut logs) = (view.tables.clone(), view.logs.clone());
+        let mut tables = view.tables.clone();
+        let mut logs = view.logs.clone();
         if query.dead_files && view.state.is_some() {
             let is_live = false;
             for (name, path) in view.others() {
@@ -108,6 +109,7 @@ impl Versions {
                 }
             }
         }
+
         let in_tables = view.state.as_ref().map_or(SeqNo::ZERO, |state| state.last_seqno);
         let logs = Logs::new(logs, query.range.clone(), query.values, in_tables, log::BUDGET);
         let mut versions = NativeVersions::new(tables, logs, query.range)?;
@@ -271,35 +273,41 @@ impl NativeVersions {
     }
 
     fn next(&mut self) -> Result<Option<KeyVersion<'_>>> {
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !self.has_begun {
+            self.has_begun = true;
             self.logs.read(&mut self.search)?;
-            self.runs.iter_mut().try_for_each(|run| run.open(&mut self.search))?;
+            for run in &mut self.runs {
+                run.open(&mut self.search)?;
+            }
         } else if let Some(source) = self.source {
             match self.runs.get_mut(source) {
                 Some(run) => run.advance(&mut self.search)?,
                 None => self.logs.advance()?,
             }
         }
+
         // A linear search is fast enough. There are few sources, because non-overlapping SSTables
         // share one sorted run.
         let heads = self.runs.iter().map(SortedRun::head).chain([self.logs.head()]).enumerate();
         let heads = heads.filter_map(|(source, head)| Some((source, head?)));
-        self.source = heads.min_by(|a, b| key::compare(a.1, b.1)).map(|(source, _)| source);
+        self.source = heads.min_by(|(_, a), (_, b)| key::compare(*a, *b)).map(|(source, _)| source);
         let Some(source) = self.source else { return Ok(None) };
+
         let version = match self.runs.get(source) {
             Some(run) => run.walk.as_ref().map(|walk| table_version(walk, self.has_manifest)),
             None => log_version(&self.logs, self.has_manifest),
         };
-        let (search, now_ms) = (&self.search, self.now_ms);
-        Ok(version.map(|version| {
-            let over = |ranges: &RangeTombstones| Some(ranges.over(version.key, SeqNo::MAX)?.seqno);
-            let old = (version.dead == Some(DeadReason::OldLog)).then(|| over(&search.old_ranges));
-            let newest = over(&search.ranges).max(old.flatten());
-            KeyVersion {
-                deleted_by: newest.filter(|newest| *newest > version.seqno),
-                is_expired: version.attributes.is_expired(now_ms),
-                ..version
-            }
+        let Some(version) = version else { return Ok(None) };
+
+        let over = |ranges: &RangeTombstones| Some(ranges.over(version.key, SeqNo::MAX)?.seqno);
+        let mut newest = over(&self.search.ranges);
+        if version.dead == Some(DeadReason::OldLog) {
+            newest = newest.max(over(&self.search.old_ranges));
+        }
+        Ok(Some(KeyVersion {
+            deleted_by: newest.filter(|newest| *newest > version.seqno),
+            is_expired: version.attributes.is_expired(self.now_ms),
+            ..version
         }))
     }
 }
@@ -335,7 +343,9 @@ fn range_tombstones(tables: &[StoreTable]) -> Result<RangeTombstones> {
     }
     all.sort_unstable_by_key(|tombstone| tombstone.seqno);
     let mut ranges = RangeTombstones::default();
-    all.iter().for_each(|tombstone| delete_range(&mut ranges, tombstone));
+    for tombstone in &all {
+        delete_range(&mut ranges, tombstone);
+    }
     Ok(ranges)
 }
 
@@ -358,6 +368,7 @@ fn table_version(walk: &TableWalk, has_manifest: bool) -> KeyVersion<'_> {
     };
     let kind = trailer.kind().unwrap_or(ValueKind::Put);
     let (attributes, value) = Attributes::of(kind, walk.value());
+
     KeyVersion {
         key: walk.key(),
         seqno: trailer.seqno(),
@@ -387,6 +398,7 @@ fn log_version(logs: &Logs, has_manifest: bool) -> Option<KeyVersion<'_>> {
     let kind = trailer.kind().unwrap_or(ValueKind::Put);
     let (attributes, value) = Attributes::of(kind, &op.value);
     let attributes_size = (op.value.len() - value.len()) as u64;
+
     Some(KeyVersion {
         key: &key.user,
         seqno: trailer.seqno(),

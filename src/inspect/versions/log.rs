@@ -18,7 +18,6 @@ use crate::format::key::Trailer;
 use crate::format::range_tombstone::{RangeTombstone, RangeTombstones};
 use crate::inspect::bytes::ByteUse;
 use crate::inspect::finding::{Code, Finding};
-use crate::inspect::frames::FrameReport;
 use crate::inspect::live_files::name_of;
 use crate::inspect::view::StoreLog;
 use crate::inspect::wal::{LogItem, LogRecord, LogTotals, read_log};
@@ -139,8 +138,12 @@ impl Logs {
         search: &mut VersionSearch,
     ) -> Result<Option<DeadReason>> {
         let StoreLog { file, expect, .. } = source;
-        let (mut id, mut unused, mut findings) = (None, (0, 0), Vec::new());
+        let mut id = None;
+        let mut unused_offset = 0;
+        let mut unused_size = 0;
+        let mut findings = Vec::new();
         let bytes = &mut search.overhead;
+
         let read = read_log::<Error>(&**file, expect, &mut |item| {
             findings.extend(item.finding().cloned());
             match item {
@@ -151,19 +154,23 @@ impl Logs {
                     bytes.add(what, header.size.min(HEADER_SIZE as u64), 0);
                 }
                 LogItem::Hole(hole) => {
-                    let (what, why) = match hole.is_damage() {
-                        true => (ByteUse::Damaged, DeadReason::BehindDamage),
-                        false => (ByteUse::LogDead, DeadReason::BehindTail),
+                    let (what, why) = if hole.is_damage() {
+                        (ByteUse::Damaged, DeadReason::BehindDamage)
+                    } else {
+                        (ByteUse::LogDead, DeadReason::BehindTail)
                     };
                     bytes.add(what, hole.size, 0);
                     dead.get_or_insert(why);
                 }
-                LogItem::Unused { offset, size } => unused = (offset, size + unused.1),
+                LogItem::Unused { offset, size } => {
+                    unused_offset = offset;
+                    unused_size += size;
+                }
                 LogItem::Frame(frame) => {
                     if frame.damage().is_some() || matches!(frame.content, LogRecord::Gap(_)) {
                         dead.get_or_insert(DeadReason::BehindDamage);
                     }
-                    let records = self.ops(&frame.content, frame.extent(), (log, dead));
+                    let records = self.ops(&frame.content, frame.offset, frame.size, log, dead);
                     match dead {
                         None => ranges(&frame.content, self.in_tables, &mut search.ranges),
                         Some(DeadReason::OldLog) => {
@@ -179,6 +186,7 @@ impl Logs {
             }
             Ok(())
         });
+
         let totals = match read {
             Err(Error::NotOurs { detail, .. }) => {
                 let size = file.size()?;
@@ -190,16 +198,22 @@ impl Logs {
             }
             read => read?,
         };
-        let later_dead =
-            dead.or((!totals.ending(expect).is_complete()).then_some(DeadReason::BehindTail));
-        let (offset, mut unused) = unused;
-        if let (Some(id), true) = (id, expect.end == Some(offset)) {
-            let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedLog };
-            let discarded = self.after_end(&**file, id, offset, (log, Some(dead)))?;
-            bytes.add(ByteUse::LogDead, discarded, 0);
-            unused = unused.saturating_sub(discarded);
+
+        let mut later_dead = dead;
+        if later_dead.is_none() && !totals.ending(expect).is_complete() {
+            later_dead = Some(DeadReason::BehindTail);
         }
-        bytes.add(ByteUse::LogUnused, unused, 0);
+
+        // The space after the recovered end may hold operations that recovery discarded.
+        if let Some(id) = id
+            && expect.end == Some(unused_offset)
+        {
+            let dead = if source.is_live { DeadReason::BehindEnd } else { DeadReason::DroppedLog };
+            let discarded = self.after_end(&**file, id, unused_offset, log, dead)?;
+            bytes.add(ByteUse::LogDead, discarded, 0);
+            unused_size = unused_size.saturating_sub(discarded);
+        }
+        bytes.add(ByteUse::LogUnused, unused_size, 0);
         search.add_findings(findings, source.is_live);
         Ok(later_dead)
     }
@@ -211,7 +225,8 @@ impl Logs {
         file: &dyn File,
         id: FileId,
         offset: u64,
-        place: (usize, Option<DeadReason>),
+        log: usize,
+        dead: DeadReason,
     ) -> Result<u64> {
         let mut discarded = 0;
         let mut scanner = Scanner::new(file, id, offset, None)?;
@@ -219,8 +234,10 @@ impl Logs {
             match item {
                 ScanItem::Frame { offset, kind, payload, size, .. } => {
                     discarded += size;
-                    if let (FrameKind::Batch, Ok(payload)) = (kind, BatchPayload::decode(payload)) {
-                        self.ops(&LogRecord::Batch(payload, 0), (offset, size), place);
+                    if kind == FrameKind::Batch
+                        && let Ok(payload) = BatchPayload::decode(payload)
+                    {
+                        self.ops(&LogRecord::Batch(payload, 0), offset, size, log, Some(dead));
                     }
                 }
                 ScanItem::Bad { offset, data_end, .. } => {
@@ -237,8 +254,10 @@ impl Logs {
     fn ops(
         &mut self,
         record: &LogRecord<'_>,
-        (offset, frame_size): (u64, u64),
-        (log, dead): (usize, Option<DeadReason>),
+        offset: u64,
+        frame_size: u64,
+        log: usize,
+        dead: Option<DeadReason>,
     ) -> u64 {
         let mut bytes = 0;
         for (op, (seqno, content)) in (0..).zip(record.ops()) {
@@ -247,7 +266,7 @@ impl Logs {
             if !self.range.contains(content.key()) {
                 continue;
             }
-            let flushed = (seqno <= self.in_tables).then_some(DeadReason::Flushed);
+
             let value = match content.kind() {
                 _ if self.with_values => content.value(),
                 // The value of a range tombstone is its end key.
@@ -255,9 +274,9 @@ impl Logs {
                 ValueKind::PutWith => &content.value()[..ATTRIBUTES_SIZE],
                 ValueKind::Put | ValueKind::Delete => &[],
             };
-            let (dead, size) =
-                (dead.or(flushed), (content.key().len() + value.len()) as u64 + OP_SIZE);
+            let size = (content.key().len() + value.len()) as u64 + OP_SIZE;
             self.offered += size;
+
             // Most keys are outside the current sort window, so skip them before copying the key.
             let SortWindow { floor, limit, .. } = &self.window;
             if floor.as_ref().is_some_and(|floor| content.key() < floor.user.as_slice())
@@ -265,6 +284,9 @@ impl Logs {
             {
                 continue;
             }
+
+            let flushed = (seqno <= self.in_tables).then_some(DeadReason::Flushed);
+            let dead = dead.or(flushed);
             let trailer = Reverse(Trailer::new(seqno, content.kind()));
             let key = OpKey { user: content.key().to_vec(), trailer, log, offset, op };
             self.window.offer(key, size, || OpData {
@@ -282,8 +304,8 @@ impl Logs {
 fn ranges(record: &LogRecord<'_>, after: SeqNo, ranges: &mut RangeTombstones) {
     for (seqno, op) in record.ops().filter(|(seqno, _)| *seqno > after) {
         if let Op::DeleteRange { from, to } = op {
-            let (from, to) = (from.to_vec(), to.to_vec());
-            super::delete_range(ranges, &RangeTombstone { from, to, seqno });
+            let tombstone = RangeTombstone { from: from.to_vec(), to: to.to_vec(), seqno };
+            super::delete_range(ranges, &tombstone);
         }
     }
 }
@@ -308,8 +330,11 @@ mod tests {
                 .runtime(Arc::new(InlineRuntime::new(1)))
                 .open("db")?;
             let mut batch = WriteBatch::new();
-            (0..count).for_each(|number| _ = batch.put(format!("{:05}", number * 7 % count), "v"));
+            for number in 0..count {
+                batch.put(format!("{:05}", number * 7 % count), "v");
+            }
             db.write(batch, Durability::Sync)?;
+
             let view = StoreView::take(&vfs, Path::new("db"))?;
             let mut logs =
                 Logs::new(view.logs, KeyRange::default(), true, SeqNo::ZERO, 10 * OP_SIZE);
@@ -326,7 +351,9 @@ mod tests {
             }
             Ok(passes)
         };
-        let (few, many) = (passes(300)?, passes(3000)?);
+
+        let few = passes(300)?;
+        let many = passes(3000)?;
         assert!(few > 2 && many <= few + 1, "{few} passes, then {many}");
         Ok(())
     }

@@ -38,7 +38,9 @@ impl VersionSearch {
     /// Records the findings for a live file. Problems in other files lose no data, so they are
     /// ignored.
     pub(super) fn add_findings(&mut self, findings: Vec<Finding>, is_live: bool) {
-        self.findings.extend(findings.into_iter().filter(|_| is_live));
+        if is_live {
+            self.findings.extend(findings);
+        }
     }
 }
 
@@ -53,7 +55,9 @@ impl SortedRun {
         while self.walk.is_none()
             && let Some(table) = self.tables.pop_front()
         {
-            let (size, is_live) = (table.file.size()?, table.is_live);
+            let size = table.file.size()?;
+            let is_live = table.is_live;
+
             let mut found = Vec::new();
             if let Some(mut walk) = TableWalk::open(table, &mut found)? {
                 let more = match &search.range.from {
@@ -110,6 +114,7 @@ pub(super) fn of(tables: Vec<StoreTable>, range: &KeyRange) -> Result<Vec<Sorted
             bounded.push((bounds, table));
         }
     }
+
     bounded.sort_by(|(a, _), (b, _)| a.cmp(b));
     let mut runs: Vec<(Option<Vec<u8>>, SortedRun)> = Vec::new();
     for (bounds, table) in bounded {

@@ -52,9 +52,11 @@ fn the_window_size_does_not_change_the_result() {
     let place =
         |(key, seqno, _): &(Vec<u8>, SeqNo, Vec<u8>)| (key.clone(), std::cmp::Reverse(*seqno));
     assert!(all.iter().map(place).is_sorted());
+
     for budget in [0, 1000, 5000, 20_000] {
         assert!(read_through_window(&view, budget, &KeyRange::default()) == all, "{budget}");
     }
+
     let range = KeyRange { from: Some(b"key010".to_vec()), to: Some(b"key020".to_vec()) };
     let within: Vec<_> = all.into_iter().filter(|(key, ..)| range.contains(key)).collect();
     assert!(!within.is_empty());
@@ -87,6 +89,7 @@ fn tables_that_do_not_overlap_are_one_run() {
         db.put(format!("key{n}"), "x").unwrap();
         db.flush().unwrap();
     }
+
     let runs = || {
         let view = StoreView::take(&*vfs, dir).unwrap();
         run::of(view.tables, &KeyRange::default()).unwrap().len()

@@ -34,7 +34,8 @@ impl<K: Ord, V> SortWindow<K, V> {
             && self.kept.len() > 1
             && let Some((key, (_, size))) = self.kept.pop_last()
         {
-            (self.size, self.limit) = (self.size - size, Some(key));
+            self.size -= size;
+            self.limit = Some(key);
         }
     }
 
@@ -52,7 +53,8 @@ impl<K: Ord, V> SortWindow<K, V> {
         self.kept.pop_first();
         let is_used_up = self.kept.is_empty() && self.limit.is_some();
         if is_used_up {
-            (self.floor, self.size) = (self.limit.take(), 0);
+            self.floor = self.limit.take();
+            self.size = 0;
         }
         is_used_up
     }
