@@ -93,6 +93,7 @@ pub fn check<E: From<Error>>(
 ) -> Result<CheckReport, E> {
     let mut report = CheckReport::default();
     check_one(vfs, dir, options, visit, &mut report)?;
+
     let log = dir.join(filename::CLUSTER_LOG);
     if live_files::was_created(vfs, &log)? {
         let options = CheckOptions { known: &[], ..*options };
@@ -125,14 +126,17 @@ fn check_one<E: From<Error>>(
     let (view, logs) = logs::read_until_stable(vfs, dir)?;
     let mut check = Check { report, visit, reported: BTreeSet::new() };
     check.report_all(view.findings.clone())?;
+
     check.count_metadata_and_logs(vfs, &view)?;
     check.report.entries += logs.ops;
     check.report.failed.extend(logs.failed);
     check.report_all(logs.findings)?;
+
     let facts = tables::read(&view, options, &mut check)?;
     check.report_all(order::problems(&view, &facts))?;
     let inversions = order::inversions(&view, &facts);
     check.report_result(inversions)?;
+
     check.history(vfs, &view)?;
     let old_logs = check.old_logs(vfs, &view);
     check.report_result(old_logs)?;
@@ -155,7 +159,10 @@ impl<E: From<Error>> Check<'_, E> {
     }
 
     fn report_all(&mut self, findings: Vec<Finding>) -> Result<(), E> {
-        findings.into_iter().try_for_each(|finding| self.report_finding(finding))
+        for finding in findings {
+            self.report_finding(finding)?;
+        }
+        Ok(())
     }
 
     /// Reports the findings of a step, or records the step's error if it failed.
@@ -187,14 +194,17 @@ impl<E: From<Error>> Check<'_, E> {
         // A manifest newer than the current one is still being written, or was never finished.
         let mut older = manifest_numbers(&view.names);
         older.retain(|number| *number < current);
+
         // Each manifest records its predecessor. Skip manifests outside that chain, because they
         // were never current.
         let previous = |state: &State| state.lineage.map(|lineage| lineage.previous);
         let mut expected = view.state.as_ref().and_then(previous);
+
         for number in older.into_iter().rev() {
             if expected.is_some_and(|expected| number > expected) {
                 continue;
             }
+
             let path = view.dir.join(filename::manifest(number));
             let Some(file) = open_if_exists(vfs, &path)? else { continue };
             self.report.count_file(file.size()?);

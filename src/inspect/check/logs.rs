@@ -47,26 +47,30 @@ fn read(vfs: &dyn Vfs, view: &StoreView) -> Result<LogsReport> {
             report.findings.extend(item.finding().cloned());
             Ok::<(), Error>(())
         });
-        let totals = read.unwrap_or_else(|error| {
-            match error {
-                Error::NotOurs { path, detail, .. } => {
-                    report.findings.push(Finding::new(Code::LogHeader, path, detail).at(0, 0));
-                }
-                error => report.failed.push(error),
+        let totals = match read {
+            Ok(totals) => totals,
+            Err(Error::NotOurs { path, detail, .. }) => {
+                report.findings.push(Finding::new(Code::LogHeader, path, detail).at(0, 0));
+                LogTotals { damaged: 1, ..LogTotals::default() }
             }
-            LogTotals { damaged: 1, ..LogTotals::default() }
-        });
+            Err(error) => {
+                report.failed.push(error);
+                LogTotals { damaged: 1, ..LogTotals::default() }
+            }
+        };
         report.ops += totals.ops;
         all.push(CheckedLog { log, totals });
     }
+
     if let Some(state) = &view.state {
         report.findings.extend(check_continuity(&all, state));
     }
-    report.findings.extend(view.unnamed_logs(vfs)?.into_iter().map(|log| {
+
+    for log in view.unnamed_logs(vfs)? {
         let what = "the WAL holds records of this store, but no manifest edit ever referenced it";
         let why = "the manifest is out of date, or the WAL comes from another copy of the store";
-        Finding::new(Code::ManifestOlder, log.path(), what).because(why)
-    }));
+        report.findings.push(Finding::new(Code::ManifestOlder, log.path(), what).because(why));
+    }
     Ok(report)
 }
 
@@ -88,6 +92,7 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
     let mut last = state.last_seqno;
     let mut before = "the SSTables".to_owned();
     let endings: Vec<_> = logs.iter().map(|it| it.totals.ending(&it.log.expect)).collect();
+
     for (index, log) in logs.iter().enumerate() {
         if let Some((first, last_in_it, (offset, size))) = log.totals.prefix.seqnos {
             let expected = last.plus(1);
@@ -99,6 +104,7 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             last = last_in_it;
             before = format!("the operations up to WAL {}", log.log.number);
         }
+
         let continuity = record::continuity(&endings, index);
         if continuity == LogContinuity::Complete {
             continue;
@@ -111,6 +117,7 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
                 .map_or(last, |(first, ..)| SeqNo(first.0.saturating_sub(1)));
             continue;
         }
+
         if let LogContinuity::Contradicted(next) = continuity {
             let what = "the WAL is truncated here".to_owned();
             let why = format!(
@@ -120,8 +127,11 @@ fn check_continuity(logs: &[CheckedLog<'_>], state: &State) -> Vec<Finding> {
             found.push(log.finding(Code::LogsGap, what).at(log.totals.prefix.end, 0).because(why));
             continue;
         }
+
+        // A crash truncated this WAL, so recovery ignores all later WALs.
         for next in logs[index + 1..].iter().filter(|next| next.totals.frames > 0) {
-            let (start, end) = (HEADER_SIZE as u64, next.totals.prefix.end);
+            let start = HEADER_SIZE as u64;
+            let end = next.totals.prefix.end;
             let what =
                 format!("recovery ignores this WAL, because WAL {} is truncated", log.log.number);
             let why = "no fsync is recorded for these bytes, so a crash can explain this";

@@ -29,12 +29,14 @@ pub(super) fn problems(view: &StoreView, facts: &[TableFacts]) -> Vec<Finding> {
         Some(finding.because("new operations would reuse existing sequence numbers"))
     });
     let mut found: Vec<Finding> = beyond.collect();
+
     // The SSTable with the largest end key so far. A wide SSTable may overlap several later ones.
     let mut reach: Option<(&StoreTable, &[u8])> = None;
     for (table, facts) in view.tables.iter().zip(facts) {
         let Some((first, last)) = &facts.bounds else { continue };
         reach = reach.filter(|(before, _)| before.level == table.level);
-        if let Some((before, upto)) = reach.filter(|_| table.level > Some(Level(0)))
+        if table.level > Some(Level(0))
+            && let Some((before, upto)) = reach
             && first.user.as_slice() <= upto
         {
             let what = format!("it overlaps SSTable {}", before.number);
@@ -61,6 +63,7 @@ fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
         })
         .collect();
     by_key.sort_unstable();
+
     // The SSTables seen so far whose key range reaches the current SSTable's first key.
     let mut open: Vec<(&[u8], usize)> = Vec::new();
     for (first, last, table) in by_key {
@@ -71,10 +74,12 @@ fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
                 Ordering::Greater => (other, table),
                 Ordering::Equal => continue,
             };
-            if let (Some((low, _)), Some((_, high))) = (facts[upper].seqnos, facts[lower].seqnos)
+            if let Some((low, _)) = facts[upper].seqnos
+                && let Some((_, high)) = facts[lower].seqnos
                 && low <= high
             {
-                (needs_check[upper], needs_check[lower]) = (true, true);
+                needs_check[upper] = true;
+                needs_check[lower] = true;
             }
         }
         open.push((last, table));
@@ -85,24 +90,34 @@ fn needs_key_check(view: &StoreView, facts: &[TableFacts]) -> Vec<bool> {
 /// The maximum number of keys to report individually; the rest are only counted.
 const REPORTED_MAX: u64 = 10;
 
+/// The versions of one key in one SSTable.
+#[derive(Clone, Copy)]
+struct VersionSpan {
+    newest: SeqNo,
+    oldest: SeqNo,
+    /// The SSTable's index in [`StoreView::tables`].
+    table: usize,
+}
+
 /// Finds keys for which a read reaches an older version before a newer one.
 pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<Finding>> {
     let mut found = Vec::new();
     let undecided = view.tables.iter().zip(facts).zip(needs_key_check(view, facts));
     let tables = undecided
-        .filter(|(_, it)| *it)
+        .filter(|(_, needs_check)| *needs_check)
         .map(|((table, facts), _)| with_observed_bounds(table, facts));
     let mut versions = Versions::of_tables(tables.collect(), KeyRange::default())?;
+
     let mut key = Vec::new();
     // The current key's versions in each SSTable, in the order in which a read searches the
-    // SSTables: (newest seqno, oldest seqno, index in `view.tables`).
-    let mut seen: BTreeMap<(u8, usize), (SeqNo, SeqNo, usize)> = BTreeMap::new();
+    // SSTables.
+    let mut seen: BTreeMap<(u8, usize), VersionSpan> = BTreeMap::new();
     let mut count = 0;
     loop {
         let version = versions.next()?;
         if version.is_none_or(|version| version.key != key) {
             for (upper, lower) in seen.values().zip(seen.values().skip(1)) {
-                if upper.1 > lower.0 {
+                if upper.oldest > lower.newest {
                     continue;
                 }
                 count += 1;
@@ -112,13 +127,16 @@ pub(super) fn inversions(view: &StoreView, facts: &[TableFacts]) -> Result<Vec<F
             }
             seen.clear();
         }
+
         let Some(version) = version else { break };
         let Some((table, _)) = version.place.table else { continue };
         key.clear();
         key.extend_from_slice(version.key);
         let seqno = version.seqno;
-        seen.entry(table.rank()).or_insert((seqno, seqno, table.position)).1 = seqno;
+        let first = VersionSpan { newest: seqno, oldest: seqno, table: table.position };
+        seen.entry(table.rank()).or_insert(first).oldest = seqno;
     }
+
     if count > REPORTED_MAX {
         let more = count - REPORTED_MAX;
         let what = format!("{more} more keys have an older version that hides a newer version");
@@ -134,16 +152,12 @@ fn with_observed_bounds(table: &StoreTable, facts: &TableFacts) -> StoreTable {
     StoreTable { meta, surveyed: facts.footer, ..table.clone() }
 }
 
-fn inverted(
-    view: &StoreView,
-    key: &[u8],
-    (_, upper, above): (SeqNo, SeqNo, usize),
-    (lower, _, below): (SeqNo, SeqNo, usize),
-) -> Finding {
-    let (above, below) = (&view.tables[above], &view.tables[below]);
+fn inverted(view: &StoreView, key: &[u8], upper: VersionSpan, lower: VersionSpan) -> Finding {
+    let above = &view.tables[upper.table];
+    let below = &view.tables[lower.table];
     let what = format!(
-        "a key has seqno {lower} here, and {upper} in SSTable {}, which is read first",
-        above.number
+        "a key has seqno {} here, and {} in SSTable {}, which is read first",
+        lower.newest, upper.oldest, above.number
     );
     let finding = Finding::new(Code::LevelsInverted, below.path(), what);
     finding.in_level(below.level).of_keys(key, key)

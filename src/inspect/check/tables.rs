@@ -32,9 +32,12 @@ pub(in crate::inspect) enum TableEvent {
     Found(Finding),
     /// This many more bytes were read.
     Read(u64),
-    /// The SSTable has been read completely. Also carries its size in bytes and its number of
-    /// entries.
-    Done(Box<TableFacts>, u64, u64),
+    /// The SSTable has been read completely.
+    Done {
+        facts: Box<TableFacts>,
+        size: u64,
+        entries: u64,
+    },
     Failed(Error),
 }
 
@@ -59,16 +62,18 @@ pub(super) fn read<E: From<Error>>(
     for table in &view.tables {
         total += table.file.size()?;
     }
+
     let work = |index: usize, emit: &mut ResultSink<'_, TableEvent>| {
         let table = &view.tables[index];
         // Ignore `Stopped`: it only means that the caller accepts no more events.
-        let _ = match known.binary_search(&table.number) {
-            Ok(_) => {
-                emit(TableEvent::Done(Box::new(facts(table, &VerifiedTable::default())), 0, 0))
-            }
-            Err(_) => report(table, store, emit),
+        let _ = if known.binary_search(&table.number).is_ok() {
+            let facts = Box::new(facts(table, &VerifiedTable::default()));
+            emit(TableEvent::Done { facts, size: 0, entries: 0 })
+        } else {
+            report(table, store, emit)
         };
     };
+
     let mut all = Vec::with_capacity(view.tables.len());
     let mut done = 0;
     parallel::in_order(options.threads.max(1), view.tables.len(), &work, &mut |event| {
@@ -78,7 +83,7 @@ pub(super) fn read<E: From<Error>>(
                 check.report.failed.push(error);
                 all.push(TableFacts::default());
             }
-            TableEvent::Done(facts, size, entries) => {
+            TableEvent::Done { facts, size, entries } => {
                 check.report.count_file(size);
                 check.report.entries += entries;
                 all.push(*facts);
@@ -104,8 +109,8 @@ fn report(
     let size = table.file.size().unwrap_or(0);
     match verify(table, store, emit) {
         Ok(read) => {
-            let entries = read.totals.entries;
-            emit(TableEvent::Done(Box::new(facts(table, &read)), size, entries))
+            let facts = Box::new(facts(table, &read));
+            emit(TableEvent::Done { facts, size, entries: read.totals.entries })
         }
         Err(Halt::File(error)) => emit(TableEvent::Failed(error)),
         Err(Halt::Visitor(stopped)) => Err(stopped),
@@ -118,11 +123,14 @@ pub(in crate::inspect) fn verify<E>(
     store: Option<StoreId>,
     emit: &mut dyn FnMut(TableEvent) -> Result<(), E>,
 ) -> Result<VerifiedTable, Halt<E>> {
-    let (mut footer, mut properties, mut unreported) = (None, None, 0);
     let mut emit = |event| emit(event).map_err(Halt::Visitor);
     if let Some(finding) = table.check_size()? {
         emit(TableEvent::Found(finding))?;
     }
+
+    let mut footer = None;
+    let mut properties = None;
+    let mut unreported = 0;
     let read = read_table(&*table.file, false, &mut |item| {
         match &item {
             TableItem::Footer(report) => footer = Some((*report).clone()),
@@ -133,8 +141,10 @@ pub(in crate::inspect) fn verify<E>(
         if unreported > PROGRESS_STEP {
             emit(TableEvent::Read(std::mem::take(&mut unreported)))?;
         }
-        let finding = item.finding().map(|finding| finding.clone().in_level(table.level));
-        finding.map_or(Ok(()), |finding| emit(TableEvent::Found(finding)))
+        if let Some(finding) = item.finding() {
+            emit(TableEvent::Found(finding.clone().in_level(table.level)))?;
+        }
+        Ok(())
     });
     let totals = match read {
         Err(Halt::File(Error::NotOurs { detail, .. })) => {
@@ -143,7 +153,10 @@ pub(in crate::inspect) fn verify<E>(
         }
         read => read?,
     };
-    if let (Some(footer), Some(meta)) = (&footer, &table.meta) {
+
+    if let Some(footer) = &footer
+        && let Some(meta) = &table.meta
+    {
         for finding in contradictions(table, meta, footer, properties.as_ref(), store, &totals) {
             emit(TableEvent::Found(finding.in_level(table.level)))?;
         }
@@ -164,10 +177,14 @@ fn contradictions(
     store: Option<StoreId>,
     totals: &TableTotals,
 ) -> Vec<Finding> {
-    let Some(footer) = report.footer.filter(|_| report.damage.is_none()) else { return Vec::new() };
+    if report.damage.is_some() {
+        return Vec::new();
+    }
+    let Some(footer) = report.footer else { return Vec::new() };
     if let Some(finding) = table.check_id(&footer) {
         return vec![finding.at(report.offset, 8)];
     }
+
     let mut wrong = Vec::new();
     let mut differs = |what: &str, found: String, recorded: String| {
         if found != recorded {
@@ -178,8 +195,12 @@ fn contradictions(
     differs("filter block", format_handle(footer.filter), format_handle(meta.filter));
     differs("properties block", format_handle(footer.properties), format_handle(meta.properties));
     differs("index block", format_handle(footer.index), format_handle(meta.index));
-    if let Some((first, last)) = totals.bounds.as_ref().filter(|_| totals.damaged == 0) {
-        let raw_bytes = totals.raw_bytes.0.saturating_add(totals.raw_bytes.1);
+
+    if totals.damaged == 0
+        && let Some((first, last)) = &totals.bounds
+    {
+        let (key_bytes, value_bytes) = totals.raw_bytes;
+        let raw_bytes = key_bytes.saturating_add(value_bytes);
         let (low, high) = totals.seqnos.unwrap_or_default();
         differs("entries", totals.entries.to_string(), meta.entries.to_string());
         differs("tombstones", totals.tombstones.to_string(), meta.tombstones.to_string());
@@ -189,6 +210,7 @@ fn contradictions(
         differs("first key", first.to_string(), meta.smallest.to_string());
         differs("last key", last.to_string(), meta.largest.to_string());
     }
+
     if let Some(properties) = properties.filter(|found| Some(found.store) == store) {
         differs("number", properties.number.to_string(), table.number.to_string());
     }
@@ -201,8 +223,9 @@ fn facts(table: &StoreTable, VerifiedTable { footer, totals, .. }: &VerifiedTabl
         // This file is not the SSTable that the manifest references, so skip its overlap check.
         return TableFacts::default();
     }
+
     let recorded = || meta.map(|meta| (meta.smallest.clone(), meta.largest.clone()));
-    let seqnos = totals.seqnos.filter(|_| totals.bounds.is_some());
+    let seqnos = if totals.bounds.is_some() { totals.seqnos } else { None };
     TableFacts {
         footer: *footer,
         bounds: totals.bounds.clone().or_else(recorded),
