@@ -1,4 +1,8 @@
-//! Typed reports about the files of a store, which the dump tools print.
+//! Inspects, repairs and salvages stores.
+//!
+//! Most of this module produces typed reports about the files of a store, which the dump tools
+//! print. [`repair`] builds a new store from the readable data of a corrupt one, and [`salvage`]
+//! copies the intact records of a corrupt WAL into a new file.
 //!
 //! Invariants:
 //! - An inspected store is never written to or locked, and the engine is not used. So files that
@@ -88,13 +92,16 @@ fn with_a_bit_flipped<T>(
     decode: impl Fn(&[u8]) -> Option<T>,
 ) -> Option<(T, (usize, u8))> {
     let mut bytes = bytes.to_vec();
-    (0..bytes.len() * 8).find_map(|at| {
-        let (byte, bit) = (at / 8, (at % 8) as u8);
+    for at in 0..bytes.len() * 8 {
+        let byte = at / 8;
+        let bit = (at % 8) as u8;
         bytes[byte] ^= 1 << bit;
-        let found = decode(&bytes);
+        if let Some(decoded) = decode(&bytes) {
+            return Some((decoded, (byte, bit)));
+        }
         bytes[byte] ^= 1 << bit;
-        Some((found?, (byte, bit)))
-    })
+    }
+    None
 }
 
 /// Reads the byte that contains a flipped bit, and returns it with that bit corrected.

@@ -74,10 +74,13 @@ pub fn coverage<E: From<Error>>(
     visit: &mut dyn FnMut(FileCoverage, Vec<Finding>) -> Result<(), E>,
 ) -> Result<Bytes, E> {
     let view = StoreView::take(vfs, dir)?;
-    let (files, current) = (view.files(), view.manifest_number());
+    let files = view.files();
+    let current = view.manifest_number();
+
     let mut sum = Bytes::default();
     for name in &view.names {
-        let (path, name) = (dir.join(name), filename::parse(name));
+        let path = dir.join(name);
+        let name = filename::parse(name);
         let (file, expect, is_named) = match files.get(&*path) {
             Some((file, expect)) => (Arc::clone(file), *expect, true),
             None if name == FileName::Other && live_files::is_dir(vfs, &path) => continue,
@@ -91,10 +94,13 @@ pub fn coverage<E: From<Error>>(
                 (file, FileExpectation::default(), is_named)
             }
         };
+
         let mut account = FileAccounting::begin(&*file, is_named)?;
         let kind = account.file(&*file, name, &expect)?;
         let (mut bytes, findings) = account.end();
-        Purpose::VARIANTS.iter().for_each(|it| *sum.of(*it) += *bytes.of(*it));
+        for &purpose in Purpose::VARIANTS {
+            *sum.of(purpose) += *bytes.of(purpose);
+        }
         visit(FileCoverage { path, kind, bytes }, findings)?;
     }
     Ok(sum)
@@ -116,8 +122,15 @@ struct FileAccounting {
 
 impl FileAccounting {
     fn begin(file: &dyn File, is_named: bool) -> Result<FileAccounting> {
-        let (path, size, bytes) = (file.path().to_owned(), file.size()?, Bytes::default());
-        Ok(FileAccounting { path, size, is_named, at: 0, bytes, run: None, findings: Vec::new() })
+        Ok(FileAccounting {
+            path: file.path().to_owned(),
+            size: file.size()?,
+            is_named,
+            at: 0,
+            bytes: Bytes::default(),
+            run: None,
+            findings: Vec::new(),
+        })
     }
 
     /// Accounts for the bytes of a file with this name, and returns its type.
@@ -149,6 +162,7 @@ impl FileAccounting {
                 (if is_current { FileType::Current } else { FileType::Unknown }, Ok(()))
             }
         };
+
         match laid_out {
             // If the content does not match the file name, the remaining bytes stay unexplained.
             Ok(()) | Err(Error::NotOurs { .. } | Error::Unsupported { .. }) => Ok(kind),
@@ -166,6 +180,7 @@ impl FileAccounting {
             let finding = Finding::new(Code::Unexplained, &self.path, what);
             self.findings.push(finding.at(region.offset, region.size));
         }
+
         if end <= self.at {
             return;
         }

@@ -112,9 +112,11 @@ pub fn diff<E: From<Error>>(
     totals: &mut DiffTotals,
     visit: &mut DiffVisitor<'_, E>,
 ) -> Result<(), E> {
-    let (mut a, mut b) = (VisiblePairs::new(a), VisiblePairs::new(b));
+    let mut a = VisiblePairs::new(a);
+    let mut b = VisiblePairs::new(b);
     a.advance(totals, visit)?;
     b.advance(totals, visit)?;
+
     loop {
         let order = match (a.is_valid, b.is_valid) {
             (false, false) => return Ok(()),
@@ -125,6 +127,7 @@ pub fn diff<E: From<Error>>(
             }
             (true, true) => a.key.cmp(&b.key),
         };
+
         let key = if order.is_le() { &a.key } else { &b.key };
         let old = order.is_le().then_some((&*a.value, a.attributes));
         let new = order.is_ge().then_some((&*b.value, b.attributes));
@@ -132,6 +135,7 @@ pub fn diff<E: From<Error>>(
             |has: fn(&VisiblePairs) -> bool| order.is_le() && has(&a) || order.is_ge() && has(&b);
         let is_unmerged = either(|it| it.is_unmerged);
         totals.left_out.wide += u64::from(either(|it| it.is_wide));
+
         let count = match (old, new) {
             _ if is_unmerged => &mut totals.left_out.unmerged,
             _ if old == new => &mut totals.equal,
@@ -143,6 +147,7 @@ pub fn diff<E: From<Error>>(
         if old != new && !is_unmerged {
             visit(DiffItem::Key { key, old, new })?;
         }
+
         if order.is_le() {
             a.advance(totals, visit)?;
         }
@@ -172,19 +177,17 @@ pub(crate) struct VisiblePairs {
 
 impl VisiblePairs {
     pub(crate) fn new(versions: Versions) -> VisiblePairs {
-        let (key, value, read) = (Vec::new(), Vec::new(), Progress::default());
-        let (attributes, [has_seen_key, is_unmerged, is_wide, is_valid]) = Default::default();
         VisiblePairs {
             versions,
-            key,
-            has_seen_key,
-            value,
-            is_unmerged,
-            is_wide,
+            key: Vec::new(),
+            has_seen_key: false,
+            value: Vec::new(),
+            is_unmerged: false,
+            is_wide: false,
             column_names: Vec::new(),
-            attributes,
-            is_valid,
-            read,
+            attributes: Attributes::default(),
+            is_valid: false,
+            read: Progress::default(),
         }
     }
 
@@ -213,40 +216,44 @@ impl VisiblePairs {
         let is_foreign = self.versions.is_foreign();
         let is_readable = |dead: DeadReason| is_foreign && dead.is_read_if_foreign();
         while let Some(version) = self.versions.next()? {
-            if !version.dead.is_none_or(is_readable) || self.has_seen_key && self.key == version.key
-            {
+            let is_repeated = self.has_seen_key && self.key == version.key;
+            if is_repeated || !version.dead.is_none_or(is_readable) {
                 continue;
             }
             self.has_seen_key = true;
             self.key.clear();
             self.key.extend_from_slice(version.key);
-            if version.is_value() && Keyspace::split(version.key).0 != Keyspace::SYSTEM {
-                (self.attributes, self.is_unmerged) =
-                    (version.attributes, version.detail.is_operand);
-                self.is_wide = !version.detail.columns.is_empty();
-                if self.is_wide {
-                    self.column_names =
-                        version.detail.columns.iter().map(|it| it.0.clone()).collect();
-                }
-                self.value.clear();
-                self.value.extend_from_slice(version.value);
-                #[cfg(feature = "cli")]
-                if self.is_unmerged
-                    && let Some(merger) = self.versions.merge(&self.key)?
-                {
-                    self.is_wide = merger.is_wide;
-                    if let Some(value) = merger.finish() {
-                        (self.value, self.is_unmerged) = (value, false);
-                    }
-                }
-                #[cfg(feature = "cli")]
-                if !self.is_unmerged
-                    && !self.versions.apply_ttl(&self.key, (&mut self.value, &mut self.attributes))
-                {
-                    continue;
-                }
-                return Ok(true);
+
+            if !version.is_value() || Keyspace::split(version.key).0 == Keyspace::SYSTEM {
+                continue;
             }
+            self.attributes = version.attributes;
+            self.is_unmerged = version.detail.is_operand;
+            self.is_wide = !version.detail.columns.is_empty();
+            if self.is_wide {
+                self.column_names =
+                    version.detail.columns.iter().map(|(name, _)| name.clone()).collect();
+            }
+            self.value.clear();
+            self.value.extend_from_slice(version.value);
+
+            #[cfg(feature = "cli")]
+            if self.is_unmerged
+                && let Some(merger) = self.versions.merge(&self.key)?
+            {
+                self.is_wide = merger.is_wide;
+                if let Some(value) = merger.finish() {
+                    self.value = value;
+                    self.is_unmerged = false;
+                }
+            }
+            #[cfg(feature = "cli")]
+            if !self.is_unmerged
+                && !self.versions.apply_ttl(&self.key, (&mut self.value, &mut self.attributes))
+            {
+                continue;
+            }
+            return Ok(true);
         }
         Ok(false)
     }

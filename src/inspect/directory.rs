@@ -43,9 +43,11 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let Some(state) = &view.state else { return Ok(findings) };
     let store = state.store.as_ref().map(|store| store.id);
+
     if let Some(manifest) = &view.manifest {
         findings.extend(check_header(&**manifest, FileKind::Manifest, None, store)?);
     }
+
     for log in &view.logs {
         findings.extend(check_header(&*log.file, FileKind::Wal, log.expect.id, store)?);
         findings.extend(check_number_allocated(state, &*log.file));
@@ -54,11 +56,16 @@ pub(super) fn check_named(view: &StoreView) -> Result<Vec<Finding>> {
             findings.push(Finding::new(Code::LogCut, log.file.path(), what).at(size, 0));
         }
     }
+
     for table in &view.tables {
         findings.extend(check_number_allocated(state, &*table.file));
         let wrong_size = table.check_size()?;
         let footer = none_if_damaged(table::read_footer(&*table.file))?;
-        findings.extend(wrong_size.or_else(|| table.check_id(&footer?.0)));
+        if let Some(wrong_size) = wrong_size {
+            findings.push(wrong_size);
+        } else if let Some((footer, _)) = footer {
+            findings.extend(table.check_id(&footer));
+        }
     }
     Ok(findings)
 }
@@ -121,6 +128,7 @@ pub(super) fn check_unnamed(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<Findi
         };
         findings.push(Finding::new(Code::Leftover, path, leftover).because(removed));
     }
+
     if findings.is_empty() { Ok(findings) } else { recheck(vfs, view, findings) }
 }
 
@@ -140,9 +148,12 @@ fn check_unreferenced_file(
         FileName::Log(_) => Some(FileKind::Wal),
         _ => is_history.then_some(FileKind::Manifest),
     };
+
     let Some(file) = open_if_exists(vfs, &path)? else { return Ok(None) };
     let own = state.store.as_ref().map(|store| store.id);
-    if let Some(owner) = kind.map_or(Ok(None), |kind| other_owner(&*file, kind, own))? {
+    if let Some(kind) = kind
+        && let Some(owner) = other_owner(&*file, kind, own)?
+    {
         let what = format!("it belongs to store {owner}, and the manifest does not reference it");
         let why = "a crash cannot explain this, so the file was copied or moved here";
         return Ok(Some(Finding::new(Code::FileOfAnotherStore, path, what).because(why)));

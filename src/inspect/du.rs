@@ -72,14 +72,17 @@ pub struct LargestPrefixes {
     limit: usize,
     /// The candidates for the largest prefixes; at most `2 * limit`.
     largest: Vec<PrefixSum>,
-    others: (u64, PrefixSum),
+    /// The number of prefixes that were removed from `largest`.
+    other_count: u64,
+    /// The sum of those prefixes.
+    others: PrefixSum,
 }
 
 impl LargestPrefixes {
     /// Creates a collector that keeps the `limit` largest prefixes.
     #[must_use]
     pub fn new(limit: usize) -> LargestPrefixes {
-        LargestPrefixes { limit, largest: Vec::new(), others: Default::default() }
+        LargestPrefixes { limit, largest: Vec::new(), other_count: 0, others: PrefixSum::default() }
     }
 
     /// Adds the sums of one prefix.
@@ -95,17 +98,16 @@ impl LargestPrefixes {
     #[must_use]
     pub fn finish(mut self) -> (Vec<PrefixSum>, (u64, PrefixSum)) {
         self.trim();
-        (self.largest, self.others)
+        (self.largest, (self.other_count, self.others))
     }
 
     fn trim(&mut self) {
         self.largest.sort_by(|a, b| b.bytes().cmp(&a.bytes()).then(a.prefix.cmp(&b.prefix)));
-        let (count, others) = &mut self.others;
         for sum in self.largest.drain(self.limit.min(self.largest.len())..) {
-            *count += 1;
-            others.live.add(sum.live.bytes, sum.live.count);
-            others.shadowed.add(sum.shadowed.bytes, sum.shadowed.count);
-            others.tombstones.add(sum.tombstones.bytes, sum.tombstones.count);
+            self.other_count += 1;
+            self.others.live.add(sum.live.bytes, sum.live.count);
+            self.others.shadowed.add(sum.shadowed.bytes, sum.shadowed.count);
+            self.others.tombstones.add(sum.tombstones.bytes, sum.tombstones.count);
         }
     }
 }
@@ -141,7 +143,8 @@ pub fn du<E: From<Error>>(
     query: VersionQuery,
     visit: &mut dyn FnMut(DuItem<'_>) -> Result<(), E>,
 ) -> Result<Du, E> {
-    let (versions, mut files) = (Versions::of_store(vfs, view, query)?, Du::default());
+    let versions = Versions::of_store(vfs, view, query)?;
+    let mut files = Du::default();
     files.add_files(vfs, view)?;
     with_versions(files, versions, by_prefix, visit)
 }
@@ -176,6 +179,7 @@ fn with_versions<E: From<Error>>(
             }
             count.version(&version);
         }
+
         for finding in versions.take_findings() {
             count.du.damaged += u64::from(finding.is_damage());
             visit(DuItem::Finding(&finding))?;
@@ -184,6 +188,7 @@ fn with_versions<E: From<Error>>(
             visit(DuItem::Progress(progress))?;
         }
     }
+
     for last in count.prefixes.iter().rev() {
         visit(DuItem::Prefix(last))?;
     }
@@ -206,7 +211,10 @@ struct DuCounter {
 
 impl DuCounter {
     fn version(&mut self, version: &KeyVersion<'_>) {
-        self.decided &= !self.key.move_to(version.key);
+        if self.key.move_to(version.key) {
+            self.decided = false;
+        }
+
         let in_log = version.place.table.is_none();
         if version.dead.is_some() {
             // Bytes past the recovered end of a WAL are already counted in the WAL's overhead.
@@ -216,21 +224,30 @@ impl DuCounter {
             }
             return;
         }
+
         let is_first = !self.decided;
         self.decided |= !version.detail.is_operand;
-        let (category, in_prefix) = match (version.kind, is_first) {
-            (ValueKind::Delete | ValueKind::DeleteRange, _) => {
-                ([ByteUse::Tombstones, ByteUse::LogTombstones], 2)
-            }
-            _ if is_first && version.is_value() => ([ByteUse::Live, ByteUse::LogLive], 0),
-            (ValueKind::Put | ValueKind::PutWith, _) => {
-                ([ByteUse::Shadowed, ByteUse::LogShadowed], 1)
-            }
+        let is_tombstone = matches!(version.kind, ValueKind::Delete | ValueKind::DeleteRange);
+        let is_live = is_first && version.is_value();
+        let (table_category, log_category) = if is_tombstone {
+            (ByteUse::Tombstones, ByteUse::LogTombstones)
+        } else if is_live {
+            (ByteUse::Live, ByteUse::LogLive)
+        } else {
+            (ByteUse::Shadowed, ByteUse::LogShadowed)
         };
-        self.du.sums.add(category[usize::from(in_log)], version.bytes, 1);
+        let category = if in_log { log_category } else { table_category };
+        self.du.sums.add(category, version.bytes, 1);
+
         if let Some(prefix) = self.prefixes.last_mut() {
-            let sums = [&mut prefix.live, &mut prefix.shadowed, &mut prefix.tombstones];
-            sums[in_prefix].add(version.bytes, 1);
+            let sum = if is_tombstone {
+                &mut prefix.tombstones
+            } else if is_live {
+                &mut prefix.live
+            } else {
+                &mut prefix.shadowed
+            };
+            sum.add(version.bytes, 1);
         }
     }
 
@@ -265,6 +282,7 @@ impl Du {
             self.sums.add(ByteUse::Manifest, manifest.size()?, 1);
             self.files += 1;
         }
+
         for (name, path) in view.others() {
             let what = match name {
                 FileName::Manifest(_) => ByteUse::History,
@@ -286,6 +304,7 @@ impl Du {
                 FileName::Other if live_files::is_dir(vfs, &path) => continue,
                 FileName::Other => ByteUse::Unknown,
             };
+
             if let Some(file) = open_if_exists(vfs, &path)? {
                 self.sums.add(what, file.size()?, 1);
                 self.files += 1;

@@ -39,7 +39,8 @@ impl KeyQuery<'_> {
         let range = match self {
             KeyQuery::Key(key) => KeyRange::key(key),
             KeyQuery::Prefix(prefix) => {
-                let (end, range) = (Keyspace::split(prefix).0.end(), KeyRange::prefix(prefix));
+                let end = Keyspace::split(prefix).0.end();
+                let range = KeyRange::prefix(prefix);
                 KeyRange { to: range.to.filter(|to| *to < end).or(Some(end)), ..range }
             }
         };
@@ -127,8 +128,8 @@ pub fn find<E: From<Error>>(
     now_ms: u64,
     visit: &mut dyn FnMut(FindItem<'_>) -> Result<(), E>,
 ) -> Result<FindTotals, E> {
-    let versions =
-        past_versions(vfs, (view, &LogHistory::of(vfs, view)?), keys.query(now_ms, false))?;
+    let log_history = LogHistory::of(vfs, view)?;
+    let versions = past_versions(vfs, (view, &log_history), keys.query(now_ms, false))?;
     find_among(versions, keys, |_| true, visit)
 }
 
@@ -154,6 +155,7 @@ pub fn find_among<E: From<Error>>(
     for table in versions.tables() {
         search.add_table(table, keys)?;
     }
+
     loop {
         let mut found = std::mem::take(&mut search.early);
         let more = match versions.next()? {
@@ -165,6 +167,7 @@ pub fn find_among<E: From<Error>>(
             }
             None => false,
         };
+
         found.extend(versions.take_findings());
         for finding in &mut found {
             finding.is_foreign = versions.is_foreign();
@@ -240,21 +243,26 @@ impl Search {
         self.last = Some((version.seqno, version.kind));
         if self.key.move_to(version.key) {
             self.totals.keys += 1;
-            (self.visible_rank, self.is_merging) = (None, false);
+            self.visible_rank = None;
+            self.is_merging = false;
         }
+
         let path = version.place.path;
         let mut of_log = TableNotes::default();
         let notes = self.tables.get_mut(path).unwrap_or(&mut of_log);
         let producer = notes.producer;
         found.append(&mut notes.findings);
+
         let visibility = match version.dead {
             Some(dead) => {
-                self.visible_rank =
-                    self.visible_rank.or((dead == DeadReason::ValueLost).then_some((0, 0)));
+                if dead == DeadReason::ValueLost && self.visible_rank.is_none() {
+                    self.visible_rank = Some((0, 0));
+                }
                 VersionFate::Dead(dead)
             }
             None if notes.filter_hides_key => {
-                if !std::mem::replace(&mut notes.is_reported, true) {
+                if !notes.is_reported {
+                    notes.is_reported = true;
                     found.push(hidden(path, version));
                 }
                 VersionFate::Hidden
@@ -267,6 +275,7 @@ impl Search {
 
     fn classify_live(&mut self, version: &KeyVersion<'_>, found: &mut Vec<Finding>) -> VersionFate {
         let rank = version.place.table.map_or((0, 0), |(table, _)| table.rank());
+
         match self.visible_rank {
             None if version.detail.is_operand && version.is_value() => {
                 self.is_merging = true;

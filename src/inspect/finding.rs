@@ -48,15 +48,24 @@ impl Finding {
     /// A finding about a file as a whole.
     #[must_use]
     pub fn new(code: Code, path: impl Into<PathBuf>, what: impl Into<String>) -> Finding {
-        let (path, what) = (path.into(), what.into());
-        let (offset, size, level, keys, why) = (None, None, None, None, String::new());
-        Finding { code, path, offset, size, level, keys, what, why, is_foreign: false }
+        Finding {
+            code,
+            path: path.into(),
+            offset: None,
+            size: None,
+            level: None,
+            keys: None,
+            what: what.into(),
+            why: String::new(),
+            is_foreign: false,
+        }
     }
 
     /// Sets the position in the file.
     #[must_use]
     pub fn at(mut self, offset: u64, size: u64) -> Finding {
-        (self.offset, self.size) = (Some(offset), Some(size));
+        self.offset = Some(offset);
+        self.size = Some(size);
         self
     }
 
@@ -134,8 +143,10 @@ impl Finding {
     /// because a repaired Raft log may lack entries that the member has acknowledged to its peers.
     fn is_in_cluster_log(&self) -> bool {
         let log = self.store_dir();
-        let store = log.parent().filter(|_| log.file_name().is_some_and(|it| it == CLUSTER_LOG));
-        store.is_some_and(|store| OsVfs.exists(&store.join(CURRENT)).unwrap_or(false))
+        if log.file_name().is_none_or(|name| name != CLUSTER_LOG) {
+            return false;
+        }
+        log.parent().is_some_and(|store| OsVfs.exists(&store.join(CURRENT)).unwrap_or(false))
     }
 
     /// Returns the store's directory: the parent of `path` if `path` names a store file, and
@@ -321,8 +332,10 @@ impl Code {
     fn compose_page(self) -> String {
         let own = FINDINGS.find(&format!("\n### {self} "));
         let family = own.and_then(|own| FINDINGS[..own].rfind("\n## "));
-        let repairing =
-            FINDINGS.find("\n## Repairing\n").filter(|_| self.severity() == Severity::Damage);
+        let repairing = match self.severity() {
+            Severity::Damage => FINDINGS.find("\n## Repairing\n"),
+            Severity::Notice => None,
+        };
         let sections = [own, family, repairing].into_iter().flatten().map(text_under_heading);
         sections.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n\n")
     }

@@ -72,15 +72,20 @@ impl<'f> Follower<'f> {
         if self.file.size()? < begin {
             return Err(Error::Moved { path: self.file.path().to_owned() }.into());
         }
+
         self.reader.reset_lookahead();
-        let (mut hole, mut is_over) = (None, false);
+        let mut hole = None;
+        let mut is_over = false;
         frames::walk_from(self.file, FileKind::Wal, id, begin, &mut |part| {
             match part {
                 _ if is_over => {}
                 RawPart::Hole(found) if self.suspected_hole == Some(found.offset) => {
                     hole = Some(found)
                 }
-                RawPart::Hole(found) => (self.suspected_hole, is_over) = (Some(found.offset), true),
+                RawPart::Hole(found) => {
+                    self.suspected_hole = Some(found.offset);
+                    is_over = true;
+                }
                 RawPart::Frame(frame) => {
                     if let Some(hole) = hole.take() {
                         visit(self.reader.decode(RawPart::Hole(hole))?)?;
@@ -122,9 +127,11 @@ impl<'f> Follower<'f> {
         if read < HEADER_SIZE || bytes == [0; HEADER_SIZE] {
             return Ok(None);
         }
+
         let header = frames::read_header(self.file, FileKind::Wal, &FileExpectation::default())?;
         visit(self.reader.decode(RawPart::Header(&header))?)?;
-        (self.id, self.at) = (header.id, HEADER_SIZE as u64);
+        self.id = header.id;
+        self.at = HEADER_SIZE as u64;
         Ok(self.id)
     }
 }

@@ -97,12 +97,12 @@ impl Hole {
     /// sides are known.
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
-        between((self.seqno_before, self.seqno_after))
+        between(self.seqno_before, self.seqno_after)
     }
 }
 
 /// The number of operations between two sequence numbers.
-pub(super) fn between((before, after): (Option<SeqNo>, Option<SeqNo>)) -> Option<u64> {
+pub(super) fn between(before: Option<SeqNo>, after: Option<SeqNo>) -> Option<u64> {
     after?.0.checked_sub(before?.0.checked_add(1)?)
 }
 
@@ -213,17 +213,19 @@ pub(super) fn walk<E: From<Error>>(
 ) -> Result<(), E> {
     let header = read_header(file, kind, expect)?;
     visit(RawPart::Header(&header))?;
+
     let start = HEADER_SIZE as u64;
     let end = header.size.min(expect.end.unwrap_or(u64::MAX).max(start));
     match header.id {
-        Some(id) => FrameWalk::begin(file, kind, id, (start, end), expect)?.run(start, visit)?,
+        Some(id) => FrameWalk::begin(file, kind, id, start, end, expect)?.run(start, visit)?,
         None if end > start => {
             let what = "no frame can be verified without the file's id";
-            let hole = hole(file, kind, HoleClass::Hole, (start, end - start), what);
+            let hole = hole(file, kind, HoleClass::Hole, start, end - start, what);
             visit(RawPart::Hole(Box::new(hole)))?;
         }
         None => {}
     }
+
     if header.size > end {
         visit(RawPart::Unused { offset: end, size: header.size - end })?;
     }
@@ -240,8 +242,8 @@ pub(super) fn walk_from<E: From<Error>>(
 ) -> Result<(), E> {
     // A frame records only fsyncs of bytes before it, so frames before `offset` cannot affect how
     // later bytes are classified.
-    let extent = (offset, file.size()?);
-    FrameWalk::begin(file, kind, id, extent, &FileExpectation::default())?.run(offset, visit)
+    let end = file.size()?;
+    FrameWalk::begin(file, kind, id, offset, end, &FileExpectation::default())?.run(offset, visit)
 }
 
 /// Creates a [`Hole`] that is reported as corruption rather than as the result of a crash.
@@ -249,7 +251,8 @@ pub(super) fn hole(
     file: &dyn File,
     kind: FileKind,
     class: HoleClass,
-    (offset, size): (u64, u64),
+    offset: u64,
+    size: u64,
     what: impl Into<String>,
 ) -> Hole {
     let finding = Finding::new(code(kind, class), file.path(), what).at(offset, size);
@@ -294,7 +297,8 @@ impl<'f> FrameWalk<'f> {
         file: &'f dyn File,
         kind: FileKind,
         id: FileId,
-        (start, end): (u64, u64),
+        start: u64,
+        end: u64,
         expect: &FileExpectation,
     ) -> Result<FrameWalk<'f>> {
         let mut promised = expect.promised.min(end);
@@ -330,6 +334,7 @@ impl<'f> FrameWalk<'f> {
                 }
                 Some(bad @ ScanItem::Bad { .. }) => bad,
             };
+
             if rereads > 0 {
                 // A writer may have been writing this frame. Real corruption persists on a second
                 // read.
@@ -339,6 +344,7 @@ impl<'f> FrameWalk<'f> {
                     continue;
                 }
             }
+
             let Some(hole) = self.hole(bad)? else { continue };
             let offset = hole.offset + hole.size;
             visit(RawPart::Hole(Box::new(hole)))?;
@@ -364,7 +370,7 @@ impl<'f> FrameWalk<'f> {
             "the end of the fsynced data"
         };
         let mut hole =
-            hole(self.file, self.kind, HoleClass::ZeroFilled, (offset, end - offset), "zeros");
+            hole(self.file, self.kind, HoleClass::ZeroFilled, offset, end - offset, "zeros");
         let upto = if self.has_recovered_end { self.end } else { self.promised };
         hole.finding.why = format!("{end_of} is {upto:#x}");
         RawPart::Hole(Box::new(hole))
@@ -391,6 +397,8 @@ impl<'f> FrameWalk<'f> {
         } else {
             HoleClass::Hole
         };
+
+        // Collect the reasons why a crash cannot explain the region.
         let mut why = Vec::new();
         if self.promised > offset {
             why.push(format!("everything before {:#x} was fsynced", self.promised));
@@ -404,8 +412,9 @@ impl<'f> FrameWalk<'f> {
         if self.has_recovered_end {
             why.push(format!("recovery found the WAL intact up to {:#x}", self.end));
         }
+
         let end = if is_last { data_end.max(offset) } else { end };
-        let mut hole = hole(self.file, self.kind, class, (offset, end - offset), detail);
+        let mut hole = hole(self.file, self.kind, class, offset, end - offset, detail);
         hole.flipped = flipped;
         if why.is_empty() {
             hole.finding.code = of_kind(self.kind, Code::LogTorn, Code::ManifestTorn);
@@ -438,19 +447,22 @@ pub(super) fn foreign_mix(file: &dyn File, offset: u64, end: u64) -> Result<Opti
     if read < bytes.len() || !bytes.starts_with(&MAGIC) {
         return Ok(None);
     }
+
     let mut stored = ByteReader::new(&bytes[CHECKED_SIZE - 4..]);
-    let (payload_crc, header_crc) =
-        (stored.u32().unwrap_or_default(), stored.u32().unwrap_or_default());
+    let payload_crc = stored.u32().unwrap_or_default();
+    let header_crc = stored.u32().unwrap_or_default();
     let mixed = crc32(&[&bytes[..CHECKED_SIZE]]) ^ header_crc;
     // Construct a file id that yields `mixed` at this offset, so that the header can be decoded.
     let id = FileId(u64::from(mixed ^ mix(FileId(0), offset)));
     let Some(head) = frame::head(&bytes, id, offset) else { return Ok(None) };
+
     let frame_end = offset.saturating_add(head.size() as u64);
     let payload = offset + FRAME_HEADER_SIZE as u64;
     let payload_end = payload + head.payload_size as u64;
     if frame_end > end || crc_of(file, payload, payload_end)? != Some(payload_crc ^ mixed) {
         return Ok(None);
     }
+
     let mut last = [0; frame::FRAME_ALIGN];
     let last = &mut last[..(frame_end - payload_end) as usize];
     let read = file.read_at(last, payload_end)?;

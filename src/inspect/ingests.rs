@@ -39,7 +39,7 @@ impl Ingest {
 
 /// Returns the ingests that the store's manifests still record, oldest first.
 pub(crate) fn ingests(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Ingest>> {
-    let mut ingests = Vec::new();
+    let mut ingests: Vec<Ingest> = Vec::new();
     let mut flushed = SeqNo::ZERO;
     ManifestHistory::of_store(vfs, dir)?.read::<Error>(&mut |event| {
         let HistoryEvent::Edit(applied) = event else { return Ok(()) };
@@ -51,6 +51,9 @@ pub(crate) fn ingests(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Ingest>> {
         }
         Ok(())
     })?;
-    ingests.iter_mut().for_each(|it: &mut Ingest| it.is_old = it.seqno < flushed);
+
+    for ingest in &mut ingests {
+        ingest.is_old = ingest.seqno < flushed;
+    }
     Ok(ingests)
 }

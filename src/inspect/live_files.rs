@@ -71,6 +71,7 @@ pub(super) fn was_created(vfs: &dyn Vfs, dir: &Path) -> Result<bool> {
         Err(error) if error.io_kind() == Some(ErrorKind::NotADirectory) => return Ok(false),
         names => names?,
     };
+
     for name in names {
         let has_data = match filename::parse(&name) {
             FileName::Current
@@ -177,11 +178,8 @@ fn read_live_files(vfs: &dyn Vfs, dir: &Path) -> Result<LiveFiles> {
         }
         Ok(None) => {
             let what = "it is missing, but other store files exist";
-            Ok(found.with_finding(Finding::new(
-                Code::CurrentMissing,
-                dir.join(filename::CURRENT),
-                what,
-            )))
+            let finding = Finding::new(Code::CurrentMissing, dir.join(filename::CURRENT), what);
+            Ok(found.with_finding(finding))
         }
         Err(Error::Corruption(damage)) => {
             let finding = Finding::new(Code::CurrentDamaged, damage.path, damage.detail);
@@ -227,9 +225,11 @@ impl LiveFiles {
     pub(super) fn open_manifest(&self, vfs: &dyn Vfs) -> Result<OpenedManifest> {
         let Some(path) = &self.manifest else { return Ok(OpenedManifest::default()) };
         let file = open_if_exists(vfs, path)?;
-        let is_gone = file.is_none() && self.state.is_some();
-        let missing = is_gone.then(|| Finding::new(Code::ManifestMissing, path, MANIFEST_MISSING));
-        Ok(OpenedManifest { file, missing: missing.into_iter().collect() })
+        let mut missing = Vec::new();
+        if file.is_none() && self.state.is_some() {
+            missing.push(Finding::new(Code::ManifestMissing, path, MANIFEST_MISSING));
+        }
+        Ok(OpenedManifest { file, missing })
     }
 
     /// Adds a finding that explains why the files were selected by name.
@@ -253,18 +253,22 @@ pub(super) fn from_manifest(
         let finding = missing_manifest_finding(vfs, dir, path, &logs)?;
         return Ok(found.with_finding(finding));
     };
+
     let (mut read, mut findings) = read_totals(&*file, &FileExpectation::default())?;
     if let Some(header) = read.header.filter(|header| header.number != number) {
         let what = format!("its header identifies it as manifest {}", header.number);
-        return Ok(
-            found.with_finding(Finding::new(Code::ManifestOlder, path, what).at(0, HEADER_BYTES))
-        );
+        let finding = Finding::new(Code::ManifestOlder, path, what).at(0, HEADER_BYTES);
+        return Ok(found.with_finding(finding));
     }
     if let Some(finding) = check_manifest_owner(vfs, dir, &path, &read, &logs) {
         return Ok(found.with_finding(finding));
     }
+
+    // The WALs record which manifest was current, and how far it was fsynced.
     let promise = read.header.and_then(|header| WalEvidence::promise(&logs, header.store));
-    if let Some((newer, _)) = promise.filter(|(newer, _)| *newer > number) {
+    if let Some((newer, _)) = promise
+        && newer > number
+    {
         let (path, what) = if vfs.exists(&dir.join(filename::manifest(newer)))? {
             let what = format!(
                 "it names manifest {number}, but a WAL references the newer manifest {newer}"
@@ -275,13 +279,18 @@ pub(super) fn from_manifest(
         };
         return Ok(found.with_finding(Finding::new(Code::ManifestOlder, path, what)));
     }
-    let promised = promise.filter(|(manifest, _)| *manifest == number).map_or(0, |(_, upto)| upto);
+
+    let promised = match promise {
+        Some((manifest, upto)) if manifest == number => upto,
+        _ => 0,
+    };
     let expect = FileExpectation { promised, size: promised, ..FileExpectation::default() };
     if promised > read.state_end {
         // According to a WAL, the manifest was fsynced beyond the part that was just read. The
         // extra edits were either written after that read or lost, so read the manifest again.
         (read, findings) = read_totals(&*file, &expect)?;
     }
+
     let live = match read.damaged {
         0 => of_state(dir, path, read.state),
         _ => LiveFiles { manifest: Some(path), ..found },
@@ -318,23 +327,28 @@ fn check_manifest_owner(
     read: &ManifestTotals,
     logs: &[WalEvidence],
 ) -> Option<Finding> {
-    let header = read.header.filter(|_| read.damaged == 0)?;
+    if read.damaged > 0 {
+        return None;
+    }
+    let header = read.header?;
     let other = logs.first()?.store;
     if logs.iter().any(|log| log.store == header.store) {
         return None;
     }
+
     let is_present = |table: &TableMeta| {
-        let file = vfs.open(&dir.join(filename::table(table.number)), Access::Read).ok()?;
-        let (footer, _) = table::read_footer(&*file).ok()?;
-        (footer.id == table.id).then_some(())
+        let path = dir.join(filename::table(table.number));
+        let Ok(file) = vfs.open(&path, Access::Read) else { return false };
+        table::read_footer(&*file).is_ok_and(|(footer, _)| footer.id == table.id)
     };
     // If the manifest lists no SSTable, it is unclear whether the manifest or the WALs come from
     // another store, so report nothing.
     let mut tables = read.state.tables().peekable();
     tables.peek()?;
-    if tables.any(|(_, table)| is_present(table).is_some()) {
+    if tables.any(|(_, table)| is_present(table)) {
         return None;
     }
+
     let what = format!(
         "the manifest belongs to store {}, but the WALs belong to store {other}",
         header.store
@@ -360,6 +374,7 @@ fn of_state(dir: &Path, path: PathBuf, state: State) -> LiveFiles {
     let table = |(level, table): (Level, &TableMeta)| {
         (dir.join(filename::table(table.number)), Some(level))
     };
+
     LiveFiles {
         manifest: Some(path),
         logs: state.logs.iter().map(log).collect(),

@@ -53,20 +53,22 @@ impl LogHistory {
         let timeline = view.state.as_ref().map(|state| state.timeline.clone()).unwrap_or_default();
         let mut history = LogHistory { timeline, logs: Vec::new() };
         for log in old_logs(vfs, view)?.into_iter().chain(view.logs.iter().cloned()) {
-            let (seqnos, is_whole) = history.read(&log)?.unwrap_or_default();
-            history.logs.push(PastLog { log, seqnos, is_whole });
+            let past = history.read(log)?;
+            history.logs.push(past);
         }
         Ok(history)
     }
 
-    fn read(&mut self, log: &StoreLog) -> Result<Option<(Option<RangeInclusive<SeqNo>>, bool)>> {
+    /// Reads one WAL. If the WAL is live or its end is known, adds its write times to the timeline.
+    fn read(&mut self, log: StoreLog) -> Result<PastLog> {
         let mut runs: Vec<TimedRun> = Vec::new();
         let read = read_log::<Error>(&*log.file, &log.expect, &mut |item| {
             if let LogItem::Frame(frame) = item
-                && let (LogRecord::Batch(batch, count @ 1..), Some(period)) =
-                    (frame.content, frame.written)
+                && let LogRecord::Batch(batch, count @ 1..) = frame.content
+                && let Some(period) = frame.written
             {
-                let (first, last) = (batch.first, batch.first.plus(count - 1));
+                let first = batch.first;
+                let last = first.plus(count - 1);
                 match runs.last_mut() {
                     // An out-of-order batch is corruption, so ignore it.
                     Some(before) if first <= before.last => {}
@@ -76,13 +78,17 @@ impl LogHistory {
             }
             Ok(())
         });
-        let Some(totals) = record::none_if_damaged(read)? else { return Ok(None) };
-        if !(log.is_live || log.expect.end.is_some() || totals.is_ended) {
-            return Ok(None);
+
+        let totals = match record::none_if_damaged(read)? {
+            Some(totals) if log.is_live || log.expect.end.is_some() || totals.is_ended => totals,
+            _ => return Ok(PastLog { log, seqnos: None, is_whole: false }),
+        };
+        for run in runs {
+            self.timeline.set(run);
         }
-        runs.into_iter().for_each(|it| self.timeline.set(it));
         let seqnos = totals.prefix.seqnos.map(|(first, last, _)| first..=last);
-        Ok(Some((seqnos, totals.damaged == 0 && totals.ending(&log.expect).is_complete())))
+        let is_whole = totals.damaged == 0 && totals.ending(&log.expect).is_complete();
+        Ok(PastLog { log, seqnos, is_whole })
     }
 }
 
@@ -92,8 +98,10 @@ impl LogHistory {
 /// [`Error::Io`].
 pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     let store = view.state.as_ref().and_then(|state| Some(state.store.as_ref()?.id));
-    let (mut logs, mut others) = (Vec::new(), view.others());
+    let mut others = view.others();
     others.sort();
+
+    let mut logs = Vec::new();
     for (name, path) in others {
         let number = match (name, &view.state) {
             (FileName::OldLog(number), _) => number,
@@ -118,6 +126,8 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
     if logs.is_empty() {
         return Ok(logs);
     }
+
+    // The manifests record where recovery ended each WAL.
     let mut ends = BTreeMap::new();
     ManifestHistory::of_store(vfs, &view.dir)?.read::<Error>(&mut |event| {
         if let HistoryEvent::Edit(applied) = event {
@@ -125,7 +135,9 @@ pub fn old_logs(vfs: &dyn Vfs, view: &StoreView) -> Result<Vec<StoreLog>> {
         }
         Ok(())
     })?;
-    logs.iter_mut().for_each(|log| log.expect.end = ends.get(&log.number).copied());
+    for log in &mut logs {
+        log.expect.end = ends.get(&log.number).copied();
+    }
     Ok(logs)
 }
 

@@ -90,14 +90,15 @@ pub fn read_manifest<E: From<Error>>(
                 };
                 let folded = totals.fold(edit.as_ref(), offset + size);
                 let number = (!totals.is_partial).then_some(totals.state.edits);
+
                 let contradiction = folded.err().map(|reason| (Code::EditContradicts, reason));
                 let damage = damage.or(contradiction).or_else(|| {
-                    let (owner, found) = (totals.header?.store, edit.as_ref()?.store.as_ref()?.id);
-                    let reason = format!("the edit belongs to store {found}, but the manifest header names store {owner}");
-                    (found != owner).then_some((Code::ManifestStranger, reason))
+                    let reason = owner_mismatch(totals.header?, edit.as_ref()?)?;
+                    Some((Code::ManifestStranger, reason))
                 });
                 let damage = damage
                     .map(|(code, what)| Finding::new(code, file.path(), what).at(offset, size));
+
                 totals.edits += 1;
                 let edit = ManifestEdit { offset, size, synced_upto, edit, number, damage };
                 ManifestItem::Frame(Box::new(edit))
@@ -112,11 +113,22 @@ pub fn read_manifest<E: From<Error>>(
         totals.damaged += u64::from(item.finding().is_some_and(Finding::is_damage));
         visit(item)
     })?;
+
     if totals.edits == 0 && totals.damaged == 0 {
         totals.damaged += 1;
         visit(ManifestItem::Hole(Box::new(no_edits(file))))?;
     }
     Ok(totals)
+}
+
+/// Describes the mismatch if an edit and the manifest's header name different stores.
+fn owner_mismatch(header: Header, edit: &Edit) -> Option<String> {
+    let owner = header.store;
+    let found = edit.store.as_ref()?.id;
+    if found == owner {
+        return None;
+    }
+    Some(format!("the edit belongs to store {found}, but the manifest header names store {owner}"))
 }
 
 /// Reads a store's manifest and returns its totals and findings. A file that is not a manifest
@@ -143,9 +155,9 @@ pub(super) fn read_totals(
 /// Returns a `Hole` that reports that the manifest has no edits. This is corruption, because a
 /// manifest becomes current only after its first edit is durable.
 fn no_edits(file: &dyn File) -> Hole {
-    let place = (HEADER_SIZE as u64, 0);
+    let offset = HEADER_SIZE as u64;
     let what = "the manifest has no edit that identifies the store";
-    let mut hole = frames::hole(file, FileKind::Manifest, HoleClass::TornTail, place, what);
+    let mut hole = frames::hole(file, FileKind::Manifest, HoleClass::TornTail, offset, 0, what);
     hole.finding.code = Code::ManifestEmpty;
     hole
 }
@@ -162,7 +174,10 @@ impl ManifestTotals {
         };
         // Validate first, so that a rejected edit does not leave the state partly modified.
         let applied = self.state.check(edit).and_then(|()| self.state.apply(edit));
-        applied.inspect_err(|_| self.is_partial = true)?;
+        if let Err(reason) = applied {
+            self.is_partial = true;
+            return Err(reason);
+        }
         self.state_end = end;
         Ok(())
     }

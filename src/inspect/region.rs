@@ -81,10 +81,17 @@ impl<'v, E> RegionWriter<'v, E> {
         if size == 0 {
             return Ok(());
         }
-        let (offset, part, is_packed) = (self.at, self.part.clone(), self.is_packed);
+        let offset = self.at;
         self.at += size;
-        let (name, value) = (name.into(), value.to_string());
-        (self.visit)(Region { offset, size, purpose, part, name, value, is_packed })
+        (self.visit)(Region {
+            offset,
+            size,
+            purpose,
+            part: self.part.clone(),
+            name: name.into(),
+            value: value.to_string(),
+            is_packed: self.is_packed,
+        })
     }
 
     pub(super) fn field(

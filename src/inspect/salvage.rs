@@ -82,6 +82,7 @@ pub fn salvage<E: From<Error>>(
         })?;
         salvage.end(found).map_err(E::from)
     };
+
     match good {
         Some((vfs, path)) => write_new(vfs, (path, bad.path()), |file| save(Some(file))),
         None => save(None),
@@ -100,6 +101,7 @@ pub(super) fn write_new<T, E: From<Error>>(
     let private = vfs.with_permissions_of(source);
     let vfs = private.as_deref().unwrap_or(vfs);
     refuse_existing(vfs, path)?;
+
     let temp = path.with_added_extension("tmp");
     let file = vfs.create(&temp).map_err(|error| match vfs.exists(&temp) {
         Ok(true) => {
@@ -108,8 +110,11 @@ pub(super) fn write_new<T, E: From<Error>>(
         }
         _ => error,
     })?;
-    let done = fill(&file)
-        .and_then(|filled| publish(vfs, &*file, &temp, path).map(|()| filled).map_err(E::from));
+
+    let done = fill(&file).and_then(|filled| {
+        publish(vfs, &*file, &temp, path)?;
+        Ok(filled)
+    });
     if done.is_err() {
         // If the removal fails, the temporary file remains. That is harmless, because nothing reads
         // it.
@@ -142,11 +147,19 @@ fn publish(vfs: &dyn Vfs, file: &dyn File, temp: &Path, path: &Path) -> Result<(
     vfs.sync_dir(path.parent().unwrap_or(Path::new("")))
 }
 
+/// A region of the corrupt WAL that is left out of the new WAL.
+#[derive(Clone, Copy)]
+struct Omitted {
+    gap: GapPayload,
+    /// Whether the region is corruption, as opposed to the result of a crash.
+    is_damage: bool,
+}
+
 struct Salvage<'f> {
     bad: &'f dyn File,
     out: NewLog,
-    /// The region omitted since the last kept frame, and whether it is corruption.
-    pending: Option<(GapPayload, bool)>,
+    /// The region omitted since the last kept frame.
+    pending: Option<Omitted>,
     last: Option<SeqNo>,
     salvaged: Salvaged,
 }
@@ -177,9 +190,10 @@ impl Salvage<'_> {
     }
 
     fn leave_out(&mut self, offset: u64, size: u64, is_damage: bool) {
-        let (gap, is_lost) = self.pending.get_or_insert((GapPayload { offset, size: 0 }, false));
-        gap.size = offset + size - gap.offset;
-        *is_lost |= is_damage;
+        let empty = Omitted { gap: GapPayload { offset, size: 0 }, is_damage: false };
+        let omitted = self.pending.get_or_insert(empty);
+        omitted.gap.size = offset + size - omitted.gap.offset;
+        omitted.is_damage |= is_damage;
     }
 
     fn frame(&mut self, frame: &LogFrame<'_>) -> Result<()> {
@@ -194,6 +208,7 @@ impl Salvage<'_> {
                 if payload.first > expected {
                     self.leave_out(frame.offset, 0, true);
                 }
+
                 self.last = Some(SeqNo((payload.first.0 + count).saturating_sub(1)));
                 self.salvaged.batches += 1;
                 self.salvaged.ops += count;
@@ -231,7 +246,7 @@ impl Salvage<'_> {
 
     /// Writes a gap frame for the region omitted since the last kept frame, if any.
     fn write_gap(&mut self) -> Result<()> {
-        let Some((gap, _)) = self.pending.take() else { return Ok(()) };
+        let Some(Omitted { gap, .. }) = self.pending.take() else { return Ok(()) };
         self.salvaged.gaps += 1;
         self.salvaged.lost_bytes += gap.size;
         self.out.frame(FrameKind::Gap, &[&gap.encode()])
@@ -239,7 +254,7 @@ impl Salvage<'_> {
 
     fn end(mut self, found: LogTotals) -> Result<Salvaged> {
         match self.pending {
-            Some((gap, false)) => self.salvaged.torn_bytes = gap.size,
+            Some(Omitted { gap, is_damage: false }) => self.salvaged.torn_bytes = gap.size,
             _ => self.write_gap()?,
         }
         self.out.flush()?;

@@ -19,8 +19,11 @@ impl KeySelection<'_> {
     /// Whether a selected key may lie between two stored keys, both inclusive. These may be the
     /// separators of an index instead of real keys.
     pub(crate) fn may_hold(self, smallest: &[u8], largest: &[u8]) -> bool {
-        let [first, last] = [smallest, largest].map(|key| Keyspace::parse(key).map(|it| it.0));
-        let Some(keyspace) = self.keyspace.or(first.filter(|_| first == last)) else { return true };
+        let keyspace_of = |key: &[u8]| Keyspace::parse(key).map(|(keyspace, _)| keyspace);
+        let first = keyspace_of(smallest);
+        let common = if first == keyspace_of(largest) { first } else { None };
+        let Some(keyspace) = self.keyspace.or(common) else { return true };
+
         let from = keyspace.stored(self.range.from.as_deref().unwrap_or_default());
         let to =
             self.range.to.as_ref().map_or_else(|| keyspace.end().into(), |to| keyspace.stored(to));

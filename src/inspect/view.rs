@@ -83,8 +83,15 @@ pub struct StoreTable {
 
 impl StoreTable {
     pub(super) fn new(number: FileNumber, file: Arc<dyn File>) -> StoreTable {
-        let (level, meta, is_live, position, surveyed) = (None, None, true, 0, None);
-        StoreTable { number, file, level, meta, is_live, position, surveyed }
+        StoreTable {
+            number,
+            file,
+            level: None,
+            meta: None,
+            is_live: true,
+            position: 0,
+            surveyed: None,
+        }
     }
 
     /// Returns the path that the SSTable was opened with.
@@ -126,12 +133,8 @@ impl StoreTable {
 
     /// Checks the footer's file id against the manifest.
     pub(super) fn check_id(&self, footer: &Footer) -> Option<Finding> {
-        Some(
-            self.finding(
-                Code::TableForeign,
-                identity::table_id_mismatch(footer, self.meta.as_ref()?)?,
-            ),
-        )
+        let what = identity::table_id_mismatch(footer, self.meta.as_ref()?)?;
+        Some(self.finding(Code::TableForeign, what))
     }
 }
 
@@ -176,6 +179,7 @@ impl StoreView {
             tables: Vec::new(),
             findings,
         };
+
         let what = "the file is missing, but the manifest references it";
         for (path, expect) in logs {
             match open_if_exists(vfs, &path)? {
@@ -186,15 +190,18 @@ impl StoreView {
                 None => missing.push(Finding::new(Code::LogMissing, path, what)),
             }
         }
+
         let open_max = usize::try_from(limits::open_files_max() / 3).unwrap_or(usize::MAX);
-        let held = (tables.len() > open_max).then(|| vfs.hold_dir(dir)).transpose()?;
+        let held = if tables.len() > open_max { Some(vfs.hold_dir(dir)?) } else { None };
         for (position, (path, level)) in tables.into_iter().enumerate() {
             let number = number_of(&path);
             let meta = state.as_ref().and_then(|state| state.tree.table(number));
             let meta = meta.map(|(_, meta)| meta.clone());
             match open_if_exists(vfs, &path)? {
                 Some(mut file) => {
-                    if let Some(held) = held.as_ref().filter(|_| position >= open_max) {
+                    if position >= open_max
+                        && let Some(held) = &held
+                    {
                         file = Arc::new(ReopenedFile::of(held, file)?);
                     }
                     let table = StoreTable::new(number, file);
@@ -213,6 +220,7 @@ impl StoreView {
                 }
             }
         }
+
         view.state = state;
         Ok((view, missing))
     }

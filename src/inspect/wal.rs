@@ -67,7 +67,8 @@ impl LogFrame<'_> {
     /// The number of operations missing in a gap, if the sequence numbers on both sides are known.
     #[must_use]
     pub fn ops_missing(&self) -> Option<u64> {
-        frames::between(self.sides)
+        let (before, after) = self.sides;
+        frames::between(before, after)
     }
 }
 
@@ -134,7 +135,7 @@ pub struct LogPrefix {
 }
 
 impl LogPrefix {
-    fn add(&mut self, (offset, size): (u64, u64), content: &LogRecord<'_>) {
+    fn add(&mut self, offset: u64, size: u64, content: &LogRecord<'_>) {
         if self.is_broken {
             return;
         }
@@ -191,7 +192,8 @@ impl<'f> LogReader<'f> {
 
     /// Discards the cached search for the next batch, because the file may have grown.
     pub(super) fn reset_lookahead(&mut self) {
-        (self.ahead.scanner, self.ahead.found) = (None, None);
+        self.ahead.scanner = None;
+        self.ahead.found = None;
     }
 
     pub(super) fn decode<'a>(&mut self, part: RawPart<'a>) -> Result<LogItem<'a>> {
@@ -209,38 +211,46 @@ impl<'f> LogReader<'f> {
                     ),
                     Err(reason) => (LogRecord::Nonsense, Some((Code::RecordUnreadable, reason))),
                 };
+
                 self.totals.frames += 1;
                 self.totals.promised = self.totals.promised.max(synced_upto);
-                self.totals.prefix.add((offset, size), &content);
+                self.totals.prefix.add(offset, size, &content);
                 self.totals.is_ended = matches!(content, LogRecord::End(_));
                 match content {
                     LogRecord::Time(time) => self.written = Some(Period::of_mark(time.time_ms)),
                     LogRecord::Gap(_) | LogRecord::Nonsense => self.written = None,
                     _ => {}
                 }
+
                 let mut sides = (None, None);
                 let finding = match (damage, &content) {
                     (Some((code, what)), _) => Some(Finding::new(code, &self.path, what)),
                     (None, LogRecord::Gap(gap)) => {
-                        sides = (self.last_seqno, self.ahead.next_batch(offset + size)?);
-                        Some(gap_finding(&self.path, gap, sides))
+                        let before = self.last_seqno;
+                        let after = self.ahead.next_batch(offset + size)?;
+                        sides = (before, after);
+                        Some(gap_finding(&self.path, gap, before, after))
                     }
                     (None, _) => None,
                 };
                 let finding = finding.map(|finding| finding.at(offset, size));
+
+                let written = if kind == FrameKind::Batch { self.written } else { None };
                 LogItem::Frame(LogFrame {
                     offset,
                     size,
                     kind,
                     synced_upto,
                     content,
-                    written: self.written.filter(|_| kind == FrameKind::Batch),
+                    written,
                     sides,
                     finding,
                 })
             }
             RawPart::Hole(mut hole) => {
-                (self.broken, self.totals.prefix.is_broken, self.written) = (true, true, None);
+                self.broken = true;
+                self.totals.prefix.is_broken = true;
+                self.written = None;
                 self.totals.torn += u64::from(!hole.is_damage());
                 hole.seqno_before = self.last_seqno;
                 hole.seqno_after = self.ahead.next_batch(hole.offset + hole.size)?;
@@ -261,6 +271,7 @@ impl<'f> LogReader<'f> {
             self.totals.gaps += u64::from(is_gap);
             return None;
         };
+
         let totals = &mut self.totals;
         let first = payload.first;
         let expected = self.last_seqno.map_or(first, |last| last.plus(1));
@@ -273,6 +284,7 @@ impl<'f> LogReader<'f> {
         let is_placed = totals.batches > 0 || broken;
         let damage = (first < expected || (first > expected && !broken && is_placed))
             .then(|| format!("it begins with seqno {first}, expected {expected}"));
+
         totals.batches += 1;
         totals.ops += count;
         if is_placed {
@@ -285,17 +297,22 @@ impl<'f> LogReader<'f> {
     }
 }
 
-fn gap_finding(path: &Path, gap: &GapPayload, sides: (Option<SeqNo>, Option<SeqNo>)) -> Finding {
+fn gap_finding(
+    path: &Path,
+    gap: &GapPayload,
+    before: Option<SeqNo>,
+    after: Option<SeqNo>,
+) -> Finding {
     let what = match gap.size {
         0 => format!("operations were missing at {:#x} of the damaged WAL", gap.offset),
         size => format!("{size} bytes were left out at {:#x} of the damaged WAL", gap.offset),
     };
-    let why = match (frames::between(sides), sides) {
-        (Some(missing), (Some(before), Some(after))) => {
+    let why = match (frames::between(before, after), before, after) {
+        (Some(missing), Some(before), Some(after)) => {
             format!("between seqno {before} and {after}, {missing} missing")
         }
-        (_, (Some(before), _)) => format!("after seqno {before}"),
-        (_, (None, Some(after))) => format!("before seqno {after}"),
+        (_, Some(before), _) => format!("after seqno {before}"),
+        (_, None, Some(after)) => format!("before seqno {after}"),
         _ => String::new(),
     };
     Finding::new(Code::LogGap, path, what).because(why)
@@ -328,6 +345,7 @@ impl BatchSearch<'_> {
         {
             return Ok(found);
         }
+
         let Some(id) = self.id else { return Ok(None) };
         let is_near = |scanner: &Scanner<'_>| {
             offset.checked_sub(scanner.offset()).is_some_and(|gap| gap < Self::CATCH_UP_MAX)
@@ -336,17 +354,22 @@ impl BatchSearch<'_> {
             Some(scanner) => scanner,
             None => Scanner::new(self.file, id, offset, self.end)?,
         };
-        let mut found = (u64::MAX, None);
+
+        let mut upto = u64::MAX;
+        let mut first = None;
         while let Some(item) = scanner.next()? {
             if let ScanItem::Frame { offset: at, kind: FrameKind::Batch, payload, .. } = item
                 && at >= offset
                 && let Ok(payload) = BatchPayload::decode(payload)
             {
-                found = (at, Some(payload.first));
+                upto = at;
+                first = Some(payload.first);
                 break;
             }
         }
-        (self.scanner, self.found) = (Some(scanner), Some(found));
-        Ok(found.1)
+
+        self.scanner = Some(scanner);
+        self.found = Some((upto, first));
+        Ok(first)
     }
 }

@@ -23,7 +23,9 @@ pub(in crate::inspect) fn read_header(
     let mut bytes = [0; HEADER_SIZE];
     let read = file.read_at(&mut bytes, 0)?;
     let bytes = &bytes[..read];
-    let (path, size) = (file.path().to_owned(), file.size()?);
+    let path = file.path().to_owned();
+    let size = file.size()?;
+
     let (header, damage) = match Header::decode(bytes, kind) {
         Ok(header) => (Some(header), None),
         Err(_) if lookalike(file)?.is_some() => return Err(wrong_kind(file, kind.name())?),
@@ -46,11 +48,13 @@ pub(in crate::inspect) fn read_header(
             (None, Some(format!("the header is not valid, but {kind} frames follow it")))
         }
     };
+
     let id = match (header, expect.id) {
         (Some(header), _) => Some(header.id),
         (None, Some(id)) => Some(id),
         (None, None) => guess_id(file, kind)?,
     };
+
     let damage = damage.map(|what| {
         let code = of_kind(kind, Code::LogHeader, Code::ManifestHeader);
         Finding::new(code, &path, what).at(0, size.min(HEADER_SIZE as u64))
@@ -73,7 +77,8 @@ fn check_expectation(
         return Some(Finding::new(code, file.path(), what).at(0, HEADER_SIZE as u64));
     }
     let code = of_kind(kind, Code::LogCut, Code::ManifestCut);
-    Some(Finding::new(code, file.path(), identity::too_short(size, expect.size)?).at(size, 0))
+    let what = identity::too_short(size, expect.size)?;
+    Some(Finding::new(code, file.path(), what).at(size, 0))
 }
 
 /// Whether a file that is shorter than a header looks like a truncated header, or contains only

@@ -44,6 +44,7 @@ pub fn regions_at(
             Ok::<(), Error>(())
         })
     };
+
     // An intact frame can be decoded on its own. Anything else requires a scan of the file.
     let header = read_header(file, kind, expect)?;
     if offset < HEADER_SIZE as u64 {
@@ -58,6 +59,7 @@ pub fn regions_at(
         keep(&RawPart::Frame(RawFrame { offset, size, kind, synced_upto, payload }))?;
         return Ok(found);
     }
+
     walk(file, kind, expect, &mut |part| {
         let (start, size) = part.extent();
         if (start..start + size).contains(&offset) { keep(&part) } else { Ok(()) }
@@ -119,6 +121,7 @@ fn header_regions<E: From<Error>>(
         let size = report.size.min(HEADER_SIZE as u64);
         return regions.put(size, Purpose::Unexplained, "header", damage);
     };
+
     let mut bytes = [0; HEADER_SIZE];
     file.read_at(&mut bytes, 0)?;
     // If a flipped bit was corrected, the field that contains it is marked as unexplained.
@@ -158,17 +161,19 @@ fn frame_regions<E>(
     regions.field(8, "synced up to", format!("{:#x}", frame.synced_upto))?;
     regions.field(4, "payload checksum", "right")?;
     regions.field(4, "header checksum", "right")?;
-    let is_read = match file {
-        FileKind::Wal => {
-            LogRecord::decode(kind, offset, payload).map(|it| record(&mut regions, &it))
-        }
-        FileKind::Manifest => manifest::decode(kind, payload)
-            .map(|_| regions.tagged(payload, |tag, _| (format!("field {tag}"), String::new()))),
-    };
-    match is_read {
-        Ok(named) => named?,
-        Err(why) => regions.put(payload.len() as u64, Purpose::Unexplained, "unreadable", why)?,
+
+    let size = payload.len() as u64;
+    match file {
+        FileKind::Wal => match LogRecord::decode(kind, offset, payload) {
+            Ok(decoded) => record(&mut regions, &decoded)?,
+            Err(why) => regions.put(size, Purpose::Unexplained, "unreadable", why)?,
+        },
+        FileKind::Manifest => match manifest::decode(kind, payload) {
+            Ok(_) => regions.tagged(payload, |tag, _| (format!("field {tag}"), String::new()))?,
+            Err(why) => regions.put(size, Purpose::Unexplained, "unreadable", why)?,
+        },
     }
+
     let end = (FRAME_HEADER_SIZE + payload.len()) as u64;
     regions.put(frame.size - end, Purpose::Padding, "terminator", "")
 }
@@ -202,6 +207,7 @@ fn record<E>(regions: &mut RegionWriter<'_, E>, record: &LogRecord<'_>) -> Resul
         }
         LogRecord::Nonsense => {}
     }
+
     for (seqno, op) in record.ops() {
         regions.field(1, format!("kind of #{seqno}"), op.kind())?;
         let value = match op {

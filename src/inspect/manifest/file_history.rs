@@ -153,8 +153,10 @@ impl FileHistory {
         let find = |list: &[(Level, TableMeta)]| {
             list.iter().find(|(_, table)| table.number == self.number).cloned()
         };
-        let (removed, added) = (find(&change.removed), find(&change.added));
+        let removed = find(&change.removed);
+        let added = find(&change.added);
         let is_restated = applied.is_restatement() || applied.edit.store.is_some();
+
         let what = match (&removed, &added) {
             (None, None) => None,
             (Some((from_level, _)), Some((level, _))) => {
@@ -174,6 +176,7 @@ impl FileHistory {
             self.is_live = added.is_some();
             self.table = added.map(|(_, table)| table).or(self.table.take());
         }
+
         self.update_descendants(applied, is_restated);
     }
 
@@ -193,12 +196,16 @@ impl FileHistory {
             };
             parent = [parent, generation].into_iter().flatten().min();
         }
+
         for (level, table) in &applied.change.added {
             if let Some(descendant) = self.descendants.get_mut(&table.number) {
                 descendant.level = *level;
                 continue;
             }
-            let Some(generation) = parent.filter(|_| !is_restated) else { continue };
+            if is_restated {
+                continue;
+            }
+            let Some(generation) = parent else { continue };
             let descendant = Descendant {
                 generation: generation + 1,
                 made: applied.number,
@@ -211,17 +218,20 @@ impl FileHistory {
     }
 
     fn logs(&mut self, applied: &AppliedEdit<'_>) {
-        let (edit, number) = (applied.edit, self.number);
+        let edit = applied.edit;
+        let number = self.number;
         if let Some(log) = edit.logs_added.iter().find(|log| log.number == number)
             && self.log.replace(*log).is_none()
         {
-            let what = match applied.is_restatement() {
-                true => FileEventKind::Known,
-                false => FileEventKind::LogBegun { size: log.size },
+            let what = if applied.is_restatement() {
+                FileEventKind::Known
+            } else {
+                FileEventKind::LogBegun { size: log.size }
             };
             self.record(applied, what);
             self.is_live = true;
         }
+
         if applied.is_restatement() {
             return;
         }
@@ -235,10 +245,8 @@ impl FileHistory {
             self.record(applied, FileEventKind::LogEnded { end });
         }
         if edit.logs_dropped.contains(&number) {
-            self.record(
-                applied,
-                FileEventKind::LogDropped { into: numbers(&applied.change.added) },
-            );
+            let into = numbers(&applied.change.added);
+            self.record(applied, FileEventKind::LogDropped { into });
             self.is_live = false;
         }
     }

@@ -141,10 +141,12 @@ impl ManifestHistory {
             // This is corruption: CURRENT or the manifest is missing.
             return Ok(ManifestHistory { links: Vec::new(), findings: live.findings });
         };
+
         // Keep only the findings that `read` will not report again when it reads the current
         // manifest.
         let elsewhere = |found: &Finding| found.path != current || found.offset.is_none();
         let mut findings: Vec<Finding> = live.findings.into_iter().filter(elsewhere).collect();
+
         let mut links = Vec::new();
         let numbers = live_files::manifest_numbers(&vfs.list(dir)?).into_iter();
         for number in numbers.take_while(|number| *number < number_of(&current)) {
@@ -153,6 +155,7 @@ impl ManifestHistory {
                 links.extend(Link::open(file, FileExpectation::default(), &mut findings)?);
             }
         }
+
         // Skip older manifests of other stores, which were left over or copied here.
         let own = owner(&*file);
         links.retain(|link| own.is_none() || owner(&*link.file) == own);
@@ -214,7 +217,8 @@ impl Link {
                 findings.push(Finding::new(Code::ManifestHeader, path, detail).at(0, 0));
                 return Ok(None);
             }
-            header => drop(header?),
+            Err(error) => return Err(error),
+            Ok(_) => {}
         }
         Ok(Some(Link { lineage: lineage(&*file)?, file, expect }))
     }
@@ -231,7 +235,7 @@ fn lineage(file: &dyn File) -> Result<Option<Lineage>> {
 fn read_first_edit<T>(file: &dyn File, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>> {
     let Ok(header) = record::read_header(file, FileKind::Manifest) else { return Ok(None) };
     record::read_first_frame(file, header.id, |kind, payload| {
-        (kind == FrameKind::Edit).then(|| read(payload))?
+        if kind == FrameKind::Edit { read(payload) } else { None }
     })
 }
 
@@ -251,7 +255,8 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         (self.visit)(HistoryEvent::Manifest(path))?;
         self.lost = false;
         let upto = upto.unwrap_or(u64::MAX);
-        let read = read_manifest(&*link.file, &link.expect, &mut |item| {
+
+        read_manifest(&*link.file, &link.expect, &mut |item| {
             if let Some(finding) = item.finding() {
                 self.totals.damaged += u64::from(finding.is_damage());
                 (self.visit)(HistoryEvent::Finding(finding))?;
@@ -259,7 +264,7 @@ impl<E: From<Error>> HistoryReader<'_, E> {
             match item {
                 ManifestItem::Frame(report) => match (report.number, &report.edit) {
                     (Some(number), Some(edit)) if number <= upto && !self.lost => {
-                        self.edit((path, report.offset, report.size), number, edit)?;
+                        self.edit(path, report.offset, report.size, number, edit)?;
                     }
                     (Some(_), Some(_)) => {}
                     _ => self.lost = true,
@@ -268,25 +273,30 @@ impl<E: From<Error>> HistoryReader<'_, E> {
                 ManifestItem::Header(_) | ManifestItem::Unused { .. } => {}
             }
             Ok::<(), E>(())
-        });
-        read.map(drop)
+        })?;
+        Ok(())
     }
 
     fn edit(
         &mut self,
-        (path, offset, size): (&Path, u64, u64),
+        path: &Path,
+        offset: u64,
+        size: u64,
         number: u64,
         edit: &Edit,
     ) -> Result<(), E> {
         if number > self.last.saturating_add(1) {
             self.gap(Some(number - 1))?;
         }
+
         // For an edit that repeats the whole state, compute the difference from the previous state.
-        let known = edit.store.is_some().then(|| std::mem::take(&mut self.totals.state));
-        let mut change = match &known {
-            Some(_) => TreeChange::default(),
-            None => of_edit(&self.totals.state, edit),
-        };
+        let mut known = None;
+        let mut change = TreeChange::default();
+        if edit.store.is_some() {
+            known = Some(std::mem::take(&mut self.totals.state));
+        } else {
+            change = of_edit(&self.totals.state, edit);
+        }
         if self.totals.state.apply(edit).is_err() {
             self.lost = true;
             return Ok(());
@@ -295,6 +305,7 @@ impl<E: From<Error>> HistoryReader<'_, E> {
         if let Some(known) = known {
             change = between(&known, state);
         }
+
         self.last = number;
         self.totals.edits += 1;
         let first = self.totals.numbers.map_or(number, |(first, _)| first);
@@ -333,7 +344,8 @@ pub fn between(before: &State, after: &State) -> TreeChange {
     let numbered = |state: &State| -> BTreeMap<FileNumber, Level> {
         state.tables().map(|(level, table)| (table.number, level)).collect()
     };
-    let (old, new) = (numbered(before), numbered(after));
+    let old = numbered(before);
+    let new = numbered(after);
     let only = |state: &State, other: &BTreeMap<FileNumber, Level>| {
         let differs =
             |(level, table): &(Level, &TableMeta)| other.get(&table.number) != Some(level);

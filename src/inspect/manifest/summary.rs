@@ -118,10 +118,12 @@ impl Summary {
         self.by_reason.entry(applied.edit.reason).or_default().add(&traffic);
         let (first, last) = self.times_ms.unwrap_or((time, time));
         self.times_ms = Some((first.min(time), last.max(time)));
+
         let bucket = self.by_time.entry(time - time % self.width_ms()).or_default();
         bucket.traffic.add(&traffic);
         bucket.tables = applied.state.tables().count() as u64;
         bucket.bytes = sizes(applied.state.tables().map(|(_, table)| table.size));
+
         let span_ms = last.max(time) - first.min(time);
         while (self.by_time.len() > BUCKETS_MAX || span_ms / self.width_ms() > SPAN_MAX)
             && self.width + 1 < WIDTHS.len()
@@ -147,6 +149,7 @@ impl Summary {
         } else if applied.number == 1 {
             traffic.user_bytes = applied.state.counters.user_bytes;
         }
+
         if applied.edit.store.is_some() {
             return traffic;
         }
@@ -156,6 +159,7 @@ impl Summary {
         traffic.tables_added = added().count() as u64;
         traffic.tables_moved = change.added.len() as u64 - traffic.tables_added;
         traffic.tables_removed = (change.removed.len() as u64).saturating_sub(traffic.tables_moved);
+
         let stays = |number| change.added.iter().any(|(_, table)| table.number == number);
         let removed = change.removed.iter().filter(|(_, table)| !stays(table.number));
         traffic.bytes_out = sizes(added().map(|(_, table)| table.size));
@@ -169,7 +173,8 @@ impl Summary {
         for (time, bucket) in std::mem::take(&mut self.by_time) {
             let wide = self.by_time.entry(time - time % width).or_default();
             wide.traffic.add(&bucket.traffic);
-            (wide.tables, wide.bytes) = (bucket.tables, bucket.bytes);
+            wide.tables = bucket.tables;
+            wide.bytes = bucket.bytes;
         }
     }
 }
