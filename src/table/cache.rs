@@ -148,11 +148,14 @@ pub(super) struct TableBlocks<T: CacheItem = Block> {
 
 /// Memory reserved from the cache's capacity until this value is dropped.
 #[derive(Debug)]
-pub(super) struct CacheReservation(Arc<BlockCache>, u64);
+pub(super) struct CacheReservation {
+    cache: Arc<BlockCache>,
+    bytes: u64,
+}
 
 impl Drop for CacheReservation {
     fn drop(&mut self) {
-        self.0.release(self.1, 0);
+        self.cache.release(self.bytes, 0);
     }
 }
 
@@ -160,11 +163,10 @@ impl BlockCache {
     /// Creates a cache of `capacity` bytes; 0 disables it.
     #[must_use]
     pub fn new(capacity: u64) -> BlockCache {
-        let [total, capacity_min, capacity_max] = [capacity; 3].map(AtomicU64::new);
         BlockCache {
-            total,
-            capacity_min,
-            capacity_max,
+            total: AtomicU64::new(capacity),
+            capacity_min: AtomicU64::new(capacity),
+            capacity_max: AtomicU64::new(capacity),
             held: AtomicU64::new(0),
             needed: AtomicU64::new(0),
             held_max: AtomicU64::new(u64::MAX),
@@ -184,9 +186,9 @@ impl BlockCache {
     /// Maximum size in bytes, after subtracting the memory that open SSTables hold.
     #[must_use]
     pub fn capacity(&self) -> u64 {
-        let [total, capacity_min, capacity_max] =
-            [&self.total, &self.capacity_min, &self.capacity_max]
-                .map(|limit| limit.load(Ordering::Relaxed));
+        let total = self.total.load(Ordering::Relaxed);
+        let capacity_min = self.capacity_min.load(Ordering::Relaxed);
+        let capacity_max = self.capacity_max.load(Ordering::Relaxed);
         let own = total.saturating_sub(self.held()).max(capacity_min);
         own.saturating_add(self.loan.taken()).min(capacity_max)
     }
@@ -215,7 +217,7 @@ impl BlockCache {
     pub(super) fn reserve(self: &Arc<Self>, bytes: u64) -> CacheReservation {
         self.held.fetch_add(bytes, Ordering::Relaxed);
         self.evict_excess();
-        CacheReservation(Arc::clone(self), bytes)
+        CacheReservation { cache: Arc::clone(self), bytes }
     }
 
     /// Returns whether the next block should stay out of the cache, provided that it is in the
@@ -259,7 +261,9 @@ impl BlockCache {
             (is_needed || held <= held_max).then_some(held)
         };
         let accepted = self.held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok();
-        self.needed.fetch_add(if is_needed { bytes } else { 0 }, Ordering::Relaxed);
+        if is_needed {
+            self.needed.fetch_add(bytes, Ordering::Relaxed);
+        }
         accepted
     }
 
@@ -389,8 +393,9 @@ impl<T: CacheItem> Slots<T> {
             let reads = block.locked_reads.load(Ordering::Relaxed) + 1;
             block.locked_reads.store(reads % HOT_READS, Ordering::Relaxed);
             if reads == HOT_READS {
-                let none = || self.blocks.iter().map(|_| ArcSwapOption::empty()).collect();
-                self.hot.get_or_init(none)[position].store(Some(Arc::clone(block)));
+                let empty_slots = || self.blocks.iter().map(|_| ArcSwapOption::empty()).collect();
+                let hot = self.hot.get_or_init(empty_slots);
+                hot[position].store(Some(Arc::clone(block)));
             }
         }
         Guard::from_inner(slot.clone())
@@ -433,19 +438,23 @@ impl Queues {
         if slot.is_some() {
             return; // Another reader inserted the block first.
         }
+
         let evicted_at = slots.evicted_at[position].load(Ordering::Relaxed);
         // The block's age is the number of insertions since its eviction. `evicted_at` is a 32-bit
         // count that wraps around, so the subtraction must wrap too.
         let age = (self.counts.inserted as u32).wrapping_sub(evicted_at);
         let came_back = evicted_at != 0 && u64::from(age) < self.counts.blocks;
         let is_old = came_back || block.is_shared();
+
         self.counts.inserted += 1;
         self.counts.blocks += 1;
         self.size += block.weight();
+
         block.uses.store(0, Ordering::Relaxed);
         block.old.store(is_old, Ordering::Relaxed);
         *slot = Some(Arc::clone(block));
         slots.occupied.fetch_add(1, Ordering::Relaxed);
+
         let slots: Arc<dyn AnySlots> = Arc::<Slots<T>>::clone(slots);
         let entry = QueueEntry { slots, position: position as u32 };
         if is_old {
@@ -472,13 +481,17 @@ impl Queues {
         // The entry may be stale, so its queue does not tell whether the block is young.
         let young = !block.old.load(Ordering::Relaxed);
         let uses = block.uses.load(Ordering::Relaxed);
+
         if uses > 0 {
             block.uses.store(if young { 0 } else { uses - 1 }, Ordering::Relaxed);
             block.old.store(true, Ordering::Relaxed);
-            self.young_size -= if young { block.weight() } else { 0 };
+            if young {
+                self.young_size -= block.weight();
+            }
             self.old.push_back(entry);
             return;
         }
+
         let Some(block) = entry.slots.take(position) else { return };
         self.size -= block.weight();
         self.counts.blocks -= 1;
@@ -497,11 +510,14 @@ impl Queues {
             let Some(block) = slots.take(position) else { continue };
             self.size -= block.weight();
             let young = !block.old.load(Ordering::Relaxed);
-            self.young_size -= if young { block.weight() } else { 0 };
+            if young {
+                self.young_size -= block.weight();
+            }
             self.counts.blocks -= 1;
             self.counts.forgotten += 1;
             self.removed.push(block);
         }
+
         let entries = self.young.len() + self.old.len();
         if entries > 2 * self.counts.blocks as usize + STALE_MIN {
             let kept = |entry: &QueueEntry| entry.slots.peek(entry.position as usize).is_some();

@@ -30,6 +30,25 @@ struct Partitions {
     reads: AtomicU32,
 }
 
+/// The result of checking a key's hash against an SSTable's Bloom filter.
+struct FilterCheck {
+    /// Whether the SSTable has a filter.
+    exists: bool,
+    may_contain: bool,
+}
+
+impl FilterCheck {
+    #[inline(always)]
+    fn of_whole(filter: &Filter, hash: u64) -> FilterCheck {
+        FilterCheck { exists: filter.probes() > 0, may_contain: filter.may_contain(hash) }
+    }
+
+    /// Checks the cache line with index `line` in a partition.
+    fn of_partition(partition: &Filter, line: usize, hash: u64) -> FilterCheck {
+        FilterCheck { exists: true, may_contain: partition.may_contain_in(line, hash) }
+    }
+}
+
 impl TableFilter {
     /// Returns a disabled filter, which rules out no key.
     pub(super) fn disabled() -> TableFilter {
@@ -53,10 +72,8 @@ impl TableFilter {
 
     /// Returns the memory that the filter uses before any of it is loaded, in bytes.
     pub(super) fn size(&self) -> u64 {
-        let partitions = self.partitions.as_ref();
-        partitions.map_or(0, |partitions| {
-            partitions.place.checksums.len() as u64 * 4 + partitions.cached.size()
-        })
+        let Some(partitions) = &self.partitions else { return 0 };
+        partitions.place.checksums.len() as u64 * 4 + partitions.cached.size()
     }
 }
 
@@ -82,12 +99,13 @@ impl Table {
         hash: u64,
         observer: &mut impl TableObserver,
     ) -> Result<bool> {
-        let (exists, may_contain) = match self.filter.whole.get() {
-            Some(filter) => (filter.probes() > 0, filter.may_contain(hash)),
+        let FilterCheck { exists, may_contain } = match self.filter.whole.get() {
+            Some(filter) => FilterCheck::of_whole(filter, hash),
             None => track_missing(self.meta().id, TablePart::Filter(hash), || {
                 self.check_filter_slow(hash, observer)
             })?,
         };
+
         self.stats().count(if may_contain {
             TableCounter::FilterPassed
         } else {
@@ -97,38 +115,43 @@ impl Table {
         Ok(may_contain)
     }
 
-    /// Checks a filter that is not yet loaded whole. Returns whether the SSTable has a filter, and
-    /// whether a key with this hash may be present.
+    /// Checks a filter that is not yet loaded whole.
     #[inline(never)]
     fn check_filter_slow(
         &self,
         hash: u64,
         observer: &mut impl TableObserver,
-    ) -> Result<(bool, bool)> {
-        let whole = |filter: &Filter| (filter.probes() > 0, filter.may_contain(hash));
+    ) -> Result<FilterCheck> {
         let Some(Partitions { place, cached, reads }) = &self.filter.partitions else {
-            return self
-                .load_filter(true, observer)
-                .map(|found| found.map_or((false, true), whole));
+            return match self.load_filter(true, observer)? {
+                Some(filter) => Ok(FilterCheck::of_whole(filter, hash)),
+                None => Ok(FilterCheck { exists: false, may_contain: true }),
+            };
         };
-        let line = line_index(hash, place.lines);
-        let (number, line) = (line / PIECE_LINES, line % PIECE_LINES);
+
+        let line_in_filter = line_index(hash, place.lines);
+        let number = line_in_filter / PIECE_LINES;
+        let line = line_in_filter % PIECE_LINES;
         if let Some(partition) = cached.get(number).as_ref() {
-            return Ok((true, partition.may_contain_in(line, hash)));
+            return Ok(FilterCheck::of_partition(partition, line, hash));
         }
+
+        // After enough cache misses, the whole filter is cheaper than more partitions.
         let reads = reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
         if reads * LOAD_WHOLE_DIVISOR >= place.checksums.len()
             && let Some(filter) = self.load_filter(false, observer)?
         {
-            return Ok(whole(filter));
+            return Ok(FilterCheck::of_whole(filter, hash));
         }
-        let (handle, checksum) = (place.place(self.meta().filter, number), place.checksums[number]);
+
+        let handle = place.place(self.meta().filter, number);
+        let checksum = place.checksums[number];
         let bytes =
-            read_partition(self.file(), self.meta().id, (BlockKind::Filter, handle), checksum)?;
+            read_partition(self.file(), self.meta().id, BlockKind::Filter, handle, checksum)?;
         observer.read(u64::from(handle.size));
         let partition = Arc::new(Cached::new(Filter::from_lines(place.probes, &bytes)));
         cached.insert(number, &partition);
-        Ok((true, partition.may_contain_in(line, hash)))
+        Ok(FilterCheck::of_partition(&partition, line, hash))
     }
 
     /// Loads the whole filter, if `is_needed` is set or there is memory for it.
@@ -138,10 +161,14 @@ impl Table {
         observer: &mut impl TableObserver,
     ) -> Result<Option<&Filter>> {
         let size = u64::from(self.meta().filter.size);
-        let (whole, part) = (&self.filter.whole, (HeldPart::Filter, size, is_needed));
-        let filter = self.account().load_whole(whole, part, || self.read_filter())?;
+        let whole = &self.filter.whole;
+        let filter = self
+            .account()
+            .load_whole(whole, HeldPart::Filter, size, is_needed, || self.read_filter())?;
         if filter.is_some() {
-            self.filter.partitions.as_ref().inspect(|partitions| partitions.cached.clear());
+            if let Some(partitions) = &self.filter.partitions {
+                partitions.cached.clear();
+            }
             observer.read(size);
         }
         Ok(filter)
@@ -149,7 +176,8 @@ impl Table {
 
     /// Reads the whole filter from the file.
     pub(super) fn read_filter(&self) -> Result<Filter> {
-        let (file, meta) = (self.file(), self.meta());
+        let file = self.file();
+        let meta = self.meta();
         let content = read_block(file, meta.id, BlockKind::Filter, meta.filter)?;
         Filter::decode(&content).map_err(damaged(file, BlockKind::Filter, meta.filter))
     }

@@ -38,30 +38,38 @@ impl Segments {
         segments
     }
 
+    /// Appends the segments for `entries`. Each long run of equal heads is divided recursively.
     fn add(&mut self, block: &Block, entries: Range<usize>, depth: u32) {
-        let (first, last) = (block.suffix(entries.start), block.suffix(entries.end - 1));
-        let prefix_size = common_size(first, last);
+        let prefix_size = common_size(block.suffix(entries.start), block.suffix(entries.end - 1));
         let head_at = |entry| head(block.suffix(entry), prefix_size);
         let heads: Vec<u64> = entries.clone().map(head_at).collect();
         let segment = |part: Range<usize>| {
             let heads = heads[part.start - entries.start..part.end - entries.start].to_vec();
-            (!part.is_empty()).then(|| Segment {
+            Segment {
                 last: block.suffix(part.end - 1).into(),
                 entries: part,
                 prefix_size,
                 heads: Heads::new(heads),
-            })
-        };
-        let (mut start, mut end) = (entries.start, entries.start);
-        for run in heads.chunk_by(|a, b| a == b) {
-            if depth < DEPTH_MAX && (RUN_MIN..heads.len()).contains(&run.len()) {
-                self.0.extend(segment(start..end));
-                start = end + run.len();
-                self.add(block, end..start, depth + 1);
             }
-            end += run.len();
+        };
+
+        // The entries in `start..end` have been examined, but are not in a segment yet.
+        let mut start = entries.start;
+        let mut end = entries.start;
+        for run in heads.chunk_by(|a, b| a == b) {
+            let run_end = end + run.len();
+            if depth < DEPTH_MAX && (RUN_MIN..heads.len()).contains(&run.len()) {
+                if start < end {
+                    self.0.push(segment(start..end));
+                }
+                self.add(block, end..run_end, depth + 1);
+                start = run_end;
+            }
+            end = run_end;
         }
-        self.0.extend(segment(start..end));
+        if start < end {
+            self.0.push(segment(start..end));
+        }
     }
 
     /// Returns the entries that only a comparison of whole keys can order against `suffix`. All
@@ -70,10 +78,13 @@ impl Segments {
     pub(super) fn ties(&self, suffix: &[u8]) -> Range<usize> {
         let index = self.0[..self.0.len() - 1].partition_point(|it| *it.last < *suffix);
         let Segment { entries, last, prefix_size, heads } = &self.0[index];
+
+        // A key without the segment's prefix sorts before or after the whole segment.
         if *prefix_size > 0 && last.get(..*prefix_size).is_none_or(|it| !suffix.starts_with(it)) {
             let entry = if *suffix < **last { entries.start } else { entries.end };
             return entry..entry;
         }
+
         let ties = heads.equal_range(head(suffix, *prefix_size));
         entries.start + ties.start..entries.start + ties.end
     }
@@ -141,11 +152,11 @@ impl Heads {
         for level in self.levels.iter().rev() {
             let start = position * FANOUT;
             let rest = level.get(start..).unwrap_or_default();
-            position = start
-                + match rest.first_chunk::<FANOUT>() {
-                    Some(group) => group.iter().map(|&other| usize::from(other < head)).sum(),
-                    None => rest.iter().take_while(|&&other| other < head).count(),
-                };
+            let smaller: usize = match rest.first_chunk::<FANOUT>() {
+                Some(group) => group.iter().map(|&other| usize::from(other < head)).sum(),
+                None => rest.iter().take_while(|&&other| other < head).count(),
+            };
+            position = start + smaller;
         }
         position
     }
@@ -170,11 +181,16 @@ mod tests {
             keys.extend((0..50).map(|number| format!("{group}{:03}", 3 * number)));
         }
         keys.sort();
-        let (mut builder, mut content) = (Builder::new(), Vec::new());
-        keys.iter().for_each(|key| builder.add(key.as_bytes(), Trailer(1), b""));
+
+        let mut builder = Builder::new();
+        for key in &keys {
+            builder.add(key.as_bytes(), Trailer(1), b"");
+        }
+        let mut content = Vec::new();
         builder.finish(&mut content);
         let block = Block::new(content).unwrap();
         let segments = Segments::of(&block);
+
         let prefixes = keys.iter().flat_map(|key| (0..=key.len()).map(|size| &key[..size]));
         for target in prefixes.flat_map(|it| ["", "\0", "~"].map(|end| format!("{it}{end}"))) {
             let ties = segments.ties(target.as_bytes());

@@ -38,8 +38,8 @@ impl SearchableBlock {
 
     /// Returns the position of the first entry whose key is not less than the given key, or the
     /// entry count if there is none.
-    pub(super) fn find(&self, user: &[u8], trailer: Trailer) -> usize {
-        match self.block.place(user) {
+    pub(super) fn find(&self, user_key: &[u8], trailer: Trailer) -> usize {
+        match self.block.place(user_key) {
             PrefixPlace::Before => 0,
             PrefixPlace::After => self.block.count(),
             PrefixPlace::Within(suffix) => {
@@ -80,15 +80,18 @@ impl Index {
     /// not cover the file from offset 0 to `data_end` without gaps.
     pub fn new(content: Vec<u8>, data_end: u64) -> Result<Index, String> {
         let mut leaves = leaves(&content)?;
-        let keys = leaves.iter().map(|(_, leaf)| (leaf.prefix().len() * leaf.count()) as u64);
-        if leaves.len() > 1 && keys.sum::<u64>() > JOINED_MAX + JOINED_RATIO * content.len() as u64
-        {
-            return Err("its keys are implausibly long for a block of this size".to_owned());
-        }
-        let block = match (leaves.len(), leaves.pop()) {
-            (1, Some((_, leaf))) => leaf,
-            (_, last) => concatenate(leaves.into_iter().chain(last).map(|(_, leaf)| leaf))?,
+        let block = if leaves.len() == 1 {
+            let (_, leaf) = leaves.remove(0);
+            leaf
+        } else {
+            let prefix_bytes: u64 =
+                leaves.iter().map(|(_, leaf)| (leaf.prefix().len() * leaf.count()) as u64).sum();
+            if prefix_bytes > JOINED_MAX + JOINED_RATIO * content.len() as u64 {
+                return Err("its keys are implausibly long for a block of this size".to_owned());
+            }
+            concatenate(leaves.into_iter().map(|(_, leaf)| leaf))?
         };
+
         block.verify_order()?;
         Index::of_blocks(block, Some(0), Some(data_end)).map(Index::with_heads)
     }
@@ -110,6 +113,7 @@ impl Index {
             let BlockPlace { handle, .. } =
                 place.ok_or_else(|| format!("entry {position} is not a valid block handle"))?;
             handle.check_size().map_err(|reason| format!("entry {position}: {reason}"))?;
+
             let expected = next.unwrap_or(handle.offset);
             if handle.offset != expected {
                 let offset = handle.offset;
@@ -120,8 +124,11 @@ impl Index {
             offsets.push(expected);
             next = Some(handle.end().unwrap_or(u64::MAX));
         }
+
         let found = next.unwrap_or_default();
-        if let Some(end) = end.filter(|end| *end != found) {
+        if let Some(end) = end
+            && end != found
+        {
             return Err(format!("data blocks end at {found:#x}, expected {end:#x}"));
         }
         offsets.push(found);
@@ -144,14 +151,15 @@ impl Index {
     /// is none. The first entry not less than the key is in that block, or is the first entry of
     /// the next block.
     #[must_use]
-    pub fn find(&self, user: &[u8], trailer: Trailer) -> usize {
-        self.keys.find(user, trailer)
+    pub fn find(&self, user_key: &[u8], trailer: Trailer) -> usize {
+        self.keys.find(user_key, trailer)
     }
 
     /// The handle of the data block at `position`.
     #[must_use]
     pub fn handle(&self, position: usize) -> Handle {
-        let (start, end) = (self.offsets[position], self.offsets[position + 1]);
+        let start = self.offsets[position];
+        let end = self.offsets[position + 1];
         Handle { offset: start, size: (end - start) as u32 }
     }
 
@@ -192,12 +200,14 @@ pub fn verified_index(content: Vec<u8>, data_end: u64) -> Result<(Block, Vec<u64
 
 /// Concatenates the entries of these blocks into one block.
 fn concatenate(blocks: impl Iterator<Item = Block>) -> Result<Block, String> {
-    let (mut builder, mut content) = (Builder::new(), Vec::new());
+    let mut builder = Builder::new();
     for block in blocks {
         for entry in 0..block.count() {
             builder.add(&block.user_key(entry), block.trailer(entry), block.value(entry));
         }
     }
+
+    let mut content = Vec::new();
     builder.finish(&mut content);
     Block::new(content)
 }

@@ -30,7 +30,7 @@ pub struct TableIter {
     entry: usize,
     /// The user key of the current entry. A step within a block rewrites only the part after the
     /// block's common prefix.
-    user: Vec<u8>,
+    user_key: Vec<u8>,
     readahead: ReadAhead,
     /// Whether [`TableIter::release_value`] has freed the current value. The current block is then
     /// only a placeholder.
@@ -48,7 +48,7 @@ impl TableIter {
             position: 0,
             leaf: None,
             entry: 0,
-            user: Vec::new(),
+            user_key: Vec::new(),
             readahead: ReadAhead::default(),
             is_released: false,
         }
@@ -73,7 +73,7 @@ impl TableIter {
     #[inline]
     pub fn key(&self) -> (&[u8], Trailer) {
         match &self.block {
-            Some(block) => (&self.user, block.trailer(self.entry)),
+            Some(block) => (&self.user_key, block.trailer(self.entry)),
             None => (&[], Trailer::LAST),
         }
     }
@@ -127,17 +127,25 @@ impl TableIter {
     ///
     /// # Errors
     /// As [`TableIter::first`].
-    pub fn seek(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        let found = self.table.find(user, trailer, self.fill_cache, &mut NoObserver);
-        let Some((leaf, position)) = found.inspect_err(|_| self.block = None)? else {
-            self.block = None;
-            return Ok(());
-        };
+    pub fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
+        let (leaf, position) =
+            match self.table.find(user_key, trailer, self.fill_cache, &mut NoObserver) {
+                Ok(Some(found)) => found,
+                Ok(None) => {
+                    self.block = None;
+                    return Ok(());
+                }
+                Err(error) => {
+                    self.block = None;
+                    return Err(error);
+                }
+            };
         self.leaf = Some(leaf.into());
+
         let block = self.load(position)?;
         // Always `Some`, because `load` keeps the leaf that was stored above.
         let Some(leaf) = &self.leaf else { return Ok(()) };
-        let entry = self.table.find_in(&block, (leaf, position), user, trailer)?;
+        let entry = self.table.find_in(&block, leaf, position, user_key, trailer)?;
         if entry == block.count() {
             return self.enter(position + 1, |_| 0);
         }
@@ -149,8 +157,8 @@ impl TableIter {
     ///
     /// # Errors
     /// As [`TableIter::first`].
-    pub fn seek_before(&mut self, user: &[u8], trailer: Trailer) -> Result<()> {
-        self.seek(user, trailer)?;
+    pub fn seek_before(&mut self, user_key: &[u8], trailer: Trailer) -> Result<()> {
+        self.seek(user_key, trailer)?;
         if self.valid() { self.prev() } else { self.last() }
     }
 
@@ -164,8 +172,8 @@ impl TableIter {
         let Some(block) = &self.block else { return Ok(()) };
         if self.entry + 1 < block.count() {
             self.entry += 1;
-            self.user.truncate(block.prefix().len());
-            self.user.extend_from_slice(block.suffix(self.entry));
+            self.user_key.truncate(block.prefix().len());
+            self.user_key.extend_from_slice(block.suffix(self.entry));
             return Ok(());
         }
         if self.position + 1 == self.table.block_count() {
@@ -190,24 +198,35 @@ impl TableIter {
     /// # Errors
     /// As [`Table::get`].
     pub fn expired_until(&self, now_ms: u64) -> Result<Option<(Vec<u8>, u64)>> {
-        let Some(mut leaf) = self.leaf.clone().filter(|_| self.valid()) else { return Ok(None) };
-        let (mut next, mut latest_ms) = (self.position, 0);
+        if !self.valid() {
+            return Ok(None);
+        }
+        let Some(mut leaf) = self.leaf.clone() else { return Ok(None) };
+
+        let mut next = self.position;
+        let mut latest_ms = 0;
         while next < self.table.block_count() {
             if !leaf.positions().contains(&next) {
-                let (after, passed_ms) = self.table.skip_expired(next, now_ms);
-                (next, latest_ms) = (after, latest_ms.max(passed_ms));
+                // The root can skip whole leaves without reading them.
+                let skipped = self.table.skip_expired(next, now_ms);
+                next = skipped.end;
+                latest_ms = latest_ms.max(skipped.latest_ms);
                 if next == self.table.block_count() {
                     break;
                 }
                 leaf = self.table.leaf_of(next, self.fill_cache)?.into();
             }
             let Some(expired_ms) = leaf.expires_ms(next).filter(|it| *it <= now_ms) else { break };
-            (next, latest_ms) = (next + 1, latest_ms.max(expired_ms));
+            next += 1;
+            latest_ms = latest_ms.max(expired_ms);
         }
+
         if next == self.position {
             return Ok(None);
         }
-        Ok(Some((self.table.leaf_of(next - 1, self.fill_cache)?.user_key(next - 1), latest_ms)))
+        let last_expired = next - 1;
+        let end = self.table.leaf_of(last_expired, self.fill_cache)?.user_key(last_expired);
+        Ok(Some((end, latest_ms)))
     }
 
     /// Moves to the previous entry. Before the first entry, the iterator becomes invalid.
@@ -218,8 +237,8 @@ impl TableIter {
         let Some(block) = &self.block else { return Ok(()) };
         if self.entry > 0 {
             self.entry -= 1;
-            self.user.truncate(block.prefix().len());
-            self.user.extend_from_slice(block.suffix(self.entry));
+            self.user_key.truncate(block.prefix().len());
+            self.user_key.extend_from_slice(block.suffix(self.entry));
             return Ok(());
         }
         if self.position == 0 {
@@ -240,15 +259,20 @@ impl TableIter {
     /// Frees a huge value until [`TableIter::reload_value`] or the next move. The key stays
     /// available.
     pub(crate) fn release_value(&mut self) {
-        if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.is_released) =
-                (Arc::new(CachedBlock::new(block.key_only_placeholder())), true);
+        if let Some(block) = &mut self.block
+            && block.is_huge()
+        {
+            *block = Arc::new(CachedBlock::new(block.key_only_placeholder()));
+            self.is_released = true;
         }
     }
 
     /// Reads the current value again if it was released.
     pub(crate) fn reload_value(&mut self) -> Result<()> {
-        if self.is_released && self.valid() { self.enter(self.position, |_| 0) } else { Ok(()) }
+        if self.is_released && self.valid() {
+            self.enter(self.position, |_| 0)?;
+        }
+        Ok(())
     }
 
     /// Moves to the entry that `choose` returns in the data block at `position`.
@@ -263,30 +287,33 @@ impl TableIter {
     /// checked to lie between those of its neighbours. The iterator is invalid afterwards, whether
     /// or not the load succeeds.
     fn load(&mut self, position: usize) -> Result<Arc<CachedBlock>> {
-        let is_here = !std::mem::take(&mut self.is_released) && self.position == position;
-        if let Some(block) = self.block.take().filter(|_| is_here) {
+        let was_released = std::mem::take(&mut self.is_released);
+        if let Some(block) = self.block.take()
+            && !was_released
+            && self.position == position
+        {
             return Ok(block);
         }
+
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {
             Some(leaf) => leaf,
             None => self.table.leaf_of(position, self.fill_cache)?.into(),
         };
         let leaf = self.leaf.insert(leaf);
-        match self.table.cached(leaf, position) {
-            Some(block) => {
-                block.touch_keys();
-                Ok(block)
-            }
-            None => {
-                let is_backward = position + 1 == self.position;
-                let direction = if is_backward { Direction::Backward } else { Direction::Forward };
-                self.readahead.load(&self.table, leaf, (position, direction), self.fill_cache)
-            }
+        if let Some(block) = self.table.cached(leaf, position) {
+            block.touch_keys();
+            return Ok(block);
         }
+
+        let is_backward = position + 1 == self.position;
+        let direction = if is_backward { Direction::Backward } else { Direction::Forward };
+        self.readahead.load(&self.table, leaf, position, direction, self.fill_cache)
     }
 
     fn set_position(&mut self, block: Arc<CachedBlock>, position: usize, entry: usize) {
-        block.user_key_into(entry, &mut self.user);
-        (self.block, self.position, self.entry) = (Some(block), position, entry);
+        block.user_key_into(entry, &mut self.user_key);
+        self.block = Some(block);
+        self.position = position;
+        self.entry = entry;
     }
 }

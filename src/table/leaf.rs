@@ -67,8 +67,8 @@ impl Leaf {
     /// of [`Leaf::positions`] if there is none.
     #[must_use]
     #[inline]
-    pub fn find(&self, user: &[u8], trailer: Trailer) -> usize {
-        self.place.first + self.index.find(user, trailer)
+    pub fn find(&self, user_key: &[u8], trailer: Trailer) -> usize {
+        self.place.first + self.index.find(user_key, trailer)
     }
 
     /// The handle of the data block at `position`.
@@ -96,12 +96,12 @@ impl Leaf {
         position - self.place.first
     }
 
-    /// Returns whether the previous data block (at `position - 1`) has `user` as the user key of
-    /// its index entry.
-    pub(super) fn follows(&self, position: usize, user: &[u8]) -> bool {
+    /// Returns whether the index entry of the previous data block (at `position - 1`) has this user
+    /// key.
+    pub(super) fn follows(&self, position: usize, user_key: &[u8]) -> bool {
         match self.slot(position).checked_sub(1) {
-            Some(before) => self.index.block().key_is(before, user),
-            None => self.before.as_ref().is_some_and(|before| before.user == user),
+            Some(before) => self.index.block().key_is(before, user_key),
+            None => self.before.as_ref().is_some_and(|before| before.user == user_key),
         }
     }
 
@@ -114,29 +114,36 @@ impl Leaf {
         position: usize,
         smallest: &InternalKey,
     ) -> Result<(), String> {
-        let (index, slot, last) = (self.index.block(), self.slot(position), block.count() - 1);
-        let (checked, bit) = (&self.checked[slot / 8], 1 << (slot % 8));
+        let slot = self.slot(position);
+        let checked = &self.checked[slot / 8];
+        let bit = 1 << (slot % 8);
         if checked.load(Ordering::Relaxed) & bit != 0 {
             return Ok(());
         }
+
+        let index = self.index.block();
         let is_last = self.place.is_last && slot + 1 == index.count();
-        let place = (index, slot);
-        if !may_end_with(place, is_last, &block.user_key(last), block.trailer(last)) {
+        let last = block.count() - 1;
+        if !may_end_with((index, slot), is_last, &block.user_key(last), block.trailer(last)) {
             return Err("its last key does not match its index entry".to_owned());
         }
+
         let follows = match (slot.checked_sub(1), &self.before) {
             (Some(before), _) => {
-                let user = index.user_key(before);
-                block.compare(0, &user, index.trailer(before)).is_gt()
+                let user_key = index.user_key(before);
+                block.compare(0, &user_key, index.trailer(before)).is_gt()
             }
             (None, Some(before)) => block.compare(0, &before.user, before.trailer).is_gt(),
             (None, None) => block.compare(0, &smallest.user, smallest.trailer).is_eq(),
         };
-        if follows {
-            checked.fetch_or(bit, Ordering::Relaxed);
-            return Ok(());
+        if !follows {
+            return Err(
+                "its first key does not sort after the previous block's last key".to_owned()
+            );
         }
-        Err("its first key does not sort after the previous block's last key".to_owned())
+
+        checked.fetch_or(bit, Ordering::Relaxed);
+        Ok(())
     }
 }
 
@@ -144,13 +151,29 @@ impl Leaf {
 #[derive(Debug)]
 pub(super) struct TableRoot {
     keys: SearchableBlock,
-    /// For each leaf: its byte offset in the file, and the index of its first data block.
-    starts: Vec<(u64, usize)>,
+    starts: Vec<LeafStart>,
     /// For each leaf, whether its key order has been verified. When the leaf is read again, its
     /// checksum proves that the keys are unchanged.
     order_verified: Vec<AtomicBool>,
     /// Number of data blocks.
     blocks: usize,
+}
+
+/// Where an index leaf begins.
+#[derive(Debug)]
+struct LeafStart {
+    /// The leaf's byte offset in the file.
+    offset: u64,
+    /// The index of the leaf's first data block.
+    first_block: usize,
+}
+
+/// Consecutive data blocks in which all entries have expired.
+pub(super) struct ExpiredBlocks {
+    /// The position of the first data block after them.
+    pub(super) end: usize,
+    /// Their latest expiry time, or 0 if there are no such blocks.
+    pub(super) latest_ms: u64,
 }
 
 impl TableRoot {
@@ -161,23 +184,25 @@ impl TableRoot {
         if !keys.ends_with(&meta.largest) {
             return Err(format!("its last key is not {}", meta.largest));
         }
-        let (mut offset, mut first) = (meta.index.offset, 0);
-        let starts = (0..keys.block.count()).map(|number| {
-            let place = LeafPlace::decode(keys.block.value(number)).filter(|it| it.blocks > 0);
-            let place =
-                place.ok_or_else(|| format!("entry {number} is not a valid index leaf handle"))?;
-            let start = (offset, first);
+
+        let mut starts = Vec::with_capacity(keys.block.count());
+        let mut offset = meta.index.offset;
+        let mut blocks = 0;
+        for number in 0..keys.block.count() {
+            let place = LeafPlace::decode(keys.block.value(number))
+                .filter(|place| place.blocks > 0)
+                .ok_or_else(|| format!("entry {number} is not a valid index leaf handle"))?;
+            starts.push(LeafStart { offset, first_block: blocks });
             offset += u64::from(place.size);
-            first += place.blocks as usize;
-            Ok(start)
-        });
-        let starts = starts.collect::<Result<Vec<_>, String>>()?;
+            blocks += place.blocks as usize;
+        }
         let end = meta.index.end().unwrap_or(0);
         if offset + TRAILER_SIZE as u64 != end {
             return Err("its leaves do not fill the index block".to_owned());
         }
+
         let order_verified = starts.iter().map(|_| AtomicBool::new(false)).collect();
-        Ok(TableRoot { keys, starts, order_verified, blocks: first })
+        Ok(TableRoot { keys, starts, order_verified, blocks })
     }
 
     fn leaf(&self, number: usize) -> LeafPlace {
@@ -199,30 +224,35 @@ impl TableRoot {
     /// Returns the number of the only leaf that can hold the key, or the leaf count if there is
     /// none.
     #[inline]
-    pub(super) fn find(&self, user: &[u8], trailer: Trailer) -> usize {
-        self.keys.find(user, trailer)
+    pub(super) fn find(&self, user_key: &[u8], trailer: Trailer) -> usize {
+        self.keys.find(user_key, trailer)
     }
 
     /// Returns the number of the leaf that lists the data block with index `position`.
     pub(super) fn leaf_of(&self, position: usize) -> usize {
-        self.starts.partition_point(|(_, first)| *first <= position) - 1
+        self.starts.partition_point(|start| start.first_block <= position) - 1
     }
 
     /// Returns the handle and checksum of a leaf.
     pub(super) fn place(&self, number: usize) -> (Handle, u32) {
         let LeafPlace { size, checksum, .. } = self.leaf(number);
-        (Handle { offset: self.starts[number].0, size }, checksum)
+        (Handle { offset: self.starts[number].offset, size }, checksum)
     }
 
     /// Skips consecutive index leaves in which all entries have expired. The first leaf examined
-    /// begins at data block `position`. Returns the position of the first data block after the
-    /// skipped leaves, and the latest expiry time in those leaves.
-    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
-        let first = self.leaf_of(position);
-        let expiry_times = (first..self.count()).map(|number| self.leaf(number).expires_ms);
-        let expired = expiry_times.map_while(|at| at.filter(|at| *at <= now_ms));
-        let (next, latest_ms) = expired.fold((first, 0), |(next, ms), at| (next + 1, at.max(ms)));
-        (self.starts.get(next).map_or(self.blocks, |(_, first)| *first), latest_ms)
+    /// begins at data block `position`.
+    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> ExpiredBlocks {
+        let mut number = self.leaf_of(position);
+        let mut latest_ms = 0;
+        while number < self.count()
+            && let Some(expires_ms) = self.leaf(number).expires_ms
+            && expires_ms <= now_ms
+        {
+            latest_ms = latest_ms.max(expires_ms);
+            number += 1;
+        }
+        let end = self.starts.get(number).map_or(self.blocks, |start| start.first_block);
+        ExpiredBlocks { end, latest_ms }
     }
 
     /// Decodes a leaf, and checks that it matches its entry in the root.
@@ -233,24 +263,30 @@ impl TableRoot {
         data_end: u64,
         cache: Option<&Arc<BlockCache>>,
     ) -> Result<Leaf, String> {
-        let (blocks, first) = (self.leaf(number).blocks, self.starts[number].1);
-        let is_last = number + 1 == self.count();
-        let key = |number: usize| self.keys.block.key(number);
-        let (start, end) = ((number == 0).then_some(0), is_last.then_some(data_end));
         let block = Block::new(content)?;
         if !self.order_verified[number].load(Ordering::Relaxed) {
             block.verify_order()?;
             self.order_verified[number].store(true, Ordering::Relaxed);
         }
+
+        // The data blocks of the first and the last leaf must reach the ends of the data.
+        let is_last = number + 1 == self.count();
+        let start = (number == 0).then_some(0);
+        let end = is_last.then_some(data_end);
         let index = Index::of_blocks(block, start, end)?;
-        index.check_last(&key(number))?;
-        let before = number.checked_sub(1).map(key);
-        let keys = index.block();
-        let follows = |key: &InternalKey| keys.compare(0, &key.user, key.trailer).is_gt();
-        if index.count() != blocks as usize || !before.as_ref().is_none_or(follows) {
+
+        let last_keys = &self.keys.block;
+        index.check_last(&last_keys.key(number))?;
+        let before = number.checked_sub(1).map(|previous| last_keys.key(previous));
+        let follows = |key: &InternalKey| index.block().compare(0, &key.user, key.trailer).is_gt();
+        if index.count() != self.leaf(number).blocks as usize
+            || !before.as_ref().is_none_or(follows)
+        {
             return Err("the leaf does not match its entry in the root block".to_owned());
         }
-        Ok(Leaf::new(index, LeafSpan { first, is_last }, before, cache.cloned()))
+
+        let span = LeafSpan { first: self.starts[number].first_block, is_last };
+        Ok(Leaf::new(index, span, before, cache.cloned()))
     }
 
     /// Memory used, in bytes.

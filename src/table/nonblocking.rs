@@ -42,25 +42,41 @@ thread_local! {
     static MISSING: RefCell<Option<Vec<MissingPart>>> = const { RefCell::new(None) };
     /// Whether this thread may read blocks from disk if they are too large for the cache.
     static READS_UNCACHEABLE: Cell<bool> = const { Cell::new(false) };
-    /// First field: the size limit, in bytes, for data blocks that this thread reads. Second field:
-    /// the size of the last block that exceeded the limit, if any.
-    static LARGEST: Cell<(u64, Option<u64>)> = const { Cell::new((u64::MAX, None)) };
+    static BLOCK_LIMIT: Cell<BlockLimit> = const { Cell::new(BlockLimit::NONE) };
+}
+
+/// A limit on the size of the data blocks that a thread reads.
+#[derive(Clone, Copy)]
+struct BlockLimit {
+    size_max: u64,
+    /// The size of the last block that exceeded the limit, if any.
+    refused_size: Option<u64>,
+}
+
+impl BlockLimit {
+    const NONE: BlockLimit = BlockLimit { size_max: u64::MAX, refused_size: None };
 }
 
 /// Restores the state of the enclosing call when dropped, even after a panic.
-struct ScopeGuard(Option<Vec<MissingPart>>, bool);
+struct ScopeGuard {
+    missing: Option<Vec<MissingPart>>,
+    reads_uncacheable: bool,
+}
 
 impl Drop for ScopeGuard {
     fn drop(&mut self) {
-        MISSING.set(self.0.take());
-        READS_UNCACHEABLE.set(self.1);
+        MISSING.set(self.missing.take());
+        READS_UNCACHEABLE.set(self.reads_uncacheable);
     }
 }
 
 /// Runs `read` with SSTable reads restricted to memory. Reads that need the disk fail with
 /// [`Error::NotInMemory`]. Returns the result of `read` and the parts that were missing.
 pub fn from_memory<T>(read: impl FnOnce() -> T) -> (T, Vec<MissingPart>) {
-    let _guard = ScopeGuard(MISSING.replace(Some(Vec::new())), READS_UNCACHEABLE.replace(false));
+    let _guard = ScopeGuard {
+        missing: MISSING.replace(Some(Vec::new())),
+        reads_uncacheable: READS_UNCACHEABLE.replace(false),
+    };
     let done = read();
     (done, MISSING.take().unwrap_or_default())
 }
@@ -86,13 +102,14 @@ pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, 
     struct Limited;
     impl Drop for Limited {
         fn drop(&mut self) {
-            LARGEST.set((u64::MAX, None));
+            BLOCK_LIMIT.set(BlockLimit::NONE);
         }
     }
-    LARGEST.set((size_max, None));
+
+    BLOCK_LIMIT.set(BlockLimit { size_max, refused_size: None });
     let _limited = Limited;
     let done = read();
-    (done, LARGEST.get().1)
+    (done, BLOCK_LIMIT.get().refused_size)
 }
 
 /// Checks that this thread may read a block of this size now.
@@ -102,17 +119,17 @@ pub fn without_larger_blocks<T>(size_max: u64, read: impl FnOnce() -> T) -> (T, 
 /// block is large and this thread is in [`from_memory`].
 pub fn may_hold(size: u64) -> Result<()> {
     check_inline_size(size)?;
-    let (size_max, _) = LARGEST.get();
+    let size_max = BLOCK_LIMIT.get().size_max;
     if size <= size_max {
         return Ok(());
     }
-    LARGEST.set((size_max, Some(size)));
+    BLOCK_LIMIT.set(BlockLimit { size_max, refused_size: Some(size) });
     Err(Error::NotInMemory)
 }
 
 /// Runs `read` with disk reads allowed again, even inside a [`from_memory`] call.
 pub fn from_disk<T>(read: impl FnOnce() -> T) -> T {
-    let _guard = ScopeGuard(MISSING.take(), READS_UNCACHEABLE.get());
+    let _guard = ScopeGuard { missing: MISSING.take(), reads_uncacheable: READS_UNCACHEABLE.get() };
     read()
 }
 
@@ -143,11 +160,12 @@ pub(super) fn track_missing<T>(
     part: TablePart,
     read: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
-    read().inspect_err(|error| {
-        if matches!(error, Error::NotInMemory) {
-            let _ = may_read(table, part);
-        }
-    })
+    let result = read();
+    if matches!(result, Err(Error::NotInMemory)) {
+        // This call records the part. Its error is the same as the one in `result`.
+        let _ = may_read(table, part);
+    }
+    result
 }
 
 /// Fails with [`Error::NotInMemory`] if this thread must not block and `size` is too large to read
@@ -167,7 +185,9 @@ pub(super) fn read_at(
     if !is_from_memory() {
         return file.read_at(buffer, offset);
     }
-    Some(file.read_at_once(buffer, offset))
-        .filter(|read| *read >= size_min)
-        .ok_or(Error::NotInMemory)
+    let read = file.read_at_once(buffer, offset);
+    if read < size_min {
+        return Err(Error::NotInMemory);
+    }
+    Ok(read)
 }

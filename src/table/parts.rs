@@ -28,6 +28,7 @@ pub(super) fn read_footer_before(file: &dyn File, size: u64) -> Result<(Footer, 
     let Some(offset) = size.checked_sub(FOOTER_SIZE as u64) else {
         return not_ours(format!("it has {size} bytes, too few for an SSTable footer"));
     };
+
     let damaged = |reason| Error::corruption(file.path(), offset, reason);
     let mut bytes = [0; FOOTER_SIZE];
     if file.read_at(&mut bytes, offset)? < FOOTER_SIZE {
@@ -37,6 +38,7 @@ pub(super) fn read_footer_before(file: &dyn File, size: u64) -> Result<(Footer, 
         let (_, end) = bytes.split_at(FOOTER_SIZE - 8);
         return not_ours(format!("it ends in \"{}\" instead of \"BEACHSST\"", end.escape_ascii()));
     }
+
     let footer = Footer::decode(&bytes, offset).map_err(damaged)?;
     if !is_known_table_version(footer.version) {
         let what = format!("format version {}", footer.version);
@@ -64,7 +66,8 @@ pub fn read_block(file: &dyn File, id: FileId, kind: BlockKind, handle: Handle) 
 pub(super) fn read_bytes(file: &dyn File, kind: BlockKind, handle: Handle) -> Result<Vec<u8>> {
     check_inline_size(handle.size.into())?;
     let mut bytes = vec![0; handle.size as usize];
-    read_into(file, kind, handle, &mut bytes).map(|()| bytes)
+    read_into(file, kind, handle, &mut bytes)?;
+    Ok(bytes)
 }
 
 /// Fills `bytes`, which must have the size of `handle`.
@@ -99,7 +102,8 @@ pub(super) fn damaged(
 pub(super) fn read_partition(
     file: &dyn File,
     id: FileId,
-    (kind, handle): (BlockKind, Handle),
+    kind: BlockKind,
+    handle: Handle,
     checksum: u32,
 ) -> Result<Vec<u8>> {
     let bytes = read_bytes(file, kind, handle)?;
@@ -107,8 +111,10 @@ pub(super) fn read_partition(
     if found == checksum {
         return Ok(bytes);
     }
-    let (size, sums) = (handle.size, format!("stored {checksum:08x}, computed {found:08x}"));
-    Err(damaged(file, kind, handle)(format!("checksum mismatch in {size} bytes ({sums})")))
+    let size = handle.size;
+    let reason =
+        format!("checksum mismatch in {size} bytes (stored {checksum:08x}, computed {found:08x})");
+    Err(damaged(file, kind, handle)(reason))
 }
 
 /// Reads the properties of the SSTable `id`.

@@ -44,7 +44,8 @@ impl ReadAhead {
         &mut self,
         table: &Table,
         leaf: &Leaf,
-        (position, direction): (usize, Direction),
+        position: usize,
+        direction: Direction,
         fill_cache: bool,
     ) -> Result<Arc<CachedBlock>> {
         let block =
@@ -63,26 +64,30 @@ impl ReadAhead {
     ) -> Result<Block> {
         let handle = leaf.handle(position);
         let is_adjacent = self.last.is_some_and(|last| last.abs_diff(position) == 1);
-        let run = if is_adjacent { self.run.saturating_add(1) } else { 0 };
-        (self.run, self.size) =
-            (run, if run < SEQUENTIAL_MISSES_MIN { WINDOW_MIN } else { self.size });
+        self.run = if is_adjacent { self.run.saturating_add(1) } else { 0 };
+        if self.run < SEQUENTIAL_MISSES_MIN {
+            self.size = WINDOW_MIN;
+        }
+
         if self.window.sealed(handle).is_none() {
-            if run == 0 && u64::from(handle.size) < WINDOW_MIN {
+            if self.run == 0 && u64::from(handle.size) < WINDOW_MIN {
                 // A thread that may block waits for only this block, unless the scan has found its
                 // blocks in the page cache so far. The non-blocking read of the window starts a
                 // background read if the window is not in the page cache.
-                let waits = !is_from_memory() && !self.is_in_page_cache;
-                let block = waits.then(|| table.read_data_block(leaf, position));
-                let read = from_memory(|| self.window.read(table, handle, WINDOW_MIN, direction)).0;
-                if let Some(block) = block {
+                if !is_from_memory() && !self.is_in_page_cache {
+                    let block = table.read_data_block(leaf, position);
+                    let _ = from_memory(|| self.window.read(table, handle, WINDOW_MIN, direction));
                     return block;
                 }
+
+                let (read, _) =
+                    from_memory(|| self.window.read(table, handle, WINDOW_MIN, direction));
                 self.is_in_page_cache = read.is_ok();
                 // A backward window may lack its first pages although this block is in memory.
                 if is_from_memory() && direction == Direction::Forward {
                     read?;
                 }
-            } else if run >= SEQUENTIAL_MISSES_MIN && (handle.size as usize) < HUGE_SIZE {
+            } else if self.run >= SEQUENTIAL_MISSES_MIN && (handle.size as usize) < HUGE_SIZE {
                 // Ignore errors, which may concern a later block. Only a failure to read this block
                 // is reported.
                 let _ = self.window.read(table, handle, self.size, direction);
@@ -90,6 +95,7 @@ impl ReadAhead {
                 self.size = (self.size * 2).min(WINDOW_MAX);
             }
         }
+
         match self.window.sealed(handle) {
             Some(sealed) => table.decode_data_block(leaf, position, sealed),
             None => table.read_data_block(leaf, position),

@@ -16,7 +16,7 @@ use super::cache::{BlockCache, BlockGuard, CacheGuard, Cached, CachedBlock, Tabl
 use super::entry::BlockEntry;
 use super::filter::TableFilter;
 use super::index::Index;
-use super::leaf::{Leaf, LeafSpan, TableRoot};
+use super::leaf::{ExpiredBlocks, Leaf, LeafSpan, TableRoot};
 use super::nonblocking::{TablePart, track_missing};
 use super::observer::{NoObserver, TableObserver};
 use super::parts::{
@@ -122,6 +122,7 @@ impl Table {
         if let Some(detail) = identity::size_mismatch(size, meta) {
             return Err(Error::corruption(path, None, detail));
         }
+
         let (footer, offset) = match read_footer_before(file, size) {
             // The manifest lists this file as an SSTable, so any other content is corruption.
             Err(Error::NotOurs { path, detail, .. }) => {
@@ -165,8 +166,11 @@ impl Table {
         cache: Option<Arc<BlockCache>>,
         with_filter: bool,
     ) -> Result<Table> {
-        let (mut filter, index, mut root) = (TableFilter::default(), OnceLock::new(), None);
+        let mut filter = TableFilter::default();
+        let index = OnceLock::new();
+        let mut root = None;
         let account = TableAccount::new(cache.clone());
+
         if let Some(place) = meta.root() {
             let content = read_block(&*file, meta.id, BlockKind::Root, place)?;
             let damaged = damaged(&*file, BlockKind::Root, place);
@@ -184,12 +188,17 @@ impl Table {
         if !with_filter {
             filter = TableFilter::disabled();
         }
-        let slots = |root: &TableRoot| Some(TableBlocks::new(cache.clone()?, root.count()));
-        let leaves = root.as_ref().and_then(slots);
-        let slots = leaves.as_ref().map_or(0, TableBlocks::size);
-        let size = slots + root.as_ref().map_or(0, TableRoot::size) + filter.size();
-        account.hold(HeldPart::Index, size, true);
-        let (leaf_reads, oversized, dictionary) = Default::default();
+
+        let mut leaves = None;
+        if let Some(root) = &root
+            && let Some(cache) = &cache
+        {
+            leaves = Some(TableBlocks::new(Arc::clone(cache), root.count()));
+        }
+        let slots_size = leaves.as_ref().map_or(0, TableBlocks::size);
+        let root_size = root.as_ref().map_or(0, TableRoot::size);
+        account.hold(HeldPart::Index, slots_size + root_size + filter.size(), true);
+
         Ok(Table {
             file,
             meta,
@@ -197,10 +206,10 @@ impl Table {
             index,
             root,
             leaves,
-            leaf_reads,
+            leaf_reads: AtomicU32::new(0),
             cache,
-            oversized,
-            dictionary,
+            oversized: Mutex::default(),
+            dictionary: OnceLock::new(),
             account,
         })
     }
@@ -220,11 +229,11 @@ impl Table {
     /// [`Error::Unsupported`] when it has entries of an unknown kind.
     pub fn get(
         &self,
-        user: &[u8],
+        user_key: &[u8],
         seqno: SeqNo,
         hash: u64,
     ) -> Result<Option<(Trailer, BlockEntry)>> {
-        self.get_watched(user, seqno, hash, &mut NoObserver)
+        self.get_watched(user_key, seqno, hash, &mut NoObserver)
     }
 
     /// Like [`Table::get`], but reports each step to `observer`.
@@ -234,7 +243,7 @@ impl Table {
     #[inline(always)]
     pub fn get_watched(
         &self,
-        user: &[u8],
+        user_key: &[u8],
         seqno: SeqNo,
         hash: u64,
         observer: &mut impl TableObserver,
@@ -242,24 +251,27 @@ impl Table {
         if !self.check_filter(hash, observer)? {
             return Ok(None);
         }
+
         let target = Trailer::seek(seqno);
-        let Some((leaf, position)) = self.find(user, target, true, observer)? else {
-            observer.absent(self.count_false_positive(self.meta.largest.user == user));
+        let Some((leaf, position)) = self.find(user_key, target, true, observer)? else {
+            observer.absent(self.count_false_positive(self.meta.largest.user == user_key));
             return Ok(None);
         };
+
         let guard = self.block_guard(&leaf, position, observer)?;
         let Some(block) = guard.as_ref() else { return Ok(None) };
         block.touch_keys();
-        let index = self.find_in(block, (&leaf, position), user, target)?;
-        if index < block.count() && block.key_is(index, user) {
-            let (trailer, value) = (block.trailer(index), block.value_range(index));
-            let entry = BlockEntry::new(value, guard);
+        let index = self.find_in(block, &leaf, position, user_key, target)?;
+        if index < block.count() && block.key_is(index, user_key) {
+            let trailer = block.trailer(index);
+            let entry = BlockEntry::new(block.value_range(index), guard);
             observer.found(trailer, &entry);
             return Ok(Some((trailer, entry)));
         }
+
         let has_newer_version = match index {
-            0 => leaf.follows(position, user),
-            _ => block.key_is(index - 1, user),
+            0 => leaf.follows(position, user_key),
+            _ => block.key_is(index - 1, user_key),
         };
         observer.absent(self.count_false_positive(has_newer_version));
         Ok(None)
@@ -271,21 +283,24 @@ impl Table {
     #[inline(always)]
     pub(super) fn find(
         &self,
-        user: &[u8],
+        user_key: &[u8],
         trailer: Trailer,
         fill_cache: bool,
         observer: &mut impl TableObserver,
     ) -> Result<Option<(LeafRef<'_>, usize)>> {
         let leaf = match (self.index.get(), &self.root) {
-            (None, Some(root)) => match root.find(user, trailer) {
-                number if number == root.count() => return Ok(None),
-                number => self.leaf(root, number, fill_cache, observer)?,
-            },
+            (None, Some(root)) => {
+                let number = root.find(user_key, trailer);
+                if number == root.count() {
+                    return Ok(None);
+                }
+                self.leaf(root, number, fill_cache, observer)?
+            }
             (whole, _) => LeafRef::Borrowed(
                 whole.expect("an SSTable without a root block has its whole index loaded"),
             ),
         };
-        let position = leaf.find(user, trailer);
+        let position = leaf.find(user_key, trailer);
         Ok((position < leaf.positions().end).then_some((leaf, position)))
     }
 
@@ -316,9 +331,9 @@ impl Table {
         fill_cache: bool,
         observer: &mut impl TableObserver,
     ) -> Result<LeafRef<'_>> {
-        let cached = self.leaves.as_ref();
-        let found = cached.and_then(|cached| CacheGuard::into_inner(cached.get(number)));
-        if let Some(leaf) = found {
+        if let Some(leaves) = &self.leaves
+            && let Some(leaf) = CacheGuard::into_inner(leaves.get(number))
+        {
             return Ok(LeafRef::Owned(leaf));
         }
         track_missing(self.meta.id, TablePart::Leaf(number), || {
@@ -336,15 +351,19 @@ impl Table {
         if fill_cache && let Some(whole) = self.load_index(root, observer)? {
             return Ok(LeafRef::Borrowed(whole));
         }
+
         let (place, checksum) = root.place(number);
-        let (id, data_end) = (self.meta.id, self.meta.filter.offset);
-        let content = read_partition(&*self.file, id, (BlockKind::Index, place), checksum)?;
+        let content = read_partition(&*self.file, self.meta.id, BlockKind::Index, place, checksum)?;
         observer.read(u64::from(place.size));
-        let cache = self.cache.as_ref().filter(|_| fill_cache);
+
+        let data_end = self.meta.filter.offset;
+        let cache = if fill_cache { self.cache.as_ref() } else { None };
         let leaf = root.open_leaf(number, content, data_end, cache);
         let leaf = leaf.map_err(damaged(self.file(), BlockKind::Index, place))?;
         let leaf = Arc::new(Cached::new(leaf));
-        self.leaves.as_ref().filter(|_| fill_cache).inspect(|cached| cached.insert(number, &leaf));
+        if fill_cache && let Some(leaves) = &self.leaves {
+            leaves.insert(number, &leaf);
+        }
         Ok(LeafRef::Owned(leaf))
     }
 
@@ -355,17 +374,20 @@ impl Table {
         observer: &mut impl TableObserver,
     ) -> Result<Option<&Arc<Cached<Leaf>>>> {
         let reads = self.leaf_reads.fetch_add(1, Ordering::Relaxed) as usize + 1;
-        let size = u64::from(self.meta.index.size) + BLOCK_OVERHEAD * root.blocks() as u64;
         let is_worthwhile = self.leaves.is_none() || reads * LOAD_WHOLE_DIVISOR >= root.count();
         if !is_worthwhile {
             return Ok(None);
         }
-        let index = self.account.load_whole(&self.index, (HeldPart::Index, size, false), || {
+
+        let size = u64::from(self.meta.index.size) + BLOCK_OVERHEAD * root.blocks() as u64;
+        let index = self.account.load_whole(&self.index, HeldPart::Index, size, false, || {
             let whole = read_whole_index(&*self.file, &self.meta, self.cache.clone())?;
             Ok(Arc::new(Cached::new(whole)))
         })?;
         if index.is_some() {
-            self.leaves.as_ref().inspect(|leaves| leaves.clear());
+            if let Some(leaves) = &self.leaves {
+                leaves.clear();
+            }
             observer.read(u64::from(self.meta.index.size));
         }
         Ok(index)
@@ -381,8 +403,11 @@ impl Table {
     }
 
     /// See [`TableRoot::skip_expired`].
-    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> (usize, u64) {
-        self.root.as_ref().map_or((position, 0), |root| root.skip_expired(position, now_ms))
+    pub(super) fn skip_expired(&self, position: usize, now_ms: u64) -> ExpiredBlocks {
+        match &self.root {
+            Some(root) => root.skip_expired(position, now_ms),
+            None => ExpiredBlocks { end: position, latest_ms: 0 },
+        }
     }
 
     /// Returns the byte range of the data block that can hold a key. If there is none, returns an
@@ -390,12 +415,13 @@ impl Table {
     ///
     /// # Errors
     /// As [`Table::get`].
-    pub fn place_of(&self, user: &[u8], trailer: Trailer) -> Result<Range<u64>> {
-        let end = self.meta.filter.offset;
-        Ok(self.find(user, trailer, true, &mut NoObserver)?.map_or(end..end, |(leaf, position)| {
-            let Handle { offset, size } = leaf.handle(position);
-            offset..offset + u64::from(size)
-        }))
+    pub fn place_of(&self, user_key: &[u8], trailer: Trailer) -> Result<Range<u64>> {
+        let Some((leaf, position)) = self.find(user_key, trailer, true, &mut NoObserver)? else {
+            let data_end = self.meta.filter.offset;
+            return Ok(data_end..data_end);
+        };
+        let Handle { offset, size } = leaf.handle(position);
+        Ok(offset..offset + u64::from(size))
     }
 
     /// Calls `visit` with the index key and handle of each data block, in order. An index key is at
@@ -407,7 +433,9 @@ impl Table {
         let mut next = 0;
         while next < self.block_count() {
             let leaf = self.leaf_of(next, false)?;
-            leaf.positions().for_each(|at| visit(leaf.user_key(at), leaf.handle(at)));
+            for position in leaf.positions() {
+                visit(leaf.user_key(position), leaf.handle(position));
+            }
             next = leaf.positions().end;
         }
         Ok(())
@@ -420,17 +448,22 @@ impl Table {
     /// As [`Table::get`].
     pub fn fetch(&self, part: TablePart, count: usize) -> Result<()> {
         match part {
-            TablePart::Root => Ok(()),
-            TablePart::Filter(hash) => self.check_filter(hash, &mut NoObserver).map(drop),
-            TablePart::Leaf(number) => match &self.root {
-                Some(root) => self.leaf(root, number, true, &mut NoObserver).map(drop),
-                None => Ok(()),
-            },
-            TablePart::Data(position) => {
-                let positions = position..self.block_count().min(position + count);
-                positions.into_iter().try_for_each(|at| self.data_block(at, true).map(drop))
+            TablePart::Root => {}
+            TablePart::Filter(hash) => {
+                self.check_filter(hash, &mut NoObserver)?;
+            }
+            TablePart::Leaf(number) => {
+                if let Some(root) = &self.root {
+                    self.leaf(root, number, true, &mut NoObserver)?;
+                }
+            }
+            TablePart::Data(first) => {
+                for position in first..self.block_count().min(first + count) {
+                    self.data_block(position, true)?;
+                }
             }
         }
+        Ok(())
     }
 
     /// Returns the data block at `position`, from the cache or from the file. A block read from the
@@ -521,12 +554,13 @@ impl Table {
     pub(super) fn find_in(
         &self,
         block: &Block,
-        (leaf, position): (&Leaf, usize),
-        user: &[u8],
+        leaf: &Leaf,
+        position: usize,
+        user_key: &[u8],
         trailer: Trailer,
     ) -> Result<usize> {
-        let entry = block.lower_bound(user, trailer);
-        if entry < block.count() || block.compare(entry - 1, user, trailer).is_lt() {
+        let entry = block.lower_bound(user_key, trailer);
+        if entry < block.count() || block.compare(entry - 1, user_key, trailer).is_lt() {
             return Ok(entry);
         }
         Err(self.damaged(leaf.handle(position), "keys out of order"))
@@ -550,6 +584,7 @@ impl Table {
             Block::with_spare_capacity(content).map_err(|reason| self.damaged(handle, reason))?;
         leaf.check_neighbours(&block, position, &self.meta.smallest)
             .map_err(|reason| self.damaged(handle, reason))?;
+
         for entry in 0..block.count() {
             let trailer = block.trailer(entry);
             if trailer.kind().is_none() {
@@ -581,9 +616,10 @@ impl Table {
 
 fn read_index(file: &dyn File, meta: &TableMeta) -> Result<Index> {
     let content = read_block(file, meta.id, BlockKind::Index, meta.index)?;
-    Index::new(content, meta.filter.offset)
-        .and_then(|index| index.check_last(&meta.largest).map(|()| index))
-        .map_err(damaged(file, BlockKind::Index, meta.index))
+    let damaged = damaged(file, BlockKind::Index, meta.index);
+    let index = Index::new(content, meta.filter.offset).map_err(&damaged)?;
+    index.check_last(&meta.largest).map_err(&damaged)?;
+    Ok(index)
 }
 
 /// The whole index as a single leaf.

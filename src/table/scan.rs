@@ -111,22 +111,24 @@ impl TableScan {
     /// uncompressed, or if it uses Zstandard, whose dictionary belongs to this SSTable.
     #[must_use]
     pub fn stored(&self) -> Option<RawBlock<'_>> {
-        let (block, leaf) = (self.block.as_ref()?, self.leaf.as_ref()?);
-        let position = self.next - 1;
+        let block = self.block.as_ref()?;
+        let handle = self.leaf.as_ref()?.handle(self.next - 1);
         Some(RawBlock {
             block,
-            sealed: self.window.sealed(leaf.handle(position))?,
+            sealed: self.window.sealed(handle)?,
             compression: self.codec.compression()?,
             incompressible: self.compressing && self.codec == Codec::None,
-            place: (self.table.meta().id, leaf.handle(position).offset),
+            place: (self.table.meta().id, handle.offset),
         })
     }
 
     /// Size of the current block in the file, in bytes.
     #[must_use]
     pub fn block_bytes(&self) -> u64 {
-        let leaf = self.leaf.as_ref().filter(|_| self.block.is_some());
-        leaf.map_or(0, |leaf| u64::from(leaf.handle(self.next - 1).size))
+        match (&self.leaf, &self.block) {
+            (Some(leaf), Some(_)) => u64::from(leaf.handle(self.next - 1).size),
+            _ => 0,
+        }
     }
 
     /// Moves to the next entry in the current block; returns `false` and does not move if there is none.
@@ -143,15 +145,18 @@ impl TableScan {
     /// # Errors
     /// As [`Table::get`]. The scan cannot continue after an error.
     pub fn next_block(&mut self) -> Result<bool> {
-        (self.reservation, self.is_released) = (None, false);
+        self.reservation = None;
+        self.is_released = false;
         self.window.release_if_huge();
         if let Some(block) = self.block.take().filter(|block| block.size() < HUGE_SIZE) {
             self.content = block.into_content();
         }
+
         let position = self.next;
         if position == self.table.block_count() {
             return Ok(false);
         }
+
         // Move to the end first, so that the scan cannot continue if one of the reads below fails.
         self.next = self.table.block_count();
         let leaf = match self.leaf.take().filter(|leaf| leaf.positions().contains(&position)) {
@@ -165,16 +170,22 @@ impl TableScan {
             let cache = self.table.account().cache.as_ref();
             self.reservation = cache.map(|cache| cache.reserve(2 * block.size() as u64));
         }
-        (self.leaf, self.block) = (Some(leaf), Some(block));
-        (self.entry, self.next) = (0, position + 1);
+
+        self.leaf = Some(leaf);
+        self.block = Some(block);
+        self.entry = 0;
+        self.next = position + 1;
         Ok(true)
     }
 
     /// Frees a huge value until [`TableScan::reload_value`]. The key stays available.
     pub(crate) fn release_value(&mut self) {
-        if let Some(block) = self.block.as_mut().filter(|block| block.is_huge()) {
-            (*block, self.reservation, self.is_released) =
-                (block.key_only_placeholder(), None, true);
+        if let Some(block) = &mut self.block
+            && block.is_huge()
+        {
+            *block = block.key_only_placeholder();
+            self.reservation = None;
+            self.is_released = true;
             self.window.release_if_huge();
         }
     }
@@ -196,6 +207,7 @@ impl TableScan {
         if handle.size as usize >= HUGE_SIZE && !self.is_compressed(handle)? {
             return self.table.read_data_block(leaf, position);
         }
+
         if self.window.sealed(handle).is_none() {
             self.window.read(&self.table, handle, WINDOW_SIZE, Direction::Forward)?;
         }

@@ -49,10 +49,11 @@ impl Table {
     }
 
     /// Returns this SSTable's cache slots, and the slot of the only block that can hold the key.
-    fn slot_of(&self, user: &[u8], target: Trailer) -> Option<(&TableBlocks, usize)> {
+    fn slot_of(&self, user_key: &[u8], target: Trailer) -> Option<(&TableBlocks, usize)> {
         let index = self.whole_index()?;
-        let position = index.find(user, target);
-        Some((index.blocks.as_ref()?, position)).filter(|_| position < index.positions().end)
+        let position = index.find(user_key, target);
+        let blocks = index.blocks.as_ref()?;
+        (position < index.positions().end).then_some((blocks, position))
     }
 }
 
@@ -64,6 +65,8 @@ pub(crate) fn get_cached(
     mut found: impl FnMut(usize, Trailer, BlockEntry),
 ) {
     let target = Trailer::seek(seqno);
+
+    // Stage 1: search each index, and prefetch the block's cache slot.
     let mut slots = Vec::with_capacity(lookups.len());
     for lookup in lookups {
         if let Some((blocks, slot)) = lookup.table.slot_of(lookup.user, target) {
@@ -71,7 +74,13 @@ pub(crate) fn get_cached(
             slots.push((lookup, blocks, slot));
         }
     }
-    slots.iter().for_each(|(_, blocks, slot)| blocks.prefetch_bookkeeping(*slot));
+
+    // Stage 2: read each slot, and prefetch the block's bookkeeping.
+    for (_, blocks, slot) in &slots {
+        blocks.prefetch_bookkeeping(*slot);
+    }
+
+    // Stage 3: take each block from the cache, and prefetch its keys.
     let mut cached = Vec::with_capacity(slots.len());
     for (lookup, blocks, slot) in slots {
         if let Some(block) = BlockGuard::into_inner(blocks.get(slot)) {
@@ -79,13 +88,17 @@ pub(crate) fn get_cached(
             cached.push((lookup, block));
         }
     }
+
+    // Stage 4: search each block, and prefetch the value.
     for (lookup, block) in cached {
         let index = block.lower_bound(lookup.user, target);
         if index == block.count() || !block.key_is(index, lookup.user) {
             continue;
         }
-        let (trailer, value) = (block.trailer(index), block.value_range(index));
+        let trailer = block.trailer(index);
+        let value = block.value_range(index);
         prefetch_bytes(&block.content()[value.clone()], VALUE_LINES_MAX);
+
         let stats = lookup.table.stats();
         stats.add(TableCounter::FilterNegative, lookup.filter_negatives);
         stats.count(TableCounter::FilterPassed);

@@ -128,12 +128,11 @@ impl TableAccount {
         if let Some(cache) = &cache {
             cache.hold(TABLE_OVERHEAD, true);
         }
-        let (index_bytes, filter_bytes) = Default::default();
         TableAccount {
             stats,
             cache,
-            index_bytes,
-            filter_bytes,
+            index_bytes: AtomicU64::new(0),
+            filter_bytes: AtomicU64::new(0),
             needed: AtomicU64::new(TABLE_OVERHEAD),
         }
     }
@@ -148,13 +147,17 @@ impl TableAccount {
     /// Charges `bytes` of index or Bloom filter memory to the cache's budget, if there is room or
     /// `is_needed` is set. Returns whether the charge was accepted.
     pub(super) fn hold(&self, part: HeldPart, bytes: u64, is_needed: bool) -> bool {
-        if self.cache.as_ref().is_some_and(|cache| !cache.hold(bytes, is_needed)) {
+        if let Some(cache) = &self.cache
+            && !cache.hold(bytes, is_needed)
+        {
             return false;
         }
         let (own, all) = self.counts(part);
         own.fetch_add(bytes, Ordering::Relaxed);
         all.fetch_add(bytes as i64, Ordering::Relaxed);
-        self.needed.fetch_add(if is_needed { bytes } else { 0 }, Ordering::Relaxed);
+        if is_needed {
+            self.needed.fetch_add(bytes, Ordering::Relaxed);
+        }
         true
     }
 
@@ -162,18 +165,26 @@ impl TableAccount {
     pub(super) fn load_whole<'p, T>(
         &self,
         place: &'p OnceLock<T>,
-        (part, bytes, is_needed): (HeldPart, u64, bool),
+        part: HeldPart,
+        bytes: u64,
+        is_needed: bool,
         read: impl FnOnce() -> Result<T>,
     ) -> Result<Option<&'p T>> {
         if !self.hold(part, bytes, is_needed) {
             return Ok(None);
         }
-        let is_new = read().map(|whole| place.set(whole).is_ok());
-        if !matches!(is_new, Ok(true)) {
-            // The read failed, or another thread loaded the part first.
+
+        let whole = match read() {
+            Ok(whole) => whole,
+            Err(error) => {
+                self.release(part, bytes, is_needed);
+                return Err(error);
+            }
+        };
+        if place.set(whole).is_err() {
+            // Another thread loaded the part first.
             self.release(part, bytes, is_needed);
         }
-        is_new?;
         Ok(place.get())
     }
 
@@ -189,6 +200,7 @@ impl TableAccount {
         }
     }
 
+    /// Returns the part's byte count for this SSTable, and its total over all open SSTables.
     fn counts(&self, part: HeldPart) -> (&AtomicU64, &AtomicI64) {
         match part {
             HeldPart::Index => (&self.index_bytes, &self.stats.open.index_bytes),
@@ -221,9 +233,9 @@ impl Drop for TableAccount {
     fn drop(&mut self) {
         self.adjust_totals(-1);
         if let Some(cache) = &self.cache {
-            let bytes =
-                [&self.index_bytes, &self.filter_bytes].map(|it| it.load(Ordering::Relaxed));
-            let all = bytes.into_iter().sum::<u64>() + TABLE_OVERHEAD;
+            let index_bytes = self.index_bytes.load(Ordering::Relaxed);
+            let filter_bytes = self.filter_bytes.load(Ordering::Relaxed);
+            let all = index_bytes + filter_bytes + TABLE_OVERHEAD;
             cache.release(all, self.needed.load(Ordering::Relaxed));
         }
     }

@@ -178,8 +178,8 @@ pub(super) fn options(block_size: usize, compression: Compression) -> WriterOpti
 pub(super) fn write(model: &Model, id: u64, options: WriterOptions) -> (OneFile, TableMeta) {
     let file = MemFile::new(path());
     let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin(id));
-    for ((user, Reverse(trailer)), value) in model {
-        writer.add(user, *trailer, value).unwrap();
+    for ((user_key, Reverse(trailer)), value) in model {
+        writer.add(user_key, *trailer, value).unwrap();
     }
     let meta = writer.finish().unwrap();
     assert_eq!(file.syncs.load(Ordering::Relaxed), 1);
@@ -196,8 +196,8 @@ pub(super) fn scan(table: &Arc<Table>) -> Result<Model> {
     let mut iter = TableIter::new(Arc::clone(table));
     iter.first()?;
     while iter.valid() {
-        let (user, trailer) = iter.key();
-        model.insert((user.to_vec(), Reverse(trailer)), iter.value().to_vec());
+        let (user_key, trailer) = iter.key();
+        model.insert((user_key.to_vec(), Reverse(trailer)), iter.value().to_vec());
         iter.next()?;
     }
     Ok(model)
@@ -208,12 +208,12 @@ pub(super) fn scan(table: &Arc<Table>) -> Result<Model> {
 pub(super) fn small_model(count: u64) -> Model {
     let mut model = Model::new();
     for i in 0..count {
-        let user = format!("user{i:04}").into_bytes();
-        model.insert((user.clone(), Reverse(put(i + 1))), format!("value {i}").into_bytes());
+        let user_key = format!("user{i:04}").into_bytes();
+        model.insert((user_key.clone(), Reverse(put(i + 1))), format!("value {i}").into_bytes());
         if i % 5 == 0 {
             let delete = Trailer::new(SeqNo(i + 1000), ValueKind::Delete);
-            model.insert((user.clone(), Reverse(delete)), Vec::new());
-            model.insert((user, Reverse(put(i + 500))), vec![b'x'; 30]);
+            model.insert((user_key.clone(), Reverse(delete)), Vec::new());
+            model.insert((user_key, Reverse(put(i + 500))), vec![b'x'; 30]);
         }
     }
     model
@@ -241,38 +241,46 @@ impl ForgedTable {
     }
 
     pub(super) fn write(&self) -> OneFile {
-        let key = |(user, trailer): &(&str, Trailer)| InternalKey {
-            user: user.as_bytes().to_vec(),
+        let key = |(user_key, trailer): &(&str, Trailer)| InternalKey {
+            user: user_key.as_bytes().to_vec(),
             trailer: *trailer,
         };
         let id = FileId(99);
-        let (mut bytes, mut index, mut hashes) = (Vec::new(), Builder::new(), Vec::new());
         let mut sealer = Sealer::new(id, Compression::None);
         let mut seal = |bytes: &mut Vec<u8>, kind, content: &[u8]| {
             let offset = bytes.len() as u64;
             Handle { offset, size: sealer.seal(bytes, kind, content, offset) }
         };
+
+        let mut bytes = Vec::new();
+        let mut index = Builder::new();
+        let mut hashes = Vec::new();
         for (number, entries) in self.blocks.iter().enumerate() {
-            let (mut block, mut content) = (Builder::new(), Vec::new());
-            for (user, trailer) in entries {
-                block.add(user.as_bytes(), *trailer, b"value");
-                if self.hidden != Some(*user) {
-                    hashes.push(crate::format::bloom_filter::hash(user.as_bytes()));
+            let mut block = Builder::new();
+            for (user_key, trailer) in entries {
+                block.add(user_key.as_bytes(), *trailer, b"value");
+                if self.hidden != Some(*user_key) {
+                    hashes.push(crate::format::bloom_filter::hash(user_key.as_bytes()));
                 }
             }
+            let mut content = Vec::new();
             block.finish(&mut content);
+
             let mut place = Vec::new();
             seal(&mut bytes, BlockKind::Data, &content).encode(&mut place);
-            let last = entries.last().unwrap();
-            let user = if number == 0 { self.first_index_key.unwrap_or(last.0) } else { last.0 };
-            index.add(user.as_bytes(), last.1, &place);
+            let (last_key, last_trailer) = *entries.last().unwrap();
+            let index_key =
+                if number == 0 { self.first_index_key.unwrap_or(last_key) } else { last_key };
+            index.add(index_key.as_bytes(), last_trailer, &place);
             if self.gap_after == Some(number) {
                 bytes.extend_from_slice(&[0; 3]);
             }
         }
         let data_bytes = bytes.len() as u64;
+
         let content = crate::format::bloom_filter::build(&hashes, 1000);
         let filter = seal(&mut bytes, BlockKind::Filter, &content);
+
         let mut content = Vec::new();
         Properties {
             store: StoreId(1),
@@ -303,9 +311,11 @@ impl ForgedTable {
         }
         .encode(&mut content);
         let properties = seal(&mut bytes, BlockKind::Properties, &content);
+
         content.clear();
         index.finish(&mut content);
         let index = seal(&mut bytes, BlockKind::Index, &content);
+
         let offset = bytes.len() as u64;
         Footer { id, filter, properties, index, version: 1 }.encode(&mut bytes, offset);
         OneFile(MemFile::new(path())).with(bytes)

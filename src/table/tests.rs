@@ -20,28 +20,31 @@ use crate::vfs::File;
 mod golden;
 
 /// The newest version at or below `seqno`, according to the model.
-fn model_get(model: &Model, user: &[u8], seqno: SeqNo) -> Option<(Trailer, Vec<u8>)> {
-    let from = (user.to_vec(), Reverse(Trailer::seek(seqno)));
+fn model_get(model: &Model, user_key: &[u8], seqno: SeqNo) -> Option<(Trailer, Vec<u8>)> {
+    let from = (user_key.to_vec(), Reverse(Trailer::seek(seqno)));
     let ((found, Reverse(trailer)), value) = model.range(from..).next()?;
-    (found == user).then(|| (*trailer, value.clone()))
+    (found == user_key).then(|| (*trailer, value.clone()))
 }
 
-fn get(table: &Table, user: &[u8], seqno: SeqNo) -> Result<Option<(Trailer, Vec<u8>)>> {
-    let found = table.get(user, seqno, bloom_filter::hash(user))?;
+fn get(table: &Table, user_key: &[u8], seqno: SeqNo) -> Result<Option<(Trailer, Vec<u8>)>> {
+    let found = table.get(user_key, seqno, bloom_filter::hash(user_key))?;
     Ok(found.map(|(trailer, value)| (trailer, value.value().to_vec())))
 }
 
 type Entry = (Vec<u8>, Trailer, Vec<u8>);
 
 fn at(iter: &TableIter) -> Option<Entry> {
-    let entry = || (iter.key().0.to_vec(), iter.key().1, iter.value_pinned().to_vec());
-    iter.valid().then(entry)
+    if !iter.valid() {
+        return None;
+    }
+    let (user_key, trailer) = iter.key();
+    Some((user_key.to_vec(), trailer, iter.value_pinned().to_vec()))
 }
 
 type ModelEntry<'a> = (&'a (Vec<u8>, Reverse<Trailer>), &'a Vec<u8>);
 
 fn entry(found: Option<ModelEntry<'_>>) -> Option<Entry> {
-    found.map(|((user, Reverse(trailer)), value)| (user.clone(), *trailer, value.clone()))
+    found.map(|((user_key, Reverse(trailer)), value)| (user_key.clone(), *trailer, value.clone()))
 }
 
 fn keys() -> impl Strategy<Value = Vec<u8>> {
@@ -70,7 +73,7 @@ fn models() -> impl Strategy<Value = Model> {
     entries.prop_map(|entries| {
         entries
             .into_iter()
-            .map(|(user, trailer, value)| ((user, Reverse(trailer)), value))
+            .map(|(user_key, trailer, value)| ((user_key, Reverse(trailer)), value))
             .collect()
     })
 }
@@ -103,6 +106,7 @@ proptest! {
         let table = open(&vfs, &meta).unwrap();
         prop_assert_eq!(meta.entries, model.len() as u64);
         prop_assert_eq!(&scan(&table).unwrap(), &model);
+
         let mut iter = TableIter::new(Arc::clone(&table));
         iter.last().unwrap();
         for expected in model.iter().rev() {
@@ -111,26 +115,28 @@ proptest! {
         }
         prop_assert!(!iter.valid());
 
-        let present = model.keys().map(|(user, _)| user.clone());
+        let present = model.keys().map(|(user_key, _)| user_key.clone());
         let index = table.index().unwrap();
         let separators = (0..index.count()).map(|i| index.block().user_key(i));
-        for user in present.chain(other_keys).chain(separators) {
+        for user_key in present.chain(other_keys).chain(separators) {
             for seqno in [0, 1, 5, 11, 12].map(SeqNo) {
-                prop_assert_eq!(get(&table, &user, seqno).unwrap(), model_get(&model, &user, seqno));
+                let expected = model_get(&model, &user_key, seqno);
+                prop_assert_eq!(get(&table, &user_key, seqno).unwrap(), expected);
             }
             for trailer in [Trailer::FIRST, put(5), Trailer::seek(SeqNo(7)), Trailer::LAST] {
-                let key = (user.clone(), Reverse(trailer));
-                iter.seek(&user, trailer).unwrap();
+                let key = (user_key.clone(), Reverse(trailer));
+                iter.seek(&user_key, trailer).unwrap();
                 prop_assert_eq!(at(&iter), entry(model.range(key.clone()..).next()));
-                iter.seek_before(&user, trailer).unwrap();
+                iter.seek_before(&user_key, trailer).unwrap();
                 prop_assert_eq!(at(&iter), entry(model.range(..key.clone()).next_back()));
                 iter.next().unwrap();
                 let first = model.range((Bound::Included(key), Bound::Unbounded)).next();
-                if model.range(..(user.clone(), Reverse(trailer))).next_back().is_some() {
+                if model.range(..(user_key.clone(), Reverse(trailer))).next_back().is_some() {
                     prop_assert_eq!(at(&iter), entry(first));
                 }
             }
         }
+
         let (opened, properties) = Table::open_file(&vfs, path()).unwrap();
         prop_assert_eq!(opened.meta(), &meta);
         prop_assert_eq!(&opened.verify().unwrap(), &properties);
@@ -161,9 +167,9 @@ fn check_damaged(vfs: &OneFile, meta: &TableMeta, model: &Model) {
         assert_eq!(&found, model);
     }
     let Ok(table) = open(vfs, meta) else { return };
-    for (user, Reverse(trailer)) in model.keys() {
-        if let Ok(found) = get(&table, user, trailer.seqno()) {
-            assert_eq!(found, model_get(model, user, trailer.seqno()));
+    for (user_key, Reverse(trailer)) in model.keys() {
+        if let Ok(found) = get(&table, user_key, trailer.seqno()) {
+            assert_eq!(found, model_get(model, user_key, trailer.seqno()));
         }
     }
     if let Ok(found) = scan(&table) {
@@ -183,12 +189,14 @@ fn every_flipped_bit_is_found() {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let damaged = vfs.with(flipped);
+
             let error = match open(&damaged, &meta) {
                 Ok(table) => table.verify().map(|_| ()).unwrap_err(),
                 Err(error) => error,
             };
             let Error::Corruption(corruption) = &error else { panic!("bit {bit}: {error}") };
             assert!(corruption.offset.is_some_and(|offset| offset <= bit as u64 / 8), "{error}");
+
             let by_itself =
                 Table::open_file(&damaged, path()).and_then(|(table, _)| table.verify());
             assert!(matches!(by_itself, Err(Error::Corruption(_))), "bit {bit}: {by_itself:?}");
@@ -210,6 +218,7 @@ fn every_truncation_is_detected() {
         let by_itself = Table::open_file(&short, path()).map(|_| ()).unwrap_err();
         assert!(matches!(by_itself, Error::NotOurs { .. }), "cut at {cut}: {by_itself}");
     }
+
     for extra in [vec![0], vec![0; 4096], bytes.clone()] {
         let long = vfs.with([&bytes[..], &extra].concat());
         assert!(matches!(open(&long, &meta), Err(Error::Corruption(_))));
@@ -234,13 +243,15 @@ fn a_block_in_the_wrong_place_is_found() {
     let index = table.index().unwrap();
     let handles: Vec<_> = (0..index.count()).map(|i| index.handle(i)).collect();
     let second = (1..handles.len()).find(|&i| handles[i].size == handles[0].size).unwrap();
-    let (size, there) = (handles[0].size as usize, handles[second].offset as usize);
+    let size = handles[0].size as usize;
+    let there = handles[second].offset as usize;
 
     let mut swapped = bytes.clone();
     swapped.copy_within(there..there + size, 0);
     swapped[there..there + size].copy_from_slice(&bytes[..size]);
     let mut mixed = bytes;
     mixed[..size].copy_from_slice(&other.bytes()[..size]);
+
     for moved in [swapped, mixed] {
         let table = open(&vfs.with(moved), &meta).unwrap();
         let text = get(&table, b"key000", SeqNo(9)).unwrap_err().to_string();
@@ -248,6 +259,7 @@ fn a_block_in_the_wrong_place_is_found() {
         assert!(text.starts_with(expected), "{text}");
         assert!(matches!(scan(&table), Err(Error::Corruption(_))));
     }
+
     let text = open(&vfs.with(other.bytes()), &meta).unwrap_err().to_string();
     assert!(text.contains("file id is 0000000000000062, the manifest records 0000000000000063"));
 }
@@ -258,6 +270,7 @@ fn a_block_in_the_wrong_place_is_found() {
 fn the_manifest_and_the_file_must_agree() {
     let model = small_model(24);
     let (vfs, meta) = write(&model, 99, options(150, Compression::Lz4));
+
     type Change = fn(&mut TableMeta);
     let wrong: [(Change, &str); 6] = [
         (|meta| meta.size += 1, "bytes, the manifest records"),
@@ -277,10 +290,12 @@ fn the_manifest_and_the_file_must_agree() {
         assert!(matches!(error, Error::Corruption(_)), "{error}");
         assert!(error.to_string().contains(reason), "{error}, expected {reason}");
     }
+
     let mut smaller = meta.clone();
     smaller.smallest.user.push(0);
     let table = open(&vfs, &smaller).unwrap();
     assert!(matches!(scan(&table), Err(Error::Corruption(_))));
+
     let missing = Table::open(&vfs, Path::new("db/000008.sst"), &meta, None).unwrap_err();
     assert!(missing.is_not_found());
 }
@@ -293,6 +308,7 @@ fn other_files_and_later_versions_get_different_errors() {
         let error = Table::open_file(&vfs.with(bytes), path()).map(|_| ()).unwrap_err();
         assert!(matches!(error, Error::NotOurs { expected: "table", .. }), "{error}");
     }
+
     let mut bytes = vfs.bytes();
     let offset = bytes.len() - 64;
     let mut footer = crate::format::table::Footer::decode(&bytes[offset..], offset as u64).unwrap();
@@ -300,6 +316,7 @@ fn other_files_and_later_versions_get_different_errors() {
     bytes.truncate(offset);
     footer.encode(&mut bytes, offset as u64);
     let later = vfs.with(bytes);
+
     for error in [
         Table::open_file(&later, path()).map(|_| ()).unwrap_err(),
         open(&later, &meta).map(|_| ()).unwrap_err(),
@@ -317,6 +334,7 @@ fn a_read_error_is_not_the_end() {
     let table = open(&vfs, &meta).unwrap();
     let mut iter = TableIter::new(Arc::clone(&table));
     iter.first().unwrap();
+
     vfs.0.broken.store(true, Ordering::Relaxed);
     let error = loop {
         assert!(iter.valid());
@@ -328,6 +346,7 @@ fn a_read_error_is_not_the_end() {
     assert!(!iter.valid());
     assert!(get(&table, b"user0050", SeqNo(9)).is_err());
     assert!(iter.last().is_err() && !iter.valid());
+
     vfs.0.broken.store(false, Ordering::Relaxed);
     iter.first().unwrap();
     assert!(iter.valid());
@@ -381,12 +400,14 @@ fn the_cache_saves_reads() {
     let table = Table::open(&vfs, path(), &meta, Some(Arc::clone(&cache))).unwrap();
     let table = Arc::new(table.with_stats(Arc::clone(&stats)));
     let blocks = table.block_count() as u64;
+
     let mut iter = TableIter::new(Arc::clone(&table)).without_caching();
     iter.first().unwrap();
     while iter.valid() {
         iter.next().unwrap();
     }
     assert_eq!((stats.get(TableCounter::BlockRead), cache.size()), (blocks, 0));
+
     let reads = || vfs.0.reads.load(Ordering::Relaxed);
     assert_eq!(scan(&table).unwrap(), model);
     assert_eq!(get(&table, b"nobody", SeqNo(99)).unwrap(), None);
@@ -416,9 +437,12 @@ fn a_scan_reads_ahead() {
         assert!(iter.valid());
     }
     assert_eq!(reads() - before, 100);
+
     let before = reads();
     iter.last().unwrap();
-    (0..100).for_each(|_| iter.prev().unwrap());
+    for _ in 0..100 {
+        iter.prev().unwrap();
+    }
     assert!(reads() - before <= 10);
 }
 
@@ -430,6 +454,7 @@ fn the_filter_saves_reads() {
     let (vfs, meta) = write(&model, 99, WriterOptions::default());
     let stats = Arc::new(TableStats::default());
     let table = Table::open(&vfs, path(), &meta, None).unwrap().with_stats(Arc::clone(&stats));
+
     for i in 0..2000 {
         assert_eq!(get(&table, format!("user{i:04}x").as_bytes(), SeqNo(99)).unwrap(), None);
     }
@@ -437,6 +462,7 @@ fn the_filter_saves_reads() {
     let positive = stats.get(TableCounter::FilterFalsePositive);
     assert_eq!((stats.get(TableCounter::FilterPassed), negative + positive), (positive, 2000));
     assert!(positive < 40, "{positive}");
+
     for i in 0..2000 {
         assert_eq!(get(&table, format!("user{i:04}").as_bytes(), SeqNo(0)).unwrap(), None);
     }
@@ -454,7 +480,8 @@ fn the_index_stays_small_beside_long_keys() {
     for keys in [keys.collect::<Vec<_>>(), versions.collect()] {
         let model: Model = keys.into_iter().map(|key| (key, vec![b'v'; 100])).collect();
         let (vfs, meta) = write(&model, 99, options(4096, Compression::None));
-        let (index, data) = (u64::from(meta.index.size), meta.filter.offset);
+        let index = u64::from(meta.index.size);
+        let data = meta.filter.offset;
         assert!(index < data / 4, "{index} bytes of index for {data}");
         assert_eq!(scan(&open(&vfs, &meta).unwrap()).unwrap(), model);
     }
@@ -482,6 +509,7 @@ fn properties_record_origin_and_counts() {
     let model = small_model(100);
     let (vfs, meta) = write(&model, 99, options(200, Compression::Lz4));
     let (table, properties) = Table::open_file(&vfs, path()).unwrap();
+
     let expected = origin(99);
     let Properties { store, number, level, origin, job, inputs, created_ms, .. } = &properties;
     assert_eq!(
@@ -496,6 +524,7 @@ fn properties_record_origin_and_counts() {
             &expected.created_ms
         )
     );
+
     assert_eq!((properties.entries, properties.tombstones), (140, 20));
     assert_eq!((properties.distinct_keys, properties.raw_key_bytes), (100, 140 * 8));
     assert_eq!(properties.raw_value_bytes, model.values().map(|v| v.len() as u64).sum::<u64>());
@@ -573,22 +602,24 @@ fn expired_blocks_are_skipped_unless_they_hide_an_older_version() {
     let expiring = |seqno| Trailer::new(SeqNo(seqno), ValueKind::PutWith);
     let mut model = Model::new();
     for n in 0..300u64 {
-        let user = format!("a{n:03}").into_bytes();
-        model.insert((user, Reverse(expiring(9))), expires(n + 1));
+        let user_key = format!("a{n:03}").into_bytes();
+        model.insert((user_key, Reverse(expiring(9))), expires(n + 1));
     }
     model.insert((b"b".to_vec(), Reverse(expiring(9))), expires(5));
     model.insert((b"b".to_vec(), Reverse(put(3))), b"older".to_vec());
     model.insert((b"c".to_vec(), Reverse(expiring(9))), expires(7));
     model.insert((b"d".to_vec(), Reverse(put(1))), b"there".to_vec());
+
     // Each entry has a block of its own.
     let (vfs, meta) = write(&model, 99, options(1, Compression::None));
     let mut iter = TableIter::new(open(&vfs, &meta).unwrap());
-    let mut until = |user: &[u8], now_ms| {
-        iter.seek(user, Trailer::FIRST).unwrap();
+    let mut until = |user_key: &[u8], now_ms| {
+        iter.seek(user_key, Trailer::FIRST).unwrap();
         let (end, latest_ms) = iter.expired_until(now_ms).unwrap()?;
         iter.seek(&end, Trailer::FIRST).unwrap();
         Some((String::from_utf8_lossy(iter.key().0).into_owned(), latest_ms))
     };
+
     assert_eq!(until(b"a000", 200), Some(("a200".to_owned(), 200)));
     assert_eq!(until(b"a000", 1_000), Some(("b".to_owned(), 300)), "and not what it hides");
     assert_eq!(until(b"c", 6), None);

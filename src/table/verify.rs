@@ -16,8 +16,9 @@ impl Table {
     pub fn verify(&self) -> Result<Properties> {
         let properties = self.properties()?;
         self.verify_parts()?;
-        let found = self.read_filter()?;
+        let filter = self.read_filter()?;
         let whole = read_whole_index(self.file(), self.meta(), None)?;
+
         let mut entries = 0;
         for position in whole.positions() {
             let handle = whole.handle(position);
@@ -25,18 +26,17 @@ impl Table {
             block.verify_order().map_err(|reason| self.damaged(handle, reason))?;
             entries += block.count() as u64;
             for entry in 0..block.count() {
-                let user = block.user_key(entry);
-                if !found.may_contain(bloom_filter::hash(&user)) {
-                    let key = user.escape_ascii();
-                    return Err(self.damaged(
-                        handle,
-                        format!("the Bloom filter wrongly rules out key \"{key}\""),
-                    ));
+                let user_key = block.user_key(entry);
+                if !filter.may_contain(bloom_filter::hash(&user_key)) {
+                    let key = user_key.escape_ascii();
+                    let reason = format!("the Bloom filter wrongly rules out key \"{key}\"");
+                    return Err(self.damaged(handle, reason));
                 }
             }
         }
+
         let blocks = whole.positions().len() as u64;
-        if (properties.entries, properties.data_blocks) != (entries, blocks) {
+        if properties.entries != entries || properties.data_blocks != blocks {
             let detail = format!(
                 "properties block: it records {} entries in {} blocks, but the SSTable has {entries} in {blocks}",
                 properties.entries, properties.data_blocks
@@ -51,16 +51,21 @@ impl Table {
     /// # Errors
     /// As [`Table::verify`].
     pub fn verify_parts(&self) -> Result<()> {
-        let (file, meta) = (self.file(), self.meta());
+        let file = self.file();
+        let meta = self.meta();
         let Some(place) = meta.root() else {
-            return self.read_filter().and_then(|_| self.index()).map(drop);
+            self.read_filter()?;
+            self.index()?;
+            return Ok(());
         };
+
         let content = |kind, handle| read_block(file, meta.id, kind, handle);
         let filter = content(BlockKind::Filter, meta.filter)?;
         let index = content(BlockKind::Index, meta.index)?;
         let root = content(BlockKind::Root, place)?;
-        let filter = (meta.filter.offset, &*filter);
-        if Root::build(meta.id, filter, (meta.index.offset, &*index)) == Ok(root) {
+        let rebuilt =
+            Root::build(meta.id, (meta.filter.offset, &filter), (meta.index.offset, &index));
+        if rebuilt == Ok(root) {
             return Ok(());
         }
         let detail = "root block: it does not match the Bloom filter and the index";

@@ -44,8 +44,14 @@ impl Table {
 
     /// Removes the data blocks of an obsolete SSTable from the cache.
     pub(crate) fn forget_blocks(&self) {
-        self.leaves.as_ref().inspect(|leaves| leaves.clear());
-        self.whole_index().and_then(|index| index.blocks.as_ref()).inspect(|all| all.clear());
+        if let Some(leaves) = &self.leaves {
+            leaves.clear();
+        }
+        if let Some(index) = self.whole_index()
+            && let Some(blocks) = &index.blocks
+        {
+            blocks.clear();
+        }
     }
 
     /// Removes blocks of obsolete SSTables from the cache. For each of them, caches the block of this
@@ -57,17 +63,17 @@ impl Table {
         self.expect_leaf_reads(obsolete.len());
         for old in obsolete {
             // The new block reuses the buffer that this removal frees.
-            old.leaf.blocks.as_ref().inspect(|blocks| blocks.remove(old.slot));
-            if let Some((leaf, position)) =
-                self.find(&old.key, Trailer::FIRST, true, &mut NoObserver)?
-                && needs_loading(&leaf, position)
-                && self.cache_within(
-                    &leaf,
-                    position,
-                    self.read_data_block(&leaf, position)?,
-                    u64::MAX,
-                )
-            {
+            if let Some(blocks) = &old.leaf.blocks {
+                blocks.remove(old.slot);
+            }
+
+            let found = self.find(&old.key, Trailer::FIRST, true, &mut NoObserver)?;
+            let Some((leaf, position)) = found else { continue };
+            if !needs_loading(&leaf, position) {
+                continue;
+            }
+            let block = self.read_data_block(&leaf, position)?;
+            if self.cache_within(&leaf, position, block, u64::MAX) {
                 Probe::ReplacedCachedBlock.hit();
             }
         }
@@ -87,11 +93,13 @@ impl Table {
             if !needs_loading(&leaf, position) {
                 continue;
             }
+
             let handle = leaf.handle(position);
             if window.sealed(handle).is_none() {
                 window.read(self, handle, WINDOW_SIZE, Direction::Forward)?;
             }
             let Some(sealed) = window.sealed(handle) else { continue };
+
             let block = self.decode_data_block(&leaf, position, sealed)?;
             if !self.cache_within(&leaf, position, block, size_max) {
                 return Ok(false);

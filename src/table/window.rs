@@ -47,8 +47,8 @@ impl BlockWindow {
         size_max: u64,
         direction: Direction,
     ) -> Result<()> {
-        let (first_end, data_end) =
-            (first.offset + u64::from(first.size), table.meta().filter.offset);
+        let first_end = first.offset + u64::from(first.size);
+        let data_end = table.meta().filter.offset;
         let (start, end) = match direction {
             Direction::Forward => {
                 (first.offset, data_end.min(first.offset + size_max).max(first_end))
@@ -57,8 +57,10 @@ impl BlockWindow {
                 (first_end.saturating_sub(size_max).min(first.offset), first_end)
             }
         };
-        let (size, size_min) = (end - start, (first_end - start) as usize);
+        let size = end - start;
+        let size_min = (first_end - start) as usize;
         check_inline_size(size)?;
+
         self.bytes.resize(size as usize, 0);
         self.start = start;
         let read = read_at(table.file(), &mut self.bytes, start, size_min);
@@ -68,6 +70,7 @@ impl BlockWindow {
             let detail = format!("data block: the file ends after {read} of {size} bytes");
             return Err(Error::corruption(table.path(), start, detail));
         }
+
         let (offset, size) = match direction {
             Direction::Forward => (end, if end < data_end { size_max } else { 0 }),
             Direction::Backward => (start.saturating_sub(size_max), start.min(size_max)),

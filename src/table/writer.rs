@@ -97,7 +97,8 @@ impl TableOrigin {
         origin: Origin,
         runtime: &dyn Runtime,
     ) -> TableOrigin {
-        let (id, created_ms) = (FileId(runtime.random_u64()), runtime.now_ms());
+        let id = FileId(runtime.random_u64());
+        let created_ms = runtime.now_ms();
         TableOrigin { store, number, id, level, origin, job: 0, inputs: Vec::new(), created_ms }
     }
 }
@@ -139,7 +140,7 @@ pub struct TableWriter {
     content: Vec<u8>,
     smallest: Option<InternalKey>,
     /// The user key of the last entry added.
-    user: Vec<u8>,
+    user_key: Vec<u8>,
     /// The trailer (sequence number and kind) of the last entry added.
     trailer: Trailer,
     ranges: Vec<RangeTombstone>,
@@ -192,7 +193,7 @@ impl TableWriter {
             buffer: Vec::new(),
             content: Vec::new(),
             smallest: None,
-            user: Vec::new(),
+            user_key: Vec::new(),
             trailer: Trailer::FIRST,
             ranges: Vec::new(),
             expiry_times: Vec::new(),
@@ -209,7 +210,7 @@ impl TableWriter {
     /// [`Error::Io`] if a write fails; [`Error::InvalidArgument`] if the index has reached the
     /// maximum block size, which takes hundreds of gigabytes. The SSTable cannot be finished after
     /// an error.
-    pub fn add(&mut self, user: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
+    pub fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.check()?;
         assert!(
             value.len() <= VALUE_SIZE_MAX,
@@ -217,56 +218,69 @@ impl TableWriter {
             value.len()
         );
         assert!(trailer.kind().is_some(), "unknown entry kind {}", trailer.0 as u8);
-        // `self.user` starts out empty, so an empty key in the first entry compares equal to it.
-        // That key must still count as new.
-        let new_key = match self.user.as_slice().cmp(user) {
+
+        // `self.user_key` starts out empty, so an empty key in the first entry compares equal to
+        // it. That key must still count as new.
+        let new_key = match self.user_key.as_slice().cmp(user_key) {
             Ordering::Less => true,
             Ordering::Equal if self.trailer > trailer => self.smallest.is_none(),
             _ => panic!("keys must ascend"),
         };
+
+        // A huge value gets a block of its own below. Any other entry joins the current block if it
+        // fits, and otherwise starts the next block.
         let target = self.options.block_size as u64;
         let is_huge = value.len() >= HUGE_SIZE;
         if is_huge {
             self.finish_block()?;
             self.finish_sample()?;
-        } else if !self.block.add_within(target, user, trailer, value)
-            && !self.block.add_within(self.block_size_before(user), user, trailer, value)
+        } else if !self.block.add_within(target, user_key, trailer, value)
+            && !self.block.add_within(self.block_size_before(user_key), user_key, trailer, value)
         {
             self.finish_block()?;
-            self.block.add(user, trailer, value);
+            self.block.add(user_key, trailer, value);
         }
-        self.count(user.len(), trailer, value);
+
+        self.count(user_key.len(), trailer, value);
         if trailer.kind() == Some(ValueKind::DeleteRange) {
-            let (from, to, seqno) = (user.to_vec(), value.to_vec(), trailer.seqno());
-            self.ranges.push(RangeTombstone { from, to, seqno });
+            self.ranges.push(RangeTombstone {
+                from: user_key.to_vec(),
+                to: value.to_vec(),
+                seqno: trailer.seqno(),
+            });
         }
         self.trailer = trailer;
         if new_key {
-            self.user.clear();
-            self.user.extend_from_slice(user);
+            self.user_key.clear();
+            self.user_key.extend_from_slice(user_key);
             self.begin_key();
         }
-        if is_huge { self.put_huge(user, value) } else { Ok(()) }
+
+        if is_huge {
+            self.put_huge(user_key, value)?;
+        }
+        Ok(())
     }
 
     /// Writes an entry with a huge value as a block of its own, in chunks. The caller has already
     /// added the entry to the counts.
     #[cold]
-    fn put_huge(&mut self, user: &[u8], value: &[u8]) -> Result<()> {
+    fn put_huge(&mut self, user_key: &[u8], value: &[u8]) -> Result<()> {
         let offset = self.offset();
-        let head = Builder::head_of(user, self.trailer, value.len());
+        let head = Builder::head_of(user_key, self.trailer, value.len());
         let [head, rest, trailer] = self.sealer.seal_huge(head, value, offset);
         self.buffer.extend_from_slice(&head);
         self.put_chunks(rest.chunks(BUFFER_SIZE).chain([&*trailer]))?;
-        let bounds = self.take_bounds(user.to_vec());
+        let bounds = self.take_bounds(user_key.to_vec());
         self.add_to_index(bounds, Handle { offset, size: (self.offset() - offset) as u32 })
     }
 
-    fn put_chunks<'p>(&mut self, mut chunks: impl Iterator<Item = &'p [u8]>) -> Result<()> {
-        chunks.try_for_each(|chunk| {
+    fn put_chunks<'p>(&mut self, chunks: impl Iterator<Item = &'p [u8]>) -> Result<()> {
+        for chunk in chunks {
             self.buffer.extend_from_slice(chunk);
-            self.write_if_full()
-        })
+            self.write_if_full()?;
+        }
+        Ok(())
     }
 
     fn count(&mut self, key_size: usize, trailer: Trailer, value: &[u8]) {
@@ -277,9 +291,14 @@ impl TableWriter {
         counts.raw_value_bytes += value.len() as u64;
         counts.min_seqno = counts.min_seqno.min(trailer.seqno());
         counts.max_seqno = counts.max_seqno.max(trailer.seqno());
-        let expires_ms = expiry(trailer, value);
-        self.expiry_times.extend(expires_ms);
-        self.block_expires_ms = self.block_expires_ms.zip(expires_ms).map(|(a, b)| a.max(b));
+
+        match expiry(trailer, value) {
+            Some(expires_ms) => {
+                self.expiry_times.push(expires_ms);
+                self.block_expires_ms = self.block_expires_ms.map(|latest| latest.max(expires_ms));
+            }
+            None => self.block_expires_ms = None,
+        }
     }
 
     /// Returns the target size of the current block, assuming that the next block starts with the
@@ -287,20 +306,21 @@ impl TableWriter {
     /// and with the size of the index.
     #[cold]
     fn block_size_before(&self, next: &[u8]) -> u64 {
-        let separator = key::separator(&self.user, next);
-        let key_size = separator.map_or(self.user.len(), |user| user.len()) as u64;
+        let separator = key::separator(&self.user_key, next);
+        let key_size = separator.map_or(self.user_key.len(), |user_key| user_key.len()) as u64;
         let size = (key_size * INDEX_RATIO).max(self.options.block_size as u64);
         (size << (self.index.size() / INDEX_STEP)).min(BLOCK_SIZE_MAX as u64)
     }
 
-    /// Records a new user key, `self.user`, in the Bloom filter and the properties.
+    /// Records a new user key, `self.user_key`, in the Bloom filter and the properties.
     fn begin_key(&mut self) {
         self.properties.distinct_keys += 1;
         if self.options.filter_bits_per_key > 0 {
-            self.hashes.push(bloom_filter::hash(&self.user));
+            self.hashes.push(bloom_filter::hash(&self.user_key));
         }
         if self.smallest.is_none() {
-            self.smallest = Some(InternalKey { user: self.user.clone(), trailer: self.trailer });
+            self.smallest =
+                Some(InternalKey { user: self.user_key.clone(), trailer: self.trailer });
         }
     }
 
@@ -308,7 +328,8 @@ impl TableWriter {
     #[must_use]
     pub fn written_bytes(&self) -> u64 {
         let held_back = self.sample.as_ref().map_or(0, |sample| sample.size);
-        self.offset() + held_back + if self.block.is_empty() { 0 } else { self.block.size() }
+        let current_block = if self.block.is_empty() { 0 } else { self.block.size() };
+        self.offset() + held_back + current_block
     }
 
     /// Returns the size to compare with the target size of an SSTable: the bytes written so far, or
@@ -334,10 +355,11 @@ impl TableWriter {
             return Err(Error::InvalidArgument("an SSTable needs at least one entry".to_owned()));
         };
         self.finish_last_block()?;
+
         let tombstones = std::mem::take(&mut self.ranges).into();
         let properties = Properties {
             smallest,
-            largest: InternalKey { user: self.user.clone(), trailer: self.trailer },
+            largest: InternalKey { user: self.user_key.clone(), trailer: self.trailer },
             data_bytes: self.offset(),
             ranges: TableRanges { tombstones, applied_upto: self.applied_upto },
             expiry: TableExpiry::of(std::mem::take(&mut self.expiry_times), self.entries()),
@@ -346,20 +368,23 @@ impl TableWriter {
                 .period_over(self.properties.min_seqno, self.properties.max_seqno),
             ..self.properties.clone()
         };
+
         let filter_content = bloom_filter::build(&self.hashes, self.options.filter_bits_per_key);
         let filter = self.put_block(BlockKind::Filter, &filter_content)?;
+
         let mut content = Vec::new();
         properties.encode(&mut content);
         let properties_handle = self.put_block(BlockKind::Properties, &content)?;
+
         content.clear();
         self.index.finish(&mut content);
         let index = self.put_block(BlockKind::Index, &content)?;
-        let parts = ((filter.offset, &*filter_content), (index.offset, &*content));
-        let root = Root::build(properties.id, parts.0, parts.1);
-        self.put_block(
-            BlockKind::Root,
-            &root.expect("a newly built index and Bloom filter are well-formed"),
-        )?;
+
+        let root =
+            Root::build(properties.id, (filter.offset, &filter_content), (index.offset, &content))
+                .expect("a newly built index and Bloom filter are well-formed");
+        self.put_block(BlockKind::Root, &root)?;
+
         let footer = Footer {
             id: properties.id,
             filter,
@@ -370,6 +395,7 @@ impl TableWriter {
         let offset = self.offset();
         footer.encode(&mut self.buffer, offset);
         self.write_out()?;
+
         // Rule 8: sync now, so that the SSTable is durable before a manifest edit references it.
         self.sync()?;
         Ok(TableMeta::of(&properties, &footer, offset + FOOTER_SIZE as u64))
@@ -382,9 +408,15 @@ impl TableWriter {
         content.clear();
         self.block.finish(&mut content);
         let bounds = self.take_bounds(first);
+
         if let Some(sample) = &mut self.sample {
-            return if sample.add(content, bounds) { self.finish_sample() } else { Ok(()) };
+            let is_complete = sample.add(content, bounds);
+            if is_complete {
+                self.finish_sample()?;
+            }
+            return Ok(());
         }
+
         let handle = self.put_block(BlockKind::Data, &content);
         self.content = content;
         self.add_to_index(bounds, handle?)
@@ -392,7 +424,7 @@ impl TableWriter {
 
     /// Returns the bounds of the data block that ends with the last key added.
     fn take_bounds(&mut self, first: Vec<u8>) -> BlockBounds {
-        let last = InternalKey { user: self.user.clone(), trailer: self.trailer };
+        let last = InternalKey { user: self.user_key.clone(), trailer: self.trailer };
         BlockBounds { first, last, expires_ms: self.block_expires_ms.replace(0) }
     }
 
@@ -427,10 +459,12 @@ impl TableWriter {
             return Ok(());
         }
         self.write_out()?;
-        match self.options.sync_bytes {
-            Some(size) if self.written - self.synced >= size => self.sync(),
-            _ => Ok(()),
+        if let Some(interval) = self.options.sync_bytes
+            && self.written - self.synced >= interval
+        {
+            self.sync()?;
         }
+        Ok(())
     }
 
     fn write_out(&mut self) -> Result<()> {
@@ -456,6 +490,9 @@ impl TableWriter {
     }
 
     fn check(&self) -> Result<()> {
-        self.failed.clone().map_or(Ok(()), Err)
+        match &self.failed {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
     }
 }

@@ -102,12 +102,15 @@ impl Sealer {
         );
         let start = out.len();
         let compressed = if kind == BlockKind::Data { self.compress(out, content) } else { None };
-        let compression = compressed.unwrap_or_else(|| {
-            out.extend_from_slice(content);
-            Compression::None as u8
-        });
-        let trailer =
-            self.trailer((kind, compression, content.len()), [&out[start..], &[]], offset);
+        let compression = match compressed {
+            Some(code) => code,
+            None => {
+                out.extend_from_slice(content);
+                Compression::None as u8
+            }
+        };
+
+        let trailer = self.trailer(kind, compression, content.len(), [&out[start..], &[]], offset);
         out.extend_from_slice(&trailer);
         (out.len() - start) as u32
     }
@@ -121,19 +124,24 @@ impl Sealer {
         offset: u64,
     ) -> [Cow<'v, [u8]>; 3] {
         let size = head.len() + value.len();
-        let packed = (self.compression == Compression::Lz4).then(|| compress_huge(&head, value));
-        let (compression, head, rest) = match packed.flatten() {
+        let packed = match self.compression {
+            Compression::Lz4 => compress_huge(&head, value),
+            Compression::None => None,
+        };
+        let (compression, head, rest) = match packed {
             Some((head, rest)) => (Compression::Lz4, head, Cow::Owned(rest)),
             None => (Compression::None, head, Cow::Borrowed(value)),
         };
         let trailer =
-            self.trailer((BlockKind::Data, compression as u8, size), [&head, &rest], offset);
+            self.trailer(BlockKind::Data, compression as u8, size, [&head, &rest], offset);
         [head.into(), rest, trailer.to_vec().into()]
     }
 
     fn trailer(
         &self,
-        (kind, compression, content_size): (BlockKind, u8, usize),
+        kind: BlockKind,
+        compression: u8,
+        content_size: usize,
         stored: [&[u8]; 2],
         offset: u64,
     ) -> [u8; TRAILER_SIZE] {
@@ -156,7 +164,7 @@ impl Sealer {
         (from, from_offset): (FileId, u64),
         offset: u64,
     ) -> u32 {
-        let (bytes, checksum) = self.relocate(sealed, (from, from_offset), offset);
+        let (bytes, checksum) = self.relocate(sealed, from, from_offset, offset);
         out.extend_from_slice(bytes);
         out.extend_from_slice(&checksum);
         sealed.len() as u32
@@ -167,11 +175,12 @@ impl Sealer {
     pub(crate) fn relocate<'b>(
         &self,
         sealed: &'b [u8],
-        from: (FileId, u64),
+        from: FileId,
+        from_offset: u64,
         offset: u64,
     ) -> (&'b [u8], [u8; 4]) {
         let (bytes, crc) = sealed.split_last_chunk().expect("a sealed block has a checksum");
-        let mix = coding::mix(from.0, from.1) ^ coding::mix(self.id, offset);
+        let mix = coding::mix(from, from_offset) ^ coding::mix(self.id, offset);
         (bytes, (u32::from_le_bytes(*crc) ^ mix).to_le_bytes())
     }
 
@@ -185,44 +194,69 @@ impl Sealer {
         if self.compression == Compression::None {
             return None;
         }
+
         // Encrypted or already compressed values would otherwise cost a full attempt per block.
         let count = self.uncompressed_count;
         self.uncompressed_count = count.wrapping_add(1);
         if count >= INCOMPRESSIBLE_RUN && !count.is_multiple_of(PROBE_INTERVAL) {
             return None;
         }
+
         self.arranged.clear();
         self.arranged.extend_from_slice(content);
         let is_arranged = columns::arrange(&mut self.arranged);
         let start = out.len();
         out.resize(start + get_maximum_output_size(content.len()), 0);
         let size = compress_into_with_table(&self.arranged, &mut out[start..], &mut self.table);
-        let size = size.ok().filter(|size| *size <= content.len() - content.len() / 8);
-        out.truncate(start + size.unwrap_or(0));
-        size?;
-        self.uncompressed_count = 0;
-        Some(if is_arranged { Codec::Lz4Columns } else { Codec::Lz4 } as u8)
+
+        if let Ok(size) = size
+            && size <= content.len() - content.len() / 8
+        {
+            out.truncate(start + size);
+            self.uncompressed_count = 0;
+            let codec = if is_arranged { Codec::Lz4Columns } else { Codec::Lz4 };
+            return Some(codec as u8);
+        }
+        out.truncate(start);
+        None
     }
 }
 
 /// Compresses `head` followed by a huge value into one LZ4 block, returned in two parts. Returns
 /// `None` if that saves less than an eighth.
 fn compress_huge(head: &[u8], value: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let pack =
-        |bytes: &[u8]| Some(compress(bytes)).filter(|it| it.len() <= bytes.len() - bytes.len() / 8);
+    let pack = |bytes: &[u8]| {
+        let packed = compress(bytes);
+        (packed.len() <= bytes.len() - bytes.len() / 8).then_some(packed)
+    };
+
     // Try samples first: compressing all of an incompressible value would double the memory used.
-    let samples = value.chunks(value.len().div_ceil(SAMPLES));
-    samples.map(|part| &part[..part.len().min(SAMPLE_SIZE)]).find_map(pack)?;
+    let parts = value.chunks(value.len().div_ceil(SAMPLES));
+    let mut samples = parts.map(|part| &part[..part.len().min(SAMPLE_SIZE)]);
+    if samples.all(|sample| pack(sample).is_none()) {
+        return None;
+    }
     let mut rest = pack(value)?;
+
     // An LZ4 block begins with a run of literal bytes, and `head` is prepended to that run. The
     // run's length is in the upper four bits of the first byte. If those bits are 15, each
     // following byte is added to the length, up to and including the first byte that is not 255.
-    let (literals, matched) = (usize::from(rest[0] >> 4), rest[0] & 15);
-    let more = if literals == 15 { rest[1..].iter().position(|byte| *byte < 255)? + 1 } else { 0 };
-    let literals = literals + rest.drain(..=more).skip(1).map(usize::from).sum::<usize>();
-    let more = (head.len() + literals).checked_sub(15)?;
-    let number = [vec![0xf0 | matched], vec![255; more / 255], vec![(more % 255) as u8]].concat();
-    Some(([&number, head].concat(), rest))
+    let mut literals = usize::from(rest[0] >> 4);
+    let match_bits = rest[0] & 15;
+    let mut length_size = 1;
+    if literals == 15 {
+        length_size += rest[1..].iter().position(|byte| *byte < 255)? + 1;
+        literals += rest[1..length_size].iter().map(|byte| usize::from(*byte)).sum::<usize>();
+    }
+    rest.drain(..length_size);
+
+    // Encode the length of the longer run in the same way.
+    let excess = (head.len() + literals).checked_sub(15)?;
+    let mut start = vec![0xf0 | match_bits];
+    start.resize(1 + excess / 255, 255);
+    start.push((excess % 255) as u8);
+    start.extend_from_slice(head);
+    Some((start, rest))
 }
 
 impl fmt::Debug for Sealer {
@@ -262,8 +296,13 @@ pub(crate) struct Verified<'a> {
 /// cannot express.
 pub fn check(bytes: &[u8], id: FileId, offset: u64) -> Result<Sealed<'_>, String> {
     let block @ Verified { kind, codec, content_size, stored } = verify(bytes, id, offset)?;
-    let (compression, is_arranged) = (block.compression()?, codec.is_arranged());
-    Ok(Sealed { kind, compression, is_arranged, content_size, stored })
+    Ok(Sealed {
+        kind,
+        compression: block.compression()?,
+        is_arranged: codec.is_arranged(),
+        content_size,
+        stored,
+    })
 }
 
 /// Like [`check`], for every codec. The checksum is verified first, because no other field can be
@@ -279,6 +318,7 @@ pub(crate) fn verify(bytes: &[u8], id: FileId, offset: u64) -> Result<Verified<'
     if found != computed {
         return Err(format!("checksum mismatch (stored {found:08x}, computed {computed:08x})"));
     }
+
     let [kind, compression, reserved @ .., s0, s1, s2, s3, _, _, _, _] = *trailer;
     let kind = BlockKind::from_repr(kind).ok_or_else(|| format!("unknown block kind {kind}"))?;
     let codec = Codec::from_repr(compression)
@@ -286,6 +326,7 @@ pub(crate) fn verify(bytes: &[u8], id: FileId, offset: u64) -> Result<Verified<'
     if reserved != [0, 0] {
         return Err("reserved bytes of the trailer are not zero".to_owned());
     }
+
     let content_size = u32::from_le_bytes([s0, s1, s2, s3]);
     let plausible = match codec {
         Codec::None => u64::from(content_size) == stored.len() as u64,
@@ -337,7 +378,8 @@ pub fn unseal(
         return Ok(bytes);
     }
     let mut content = Vec::new();
-    block.unpack(None, &mut content).map(|()| content)
+    block.unpack(None, &mut content)?;
+    Ok(content)
 }
 
 /// Like [`unseal`], but borrows the bytes and reuses the memory of `content`, which is overwritten.
@@ -380,8 +422,11 @@ impl Verified<'_> {
 
     /// Returns the SSTable's dictionary, if this block carries a valid copy.
     pub(crate) fn carried_dictionary(&self) -> Option<Dictionary> {
-        let stored = Some(self.stored).filter(|_| self.codec == Codec::ZstdCarrier)?;
-        Dictionary::new(zstd::split_carrier(stored)?.0)
+        if self.codec != Codec::ZstdCarrier {
+            return None;
+        }
+        let (dictionary, _frame) = zstd::split_carrier(self.stored)?;
+        Dictionary::new(dictionary)
     }
 
     /// Replaces `content` by the block's content. Only [`Codec::ZstdDictionary`] needs the
@@ -396,16 +441,19 @@ impl Verified<'_> {
         let size = self.content_size as usize;
         content.reserve_exact(size.saturating_sub(content.len()));
         content.resize(size, 0);
-        match self.decompress(dictionary, content) {
-            Ok(size) if size != content.len() => {
-                Err(format!("{kind} block: {size} bytes decompressed, expected {}", content.len()))
-            }
-            Ok(_) if self.codec.is_arranged() && !columns::restore(content) => {
-                Err(format!("{kind} block: its columns do not fit into it"))
-            }
-            Ok(_) => Ok(()),
-            Err(error) => Err(format!("{kind} block: could not be decompressed: {error}")),
+
+        let decompressed = self
+            .decompress(dictionary, content)
+            .map_err(|error| format!("{kind} block: could not be decompressed: {error}"))?;
+        if decompressed != size {
+            return Err(format!(
+                "{kind} block: {decompressed} bytes decompressed, expected {size}"
+            ));
         }
+        if self.codec.is_arranged() && !columns::restore(content) {
+            return Err(format!("{kind} block: its columns do not fit into it"));
+        }
+        Ok(())
     }
 
     fn decompress(&self, dictionary: Option<&Dictionary>, out: &mut [u8]) -> Result<usize, String> {
@@ -423,8 +471,9 @@ impl Verified<'_> {
                 zstd::decompress(self.stored, Some(dictionary), out)
             }
             Codec::ZstdCarrier => {
-                let parts = self.carried_dictionary().zip(zstd::split_carrier(self.stored));
-                let (dictionary, (_, frame)) = parts.ok_or("its dictionary is malformed")?;
+                let malformed = "its dictionary is malformed";
+                let dictionary = self.carried_dictionary().ok_or(malformed)?;
+                let (_, frame) = zstd::split_carrier(self.stored).ok_or(malformed)?;
                 zstd::decompress(frame, Some(&dictionary), out)
             }
         }

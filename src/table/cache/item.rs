@@ -63,8 +63,13 @@ pub type CachedBlock = Cached<Block>;
 
 impl<T> Cached<T> {
     pub(in crate::table) fn new(item: T) -> Cached<T> {
-        let (uses, locked_reads) = Default::default();
-        Cached { uses, old: AtomicBool::new(false), locked_reads, is_speculative: false, item }
+        Cached {
+            uses: AtomicU8::new(0),
+            old: AtomicBool::new(false),
+            locked_reads: AtomicU8::new(0),
+            is_speculative: false,
+            item,
+        }
     }
 
     /// Wraps an item that no reader has asked for yet.

@@ -7,8 +7,9 @@ use crate::format::block::Builder;
 use crate::format::key::Trailer;
 
 fn block(value_size: usize) -> Arc<CachedBlock> {
-    let (mut builder, mut content) = (Builder::new(), Vec::new());
+    let mut builder = Builder::new();
     builder.add(b"key", Trailer(1 << 8), &vec![7; value_size]);
+    let mut content = Vec::new();
     builder.finish(&mut content);
     Arc::new(CachedBlock::new(Block::new(content).unwrap()))
 }
@@ -42,6 +43,7 @@ fn check(cache: &BlockCache, tables: &[&TableBlocks]) {
     let size: u64 = kept.iter().map(|block| block.weight()).sum();
     let young = kept.iter().filter(|block| !block.old.load(Ordering::Relaxed));
     let young: u64 = young.map(|block| block.weight()).sum();
+
     assert_eq!((queues.size, queues.young_size), (size, young));
     assert_eq!(queues.counts.blocks, kept.len() as u64);
     assert_eq!(cache.size(), size);
@@ -132,11 +134,13 @@ fn closing_a_table_removes_its_blocks() {
     let cache = cache_of(100);
     let lasting = TableBlocks::new(Arc::clone(&cache), 10);
     read_all(&lasting, 0..10);
+
     for _ in 0..1000 {
         let table = TableBlocks::new(Arc::clone(&cache), 50);
         read_all(&table, 0..50);
         check(&cache, &[&lasting, &table]);
     }
+
     check(&cache, &[&lasting]);
     assert_eq!((0..10).filter(|&position| read(&lasting, position)).count(), 10);
     let queues = cache.queues.lock();
@@ -149,9 +153,11 @@ fn closing_a_table_removes_its_blocks() {
 fn totals_stay_correct_with_many_threads() {
     let cache = cache_of(100);
     let shared = TableBlocks::new(Arc::clone(&cache), 500);
+
     std::thread::scope(|scope| {
         for thread in 0..4usize {
-            let (cache, shared) = (&cache, &shared);
+            let cache = &cache;
+            let shared = &shared;
             scope.spawn(move || {
                 for round in 0..50 {
                     let own = TableBlocks::new(Arc::clone(cache), 50);
@@ -163,6 +169,7 @@ fn totals_stay_correct_with_many_threads() {
             });
         }
     });
+
     check(&cache, &[&shared]);
 }
 
@@ -175,6 +182,7 @@ fn a_miss_costs_the_same_however_many_threads_have_read() {
     let cache = cache_of(100);
     let table = TableBlocks::new(Arc::clone(&cache), 40 * ROUND);
     let blocks: Vec<_> = (0..40 * ROUND).map(|_| block(1000)).collect();
+
     // The machine may be busy, so use the fastest of many rounds.
     let fastest = |rounds: Range<usize>| {
         let times = rounds.map(|round| {
@@ -187,8 +195,11 @@ fn a_miss_costs_the_same_however_many_threads_have_read() {
         });
         times.min().unwrap()
     };
+
     let alone = fastest(0..20);
-    let (readers, measured) = (Barrier::new(401), Barrier::new(401));
+
+    let readers = Barrier::new(401);
+    let measured = Barrier::new(401);
     let beside_others = std::thread::scope(|scope| {
         for _ in 0..400 {
             scope.spawn(|| {
@@ -202,6 +213,7 @@ fn a_miss_costs_the_same_however_many_threads_have_read() {
         measured.wait();
         fastest
     });
+
     check(&cache, &[&table]);
     assert!(beside_others < 4 * alone, "{alone:?} alone, {beside_others:?} beside 400 threads");
 }

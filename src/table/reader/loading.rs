@@ -32,7 +32,9 @@ impl Table {
         leaf: &Leaf,
         position: usize,
     ) -> Result<Arc<CachedBlock>> {
-        self.cache.as_ref().inspect(|cache| cache.count_missed_get());
+        if let Some(cache) = &self.cache {
+            cache.count_missed_get();
+        }
         if self.cache_declines()
             && let (Ok(block), _) = from_memory(|| self.read_data_block(leaf, position))
         {
@@ -55,10 +57,10 @@ impl Table {
             0 => true,
             capacity => self.oversized.lock().get(&position).is_some_and(|size| *size > capacity),
         };
-        match reads_uncacheable() && is_uncacheable() {
-            true => from_disk(read),
-            false => track_missing(self.meta.id, TablePart::Data(position), read),
+        if reads_uncacheable() && is_uncacheable() {
+            return from_disk(read);
         }
+        track_missing(self.meta.id, TablePart::Data(position), read)
     }
 
     fn cache_capacity(&self) -> u64 {
@@ -74,9 +76,11 @@ impl Table {
         block: Block,
     ) -> Arc<CachedBlock> {
         let block = Arc::new(CachedBlock::new(if fill_cache { block.shrunk() } else { block }));
-        if (1..block.weight()).contains(&self.cache_capacity()) {
+        let capacity = self.cache_capacity();
+        if capacity > 0 && block.weight() > capacity {
             self.oversized.lock().insert(position, block.weight());
         }
+
         if let Some(blocks) = &leaf.blocks {
             self.stats().count(TableCounter::CacheMiss);
             if fill_cache {

@@ -17,6 +17,7 @@ impl Table {
     pub(in crate::table) fn read_data_block(&self, leaf: &Leaf, position: usize) -> Result<Block> {
         let handle = leaf.handle(position);
         may_hold(handle.size.into())?;
+
         let size = handle.size as usize;
         if size <= BUFFER_SIZE_MAX {
             let mut buffer = SpareBuffer::Sealed.take();
@@ -29,6 +30,7 @@ impl Table {
             SpareBuffer::Sealed.keep(buffer);
             return block;
         }
+
         let sealed = read_bytes(self.file(), BlockKind::Data, handle)?;
         if Codec::stated_in(&sealed) != Some(Codec::None) {
             return self.decode_data_block(leaf, position, &sealed);
@@ -96,6 +98,7 @@ impl Table {
                 position = self.block_count() - 1;
                 continue;
             }
+
             match read_bytes(self.file(), BlockKind::Data, handle) {
                 Ok(bytes) => {
                     let block = verify(&bytes, self.meta.id, handle.offset).ok();
@@ -108,6 +111,10 @@ impl Table {
                 Err(error) => return Err(error),
             }
         }
-        io_error.map_or(Ok(None), Err)
+
+        match io_error {
+            Some(error) => Err(error),
+            None => Ok(None),
+        }
     }
 }

@@ -51,10 +51,13 @@ fn a_scan_reads_many_blocks_at_once() {
         let stats = Arc::new(TableStats::default());
         let table = Table::open(&vfs, path(), &meta, None).unwrap().with_stats(Arc::clone(&stats));
         let table = Arc::new(table);
+
         let before = vfs.0.reads.load(Ordering::Relaxed);
         assert!(scan(&table).unwrap() == model);
         let reads = (vfs.0.reads.load(Ordering::Relaxed) - before) as u64;
-        let (blocks, bytes) = (table.block_count() as u64, meta.filter.offset);
+
+        let blocks = table.block_count() as u64;
+        let bytes = meta.filter.offset;
         let leaves = u64::from(meta.index.size) / 4096 + 1;
         let few = 2 * bytes / WINDOW_SIZE + 4 + leaves;
         assert!(reads <= few, "{reads} reads of {bytes} bytes");
@@ -82,6 +85,7 @@ proptest! {
         let file = MemFile::new(path());
         let options = options(to.0, form(to.1));
         let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin(5));
+
         let mut scan = TableScan::new(Arc::clone(&table));
         let mut count = 0;
         while scan.next_block().unwrap() {
@@ -96,6 +100,7 @@ proptest! {
             }
             count += 1;
         }
+
         let copy = writer.finish().unwrap();
         let copied = open(&OneFile(file), &copy).unwrap();
         prop_assert_eq!(self::scan(&copied).unwrap(), model);
@@ -118,7 +123,9 @@ fn copied_blocks_stay_near_their_target_size() {
     let file = MemFile::new(path());
     let options = options(2_000, Compression::None);
     let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin(5));
-    let (mut scan, mut copied) = (TableScan::new(Arc::clone(&table)), 0);
+
+    let mut scan = TableScan::new(Arc::clone(&table));
+    let mut copied = 0;
     for position in 0.. {
         if !scan.next_block().unwrap() {
             break;
@@ -132,6 +139,7 @@ fn copied_blocks_stay_near_their_target_size() {
             writer.add(&stored.block.user_key(i), stored.block.trailer(i), b"short").unwrap();
         }
     }
+
     let meta = writer.finish().unwrap();
     let table = open(&OneFile(file), &meta).unwrap();
     let count = table.block_count();
@@ -201,6 +209,7 @@ fn a_scan_checks_the_neighbours_of_a_block() {
         found.contains("its first key does not sort after the previous block's last key"),
         "{found}"
     );
+
     let other = ForgedTable::new(&[&[("a", put(1))], &[("d", put(1))]]);
     let found = error(ForgedTable { first_index_key: Some("b"), ..other });
     assert!(found.contains("its last key does not match its index entry"), "{found}");
@@ -216,6 +225,7 @@ fn an_error_ends_a_scan() {
     assert!(matches!(scan.next_block(), Err(Error::Io { .. })));
     vfs.0.broken.store(false, Ordering::Relaxed);
     assert!(!scan.next_block().unwrap() && scan.entry().is_none());
+
     table.data_block(0, true).unwrap();
     vfs.0.bytes.lock().truncate(200);
     let mut scan = TableScan::new(table);

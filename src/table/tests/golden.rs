@@ -47,8 +47,8 @@ fn the_golden_table_is_written() {
     let origin = origin(0x0123_4567_89ab_cdef);
     let mut writer = TableWriter::new(Arc::clone(&file) as Arc<dyn File>, options, origin);
     writer.properties.writer = "beachdb 0.1.0".to_owned();
-    for ((user, Reverse(trailer)), value) in golden_model(2) {
-        writer.add(&user, trailer, &value).unwrap();
+    for ((user_key, Reverse(trailer)), value) in golden_model(2) {
+        writer.add(&user_key, trailer, &value).unwrap();
     }
     writer.finish().unwrap();
     assert_eq!(hex::encode(&*file.bytes.lock()), hex::encode(golden_bytes(2)));

@@ -21,24 +21,29 @@ impl TableWriter {
     pub fn add_block(&mut self, stored: &RawBlock<'_>) -> Result<bool> {
         self.check()?;
         let block = stored.block;
-        let (target, size) = (self.options.block_size, block.size());
+        let target = self.options.block_size;
+        let size = block.size();
         let good_size = block.count() == 1 || (target / 2..=target + target / 2).contains(&size);
         let same_form = stored.compression == self.options.compression || stored.incompressible;
         if !good_size || !same_form || self.uses_zstd() {
-            self.add_entries(block).map(|()| false)
-        } else if self.block.is_empty() || block.is_huge() || self.block.size() >= target as u64 / 2
-        {
-            self.copy_block(stored).map(|()| true)
-        } else {
-            self.join_block(block).map(|()| false)
+            self.add_entries(block)?;
+            return Ok(false);
         }
+
+        if self.block.is_empty() || block.is_huge() || self.block.size() >= target as u64 / 2 {
+            self.copy_block(stored)?;
+            return Ok(true);
+        }
+
+        self.join_block(block)?;
+        Ok(false)
     }
 
     fn add_entries(&mut self, block: &Block) -> Result<()> {
-        let mut user = Vec::new();
+        let mut user_key = Vec::new();
         for entry in 0..block.count() {
-            block.user_key_into(entry, &mut user);
-            self.add(&user, block.trailer(entry), block.value(entry))?;
+            block.user_key_into(entry, &mut user_key);
+            self.add(&user_key, block.trailer(entry), block.value(entry))?;
         }
         Ok(())
     }
@@ -46,9 +51,12 @@ impl TableWriter {
     fn copy_block(&mut self, stored: &RawBlock<'_>) -> Result<()> {
         self.finish_block()?;
         self.count_block(stored.block);
+
         let offset = self.offset();
-        let (bytes, checksum) = self.sealer.relocate(stored.sealed, stored.place, offset);
+        let (source, source_offset) = stored.place;
+        let (bytes, checksum) = self.sealer.relocate(stored.sealed, source, source_offset, offset);
         self.put_chunks(bytes.chunks(BUFFER_SIZE).chain([&checksum[..]]))?;
+
         let size = stored.sealed.len() as u32;
         let bounds = self.take_bounds(stored.block.user_key(0));
         self.add_to_index(bounds, Handle { offset, size })
@@ -57,10 +65,10 @@ impl TableWriter {
     /// Appends the entries to the block being built, and then finishes that block, even if it
     /// exceeds its target size.
     fn join_block(&mut self, block: &Block) -> Result<()> {
-        let mut user = Vec::new();
+        let mut user_key = Vec::new();
         for entry in 0..block.count() {
-            block.user_key_into(entry, &mut user);
-            self.block.add(&user, block.trailer(entry), block.value(entry));
+            block.user_key_into(entry, &mut user_key);
+            self.block.add(&user_key, block.trailer(entry), block.value(entry));
         }
         self.count_block(block);
         self.finish_block()
@@ -68,11 +76,11 @@ impl TableWriter {
 
     /// Adds the entries of a block to the counts and the Bloom filter.
     fn count_block(&mut self, block: &Block) {
-        assert!(block.compare(0, &self.user, Trailer::LAST).is_gt(), "keys must ascend");
+        assert!(block.compare(0, &self.user_key, Trailer::LAST).is_gt(), "keys must ascend");
         for entry in 0..block.count() {
-            block.user_key_into(entry, &mut self.user);
+            block.user_key_into(entry, &mut self.user_key);
             self.trailer = block.trailer(entry);
-            self.count(self.user.len(), self.trailer, block.value(entry));
+            self.count(self.user_key.len(), self.trailer, block.value(entry));
             self.begin_key();
         }
     }

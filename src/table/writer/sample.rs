@@ -46,7 +46,9 @@ impl TableWriter {
     /// Writes the remaining data blocks. The last one carries a copy of the dictionary.
     pub(super) fn finish_last_block(&mut self) -> Result<()> {
         #[cfg(feature = "zstd")]
-        self.sealer.zstd.iter_mut().for_each(|encoder| encoder.is_at_end = true);
+        if let Some(encoder) = &mut self.sealer.zstd {
+            encoder.is_at_end = true;
+        }
         self.finish_block()?;
         self.finish_sample()
     }
@@ -63,9 +65,11 @@ impl TableWriter {
             }
             self.sealer.zstd = Some(encoder);
         }
-        blocks.into_iter().try_for_each(|(content, bounds)| {
+
+        for (content, bounds) in blocks {
             let handle = self.put_block(BlockKind::Data, &content)?;
-            self.add_to_index(bounds, handle)
-        })
+            self.add_to_index(bounds, handle)?;
+        }
+        Ok(())
     }
 }
